@@ -13,6 +13,7 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
         "proto",
         "common",
         "common/status",
+        "common/walk",
         "coordinator",
         "coordinator/state",
         "coordinator/raft",
@@ -55,7 +56,8 @@ fn crates_import_only_what_the_architecture_allows() {
         ("stevedore-status", set(&["stevedore-common", "stevedore-proto"])),
         ("stevedore-state", set(&["stevedore-common"])),
         ("stevedore-raft", set(&["stevedore-common", "stevedore-state"])),
-        ("stevedore-sql", set(&["stevedore-common"])),
+        ("stevedore-walk", set(&[])),
+        ("stevedore-sql", set(&["stevedore-common", "stevedore-walk"])),
         (
             "stevedore-coordinator",
             set(&[
@@ -77,6 +79,7 @@ fn crates_import_only_what_the_architecture_allows() {
                 "stevedore-status",
                 "stevedore-decode",
                 "stevedore-encode",
+                "stevedore-walk",
             ]),
         ),
         (
@@ -103,6 +106,7 @@ fn the_control_plane_and_the_decoders_do_not_link_datafusion() {
     for folder in [
         "common",
         "common/status",
+        "common/walk",
         "coordinator",
         "coordinator/state",
         "coordinator/raft",

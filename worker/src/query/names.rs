@@ -15,9 +15,10 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{
     ExcludeSelectItem, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
     ObjectNamePart, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
-    Statement, TableFactor, Values, Visit, VisitMut, Visitor, VisitorMut, WildcardAdditionalOptions,
+    Statement, TableFactor, Values, VisitMut, Visitor, VisitorMut, WildcardAdditionalOptions,
 };
 use stevedore_common::{Error, Result};
+use stevedore_walk::{walk, walk_mut};
 
 /// The columns of one relation.
 #[derive(Debug, Clone, Default)]
@@ -85,7 +86,7 @@ pub(crate) fn mentioned(statement: &Statement) -> BTreeSet<String> {
         }
     }
     let mut visitor = Mentioned(BTreeSet::new());
-    let _ = statement.visit(&mut visitor);
+    let _ = walk(statement, &mut visitor);
     visitor.0
 }
 
@@ -100,7 +101,7 @@ pub(crate) fn has_star(statement: &Statement) -> bool {
             if found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         }
     }
-    statement.visit(&mut Star).is_break()
+    walk(statement, &mut Star).is_break()
 }
 
 fn is_star(item: &SelectItem) -> bool {
@@ -124,7 +125,7 @@ fn for_each_select(body: &SetExpr, f: &mut impl FnMut(&Select)) {
 /// Invalid input for `*` where it is refused.
 pub(crate) fn resolve(statement: &mut Statement, relations: &Relations) -> Result<()> {
     let mut aliases = Aliases::default();
-    let _ = Visit::visit(statement, &mut aliases);
+    let _ = walk(statement, &mut aliases);
     let mut resolver = Resolver { relations, aliases, scopes: Vec::new() };
     resolver.statement(statement)
 }
@@ -295,7 +296,7 @@ impl Resolver<'_> {
     /// Resolves the identifiers of a part of the tree; queries inside it get scopes of their own.
     fn expressions<T: VisitMut>(&mut self, part: &mut T) -> Result<()> {
         let mut visitor = Identifiers { resolver: self, depth: 0 };
-        match part.visit(&mut visitor) {
+        match walk_mut(part, &mut visitor) {
             ControlFlow::Break(error) => Err(error),
             ControlFlow::Continue(()) => Ok(()),
         }

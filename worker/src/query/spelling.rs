@@ -9,7 +9,8 @@ use std::ops::ControlFlow;
 
 use arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
-use datafusion::sql::sqlparser::ast::{ObjectNamePart, Statement, TableFactor, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{ObjectNamePart, Statement, TableFactor, Visitor};
+use stevedore_walk::walk;
 
 /// The spellings of the columns of a query's relations.
 #[derive(Debug, Default)]
@@ -42,7 +43,7 @@ impl Spelling {
 
     /// Learns the aliases of the relations.
     pub(crate) fn aliases(&mut self, statement: &Statement) {
-        let _ = statement.visit(self);
+        let _ = walk(statement, self);
     }
 
     /// The schema of the result as it is spelt.

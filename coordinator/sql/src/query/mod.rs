@@ -24,10 +24,11 @@ pub(crate) use transform::analyze_transform;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use sqlparser::ast::{Expr, Query, SetExpr, Visit, Visitor};
+use sqlparser::ast::{Expr, Query, SetExpr, Visitor};
 use sqlparser::parser::{Parser as LibParser, ParserError};
 use sqlparser::tokenizer::Token as LibToken;
 use stevedore_common::{Error, Result};
+use stevedore_walk::walk;
 
 use crate::ast::AnalyzedQuery;
 use crate::lexer::{Tok, Token};
@@ -160,7 +161,7 @@ fn render_constant(text: &str, tokens: &[Token], subject: &str) -> Result<String
 /// What an expression reads, if it reads anything.
 fn read_by(expr: &sqlparser::ast::Expr) -> Option<String> {
     let mut finder = ConstantCheck { found: None };
-    let _ = expr.visit(&mut finder);
+    let _ = walk(expr, &mut finder);
     finder.found
 }
 

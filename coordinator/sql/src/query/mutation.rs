@@ -4,9 +4,10 @@ use std::ops::ControlFlow;
 
 use sqlparser::ast::{
     Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectNamePart, Query, Select, SelectItem,
-    SetExpr, TableAlias, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    SetExpr, TableAlias, TableFactor, Visitor, VisitorMut,
 };
 use stevedore_common::{Error, Result};
+use stevedore_walk::{walk, walk_mut};
 
 use super::names::{is_rendered, number_repeats, place_of};
 use super::prepare::prepare;
@@ -122,7 +123,7 @@ fn joined(select: &Select) -> Option<(&TableFactor, &Expr)> {
 fn refuse_aggregates(select: &Select, items: &[Item]) -> Result<()> {
     let search = |tree: &Expr, clause, windows| {
         let mut search = Aggregates { clause, windows, within: 0, found: None };
-        let _ = tree.visit(&mut search);
+        let _ = walk(tree, &mut search);
         search.found.map_or(Ok(()), Err)
     };
     for (item, Item { clause, .. }) in select.projection.iter().zip(items) {
@@ -189,7 +190,7 @@ fn of_source_alone(select: &mut Select, items: &[Item], source: &str, target: &s
     {
         if let SelectItem::UnnamedExpr(expr) = item {
             let mut columns = SourceColumns { source, target, within: 0, of_target: None };
-            let _ = expr.visit(&mut columns);
+            let _ = walk_mut(expr, &mut columns);
             if let Some(name) = columns.of_target {
                 let error = Error::invalid(format!(
                     "WHEN NOT MATCHED has no row of the target: its column {name} cannot be read there"

@@ -12,6 +12,7 @@ use sqlparser::ast::{
     TableFactor, TableWithJoins, VisitMut, VisitorMut, WildcardAdditionalOptions,
 };
 use sqlparser::tokenizer::Span;
+use stevedore_walk::walk_mut;
 
 /// A name in double quotes that prints exactly so.
 pub(super) fn quoted(name: &str) -> Ident {
@@ -148,7 +149,7 @@ fn column_of(expr: &Expr) -> Option<(String, String)> {
 /// Gives an alias to every plain column that a SELECT has already, by name or by `*`: the engine takes none twice.
 /// The first repetition of `a` is named `a_2`.
 pub(super) fn number_repeats(tree: &mut impl VisitMut) {
-    let _ = tree.visit(&mut Repeats);
+    let _ = walk_mut(tree, &mut Repeats);
 }
 
 struct Repeats;
@@ -258,7 +259,7 @@ pub(super) fn name_outputs(query: &mut Query, texts: &[String]) {
         && let OrderByKind::Expressions(expressions) = &mut order_by.kind
     {
         for expression in expressions {
-            let _ = VisitMut::visit(&mut expression.expr, &mut spelling);
+            let _ = walk_mut(&mut expression.expr, &mut spelling);
         }
     }
     if !is_plain {
@@ -267,11 +268,11 @@ pub(super) fn name_outputs(query: &mut Query, texts: &[String]) {
     if let Some(select) = outermost_select(query) {
         if let GroupByExpr::Expressions(expressions, _) = &mut select.group_by {
             for expression in expressions {
-                let _ = VisitMut::visit(expression, &mut spelling);
+                let _ = walk_mut(expression, &mut spelling);
             }
         }
         for condition in [&mut select.having, &mut select.qualify].into_iter().flatten() {
-            let _ = VisitMut::visit(condition, &mut spelling);
+            let _ = walk_mut(condition, &mut spelling);
         }
     }
 }

@@ -7,9 +7,10 @@
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{
-    Distinct, Expr, Function, ObjectNamePart, Query, SetExpr, TableFactor, Visit, Visitor, WindowFrameUnits,
+    Distinct, Expr, Function, ObjectNamePart, Query, SetExpr, TableFactor, Visitor, WindowFrameUnits,
     WindowType,
 };
+use stevedore_walk::walk;
 
 /// Functions with another value each time.
 const VOLATILE: &[&str] = &["gen_random_uuid", "rand", "random", "randstr", "uuid", "uuid_string"];
@@ -35,13 +36,13 @@ const ORDERED: &[&str] = &[
 
 /// `on`: what the target is joined with its source by, where rows that match nothing count as well.
 pub(super) fn is_repeatable(query: &Query, on: Option<&Expr>) -> bool {
-    let is_sure = |on: &Expr| on.visit(&mut Search { within: 2 }).is_continue();
-    query.visit(&mut Search { within: 0 }).is_continue() && on.is_none_or(is_sure)
+    let is_sure = |on: &Expr| walk(on, &mut Search { within: 2 }).is_continue();
+    walk(query, &mut Search { within: 0 }).is_continue() && on.is_none_or(is_sure)
 }
 
 /// The same of a query that is a source as a whole.
 pub(super) fn is_repeatable_source(query: &Query) -> bool {
-    query.visit(&mut Search { within: 1 }).is_continue()
+    walk(query, &mut Search { within: 1 }).is_continue()
 }
 
 fn is_one_of(function: &Function, names: &[&str]) -> bool {

@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use sqlparser::ast::{
     Expr, Function, GroupByExpr, ObjectNamePart, Query, SelectItem, SetExpr, TableFactor, Visit, Visitor,
 };
+use stevedore_walk::walk;
 
 /// Functions of one row. Any other may be an aggregate, or give several rows.
 const FUNCTIONS: &[&str] = &[
@@ -77,7 +78,7 @@ fn item_is_harmless(item: &SelectItem) -> bool {
 }
 
 fn is_harmless(tree: &impl Visit) -> bool {
-    tree.visit(&mut Harm).is_continue()
+    walk(tree, &mut Harm).is_continue()
 }
 
 struct Harm;

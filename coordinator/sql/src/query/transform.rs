@@ -4,10 +4,11 @@ use std::ops::ControlFlow;
 
 use sqlparser::ast::{
     CastKind, DataType, Distinct, Expr, Function, GroupByExpr, Ident, ObjectNamePart, Query, Select,
-    SelectItem, SetExpr, SetOperator, TableFactor, Visit, Visitor,
+    SelectItem, SetExpr, SetOperator, TableFactor, Visitor,
 };
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
+use stevedore_walk::walk;
 
 use super::names::quoted;
 use super::prepare::{STAGE, TYPE, prepare};
@@ -248,8 +249,8 @@ fn check_select(select: &Select) -> Result<()> {
         _ => return Err(refuse("this kind of source")),
     }
     let mut refusals = Refusals { found: None };
-    let _ = select.projection.visit(&mut refusals);
-    let _ = select.selection.visit(&mut refusals);
+    let _ = walk(&select.projection, &mut refusals);
+    let _ = walk(&select.selection, &mut refusals);
     refusals.found.map_or(Ok(()), Err)
 }
 

@@ -8,9 +8,10 @@ use std::ops::ControlFlow;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     Expr, GroupByExpr, Query, Select, SelectFlavor, SelectItem, SetExpr, SetOperator, SetQuantifier, Values,
-    Visit, Visitor,
+    Visitor,
 };
 use stevedore_common::{Error, Result};
+use stevedore_walk::walk;
 
 use super::names::quoted;
 
@@ -43,7 +44,7 @@ pub(super) fn union_of(values: &mut Values) -> Result<Option<SetExpr>> {
 }
 
 fn has_query(row: &[Expr]) -> bool {
-    row.iter().any(|value| value.visit(&mut Queries).is_break())
+    row.iter().any(|value| walk(value, &mut Queries).is_break())
 }
 
 struct Queries;

@@ -13,10 +13,11 @@ use std::ops::ControlFlow;
 
 use sqlparser::ast::{
     Expr, Ident, LimitClause, Offset, OffsetRows, Query, Select, SelectItem, SelectItemQualifiedWildcardKind,
-    SetExpr, Statement, TableFactor, Value, Visit, VisitMut, VisitorMut,
+    SetExpr, Statement, TableFactor, Value, VisitMut, VisitorMut,
 };
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
+use stevedore_walk::{walk, walk_mut};
 
 use super::names::{fold, fold_alias, fold_joins, fold_wildcard, quoted};
 use super::prepare::Prepared;
@@ -89,12 +90,12 @@ impl Rewriter {
 
     /// Learns which names qualify columns.
     pub(super) fn collect_names(&mut self, query: &Query) {
-        let _ = query.visit(&mut Qualifiers { names: &mut self.qualifiers });
+        let _ = walk(query, &mut Qualifiers { names: &mut self.qualifiers });
     }
 
     /// Rewrites a tree in place.
     pub(super) fn run(&mut self, tree: &mut impl VisitMut) -> Result<()> {
-        match tree.visit(self) {
+        match walk_mut(tree, self) {
             ControlFlow::Continue(()) => Ok(()),
             ControlFlow::Break(()) => {
                 Err(self.error.take().unwrap_or_else(|| Error::internal("a query was left half rewritten")))

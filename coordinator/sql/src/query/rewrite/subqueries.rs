@@ -5,11 +5,12 @@
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{
-    BinaryOperator, Expr, GroupByExpr, Query, SelectItem, SetExpr, TableFactor, Value, VisitMut, VisitorMut,
+    BinaryOperator, Expr, GroupByExpr, Query, SelectItem, SetExpr, TableFactor, Value, VisitorMut,
 };
 use sqlparser::dialect::GenericDialect;
 use sqlparser::parser::Parser;
 use stevedore_common::{Error, Result};
+use stevedore_walk::walk_mut;
 
 use super::call;
 use crate::query::names::quoted;
@@ -23,7 +24,9 @@ pub(super) fn rewrite(query: &mut Query) -> Result<()> {
     while let Some(body) = bodies.pop() {
         match body {
             SetExpr::Select(select) => {
-                if let ControlFlow::Break(error) = select.projection.visit(&mut ExistsAsValue { within: 0 }) {
+                if let ControlFlow::Break(error) =
+                    walk_mut(&mut select.projection, &mut ExistsAsValue { within: 0 })
+                {
                     return Err(error);
                 }
                 select.selection.iter_mut().try_for_each(rows_in)?;
