@@ -17,7 +17,7 @@ use prost::Message;
 use stevedore_common::secret::Secret;
 use stevedore_common::tls::{Authorities, ClientTls, HTTP_2};
 use stevedore_common::{Error, Result};
-use stevedore_coordinator::api::flight_sql::DEFERRED;
+use stevedore_coordinator::api::flight_sql::{DEFERRED, GET_QUERY_PROGRESS};
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::v1::job_service_client::JobServiceClient;
@@ -276,6 +276,18 @@ impl Client {
     pub async fn query(&self, sql: &str) -> Result<Vec<RecordBatch>> {
         let statement = self.prepare(sql).await?;
         self.run(&statement).await?.batches.try_collect().await
+    }
+
+    /// How far a running query is.
+    ///
+    /// # Errors
+    /// Invalid input from a server of an older version; unavailable.
+    pub async fn query_progress(&self, statement: &Statement) -> Result<v1::Progress> {
+        let action = Action::new(GET_QUERY_PROGRESS, statement.info.encode_to_vec());
+        let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
+        let answer = answer.await.map_err(|status| error_of_status(&status))?.unwrap_or_default();
+        v1::Progress::decode(answer.body)
+            .map_err(|e| Error::internal(format!("the server gave no progress: {e}")))
     }
 
     /// How a job goes on, until its end.

@@ -72,6 +72,8 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
         check,
         portion,
         started_on_ms: _,
+        // Older workers tell none.
+        tell_progress: _,
     } = spec;
     let of_check = |check: &CopyCheck| {
         let CopyCheck { copy, target: _, kind: _, rows: _, max_records_per_file: _, max_records: _ } = check;

@@ -41,7 +41,7 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
 
 /// What running attempts say of themselves: sums since they began.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Progress {
     /// Files done.
     pub files: u64,
@@ -51,6 +51,8 @@ pub struct Progress {
     pub bytes: u64,
     /// Rows rejected.
     pub errors: u64,
+    /// Of those that run a query over files: how much each has scanned, from 0 to 1.
+    pub scanned: Option<f64>,
 }
 
 #[derive(Debug)]
@@ -318,7 +320,8 @@ impl Peers {
             .map_err(|_| Error::unavailable(format!("coordinator {of} did not answer in time")))?
             .map_err(|status| error_of_status(&status))?
             .into_inner();
-        Ok(Progress { files: answer.files, rows: answer.rows, bytes: answer.bytes, errors: answer.errors })
+        let v1::JobProgressResponse { files, rows, bytes, errors, scanned } = answer;
+        Ok(Progress { files, rows, bytes, errors, scanned })
     }
 
     /// The workers that have a session with another coordinator.

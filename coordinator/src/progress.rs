@@ -50,6 +50,7 @@ impl ProgressBoard {
                 rows: sum.rows + one.rows,
                 bytes: sum.bytes + one.bytes,
                 errors: sum.errors + one.errors,
+                scanned: sum.scanned.into_iter().chain(one.scanned).reduce(|a, b| a + b),
             },
         )
     }
@@ -85,7 +86,15 @@ impl LiveProgress {
             _ => Progress::default(),
         };
         let done = job.phase.is_committed();
+        let bytes_done = (job.accepted_bytes + live.bytes).min(job.bytes);
+        let of_slices =
+            |running: f64| ((f64::from(job.accepted_slices) + running) / f64::from(job.slices)).min(1.0);
         v1::Progress {
+            fraction: match job.bytes {
+                _ if done => Some(1.0),
+                0 => live.scanned.or((job.accepted_slices > 0).then_some(0.0)).map(of_slices),
+                total => Some(bytes_done as f64 / total as f64),
+            },
             files_total: u64::from(job.files),
             files_done: u64::from(job.accepted_parts)
                 .max(if done { u64::from(job.files) } else { 0 })
@@ -94,7 +103,7 @@ impl LiveProgress {
                 .min(u64::from(job.files)),
             rows: job.rows + live.rows,
             bytes_total: job.bytes,
-            bytes_done: (job.accepted_bytes + live.bytes).min(job.bytes),
+            bytes_done,
             errors: job.errors + live.errors,
         }
     }
@@ -108,7 +117,7 @@ pub(crate) async fn measure(live: LiveProgress, page: Metrics) {
         for _ in 0..ROUNDS_A_PAGE {
             rounds.tick().await;
             for job in long_loads(&live.replica).unwrap_or_default() {
-                let ratio = live.totals(&job).await.bytes_done as f64 / job.bytes as f64;
+                let ratio = live.totals(&job).await.fraction.unwrap_or_default();
                 metrics::gauge!("stevedore_load_progress_ratio", "job_id" => job.id.to_string()).set(ratio);
             }
         }
@@ -150,16 +159,20 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) fn of(phase: JobPhase, totals: &v1::Progress, elapsed_ms: u64) -> Self {
-        let (done, total) = (totals.bytes_done, totals.bytes_total);
         let is_reading = phase == JobPhase::Running && elapsed_ms > 0;
-        let ms_left = scaled(total.saturating_sub(done), elapsed_ms, done).filter(|_| is_reading);
+        let left = |done: f64| (elapsed_ms as f64 / 1e3 * (1.0 - done) / done).ceil() as u64;
         Self {
-            percent: if phase.is_committed() { Some(100) } else { scaled(done, 100, total) },
+            percent: totals.fraction.map(percent),
             rows_per_second: scaled(totals.rows, 1_000, elapsed_ms),
-            bytes_per_second: scaled(done, 1_000, elapsed_ms).filter(|_| total > 0),
-            seconds_left: ms_left.map(|ms| ms.div_ceil(1_000)),
+            bytes_per_second: scaled(totals.bytes_done, 1_000, elapsed_ms).filter(|_| totals.bytes_total > 0),
+            seconds_left: totals.fraction.filter(|done| is_reading && *done > 0.0).map(left),
         }
     }
+}
+
+/// Rounded down, so that 100 is all.
+pub(crate) fn percent(fraction: f64) -> u64 {
+    (100.0 * fraction) as u64
 }
 
 /// `amount * times / per`; `None` if `per` is 0 or the result does not fit.
@@ -174,7 +187,8 @@ mod tests {
     use super::*;
 
     fn pace(phase: JobPhase, bytes_done: u64, bytes_total: u64, elapsed_ms: u64) -> [Option<u64>; 4] {
-        let totals = v1::Progress { rows: 50, bytes_done, bytes_total, ..Default::default() };
+        let fraction = (bytes_total > 0).then(|| bytes_done as f64 / bytes_total as f64);
+        let totals = v1::Progress { rows: 50, bytes_done, bytes_total, fraction, ..Default::default() };
         let pace = Pace::of(phase, &totals, elapsed_ms);
         [pace.percent, pace.rows_per_second, pace.bytes_per_second, pace.seconds_left]
     }
@@ -192,7 +206,7 @@ mod tests {
         assert_eq!(pace(JobPhase::Running, 200, 800, 0), [Some(25), None, None, None]);
         assert_eq!(pace(JobPhase::Running, 0, 0, 1_000), [None, Some(50), None, None]);
         assert_eq!(pace(JobPhase::Cancelled, 200, 800, 1_000), [Some(25), Some(50), Some(200), None]);
-        assert_eq!(pace(JobPhase::Committed, 0, 0, 1_000), [Some(100), Some(50), None, None]);
+        assert_eq!(pace(JobPhase::Committed, 800, 800, 1_000), [Some(100), Some(50), Some(800), None]);
     }
 
     #[test]

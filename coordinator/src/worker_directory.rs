@@ -307,15 +307,32 @@ impl WorkerDirectory {
         group: &WorkerGroup,
         spec: &v1::QuerySpec,
     ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
+        self.run_noting(group, spec, &Arc::default()).await
+    }
+
+    /// The same, and notes what the worker tells of the query's progress.
+    pub(crate) async fn run_noting(
+        &self,
+        group: &WorkerGroup,
+        spec: &v1::QuerySpec,
+        progress: &Arc<Mutex<v1::Progress>>,
+    ) -> Result<(SchemaRef, BoxStream<'static, Result<RecordBatch>>)> {
         let under_way = self.queries.begin(group);
         let ticket = Ticket::new(spec.encode_to_vec());
         let (schema, batches) = self
             .with_worker(group, spec, |mut client, worker| {
-                let ticket = ticket.clone();
+                let (ticket, progress) = (ticket.clone(), Arc::clone(progress));
                 async move {
                     let failure = move |error| of_worker(flight_error(error), &worker);
                     let data =
                         client.do_get(ticket).await.map_err(|status| failure(status.into()))?.into_inner();
+                    let data = data.try_filter(move |message| {
+                        let is_progress = message.data_header.is_empty();
+                        if is_progress && let Ok(told) = v1::Progress::decode(&*message.app_metadata) {
+                            *progress.lock() = told;
+                        }
+                        std::future::ready(!is_progress)
+                    });
                     let data = data.map_err(|status| FlightError::Tonic(Box::new(status)));
                     let mut stream = FlightRecordBatchStream::new_from_flight_data(data);
                     // The schema comes first; a plan that fails does so here.

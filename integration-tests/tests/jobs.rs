@@ -884,3 +884,37 @@ async fn a_change_of_rows_is_a_job_that_runs_once_under_its_key() {
     assert_eq!(run(&client, "SELECT count(*) FROM t WHERE payload = 'x'").await, [["10"]]);
     instance.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queries_unloads_and_inserts_say_how_much_they_have_read() {
+    let instance = TestInstance::start().await;
+    let client = instance.client().await;
+    let s3 = stage_in_s3(&client).await;
+    run(&client, "CREATE TABLE t (s STRING)").await;
+    run(&client, "CREATE STAGE out").await;
+    // Too large to be read together.
+    for file in 0..4 {
+        files::write(&s3.folder(&format!("bucket/{file}.csv")), "0123456789abcde\n".repeat(20_000));
+    }
+    for sql in ["COPY INTO @out FROM (SELECT $1 FROM @held)", "INSERT INTO t SELECT $1 FROM @held"] {
+        s3.hold(Operation::Read, "/bucket/3.csv", 0);
+        let job = submit(&client, sql, "").await.job_id;
+        get_until(&client, &job, |job| job.progress.unwrap().fraction == Some(0.75)).await;
+        let listed = format!("SELECT progress, seconds_left > 0 FROM system.jobs WHERE id = '{job}'");
+        assert_eq!(run(&client, &listed).await, [["75", "true"]]);
+        s3.release();
+        assert_eq!(watch(&client, &job).await.0.progress.unwrap().fraction, Some(1.0));
+    }
+
+    s3.hold(Operation::Read, "/bucket/3.csv", 0);
+    let query = client.prepare("SELECT count($1) FROM @held").await.unwrap();
+    let following = async {
+        while client.query_progress(&query).await.unwrap().fraction != Some(0.75) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!(run(&client, "SHOW PROCESSLIST LIKE 'SELECT count%'").await[0][5], "75");
+        s3.release();
+    };
+    let (rows, ()) = timeout(PATIENCE, futures::future::join(client.run(&query), following)).await.unwrap();
+    assert_eq!(show::rows(&[rows.unwrap().batches.next().await.unwrap().unwrap()]), [["80000"]]);
+}

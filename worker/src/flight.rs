@@ -9,6 +9,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::error::ArrowError;
@@ -25,16 +26,21 @@ use prost::Message;
 use stevedore_common::Error;
 use stevedore_common::telemetry::SpanParentExt;
 use stevedore_proto::MAX_MESSAGE_BYTES;
+use stevedore_proto::v1::Progress;
 use stevedore_proto::v1::{PutCommand, QuerySpec};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
 use crate::query::QueryEngine;
+use crate::query::ScanProgress;
 use crate::slice::{SliceRunner, attempt_key};
 use stevedore_status::{error_of_status, status_of};
 
 /// The size at which a batch is cut into several messages. Rows larger than this travel alone.
 pub(crate) const TARGET_MESSAGE_BYTES: usize = 2 << 20;
+
+/// Between two messages about the progress of a query.
+const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
 type Answer<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
 
@@ -77,6 +83,24 @@ fn spec(bytes: &[u8]) -> Result<QuerySpec, Status> {
     })
 }
 
+/// The messages of a result, and now and then one that says how far its query is.
+fn with_progress(data: Answer<FlightData>, progress: Arc<ScanProgress>) -> Answer<FlightData> {
+    let pause = || Box::pin(tokio::time::sleep(PROGRESS_EVERY));
+    Box::pin(futures::stream::unfold(
+        (data, progress, pause()),
+        move |(mut data, progress, mut due)| async move {
+            tokio::select! {
+                biased;
+                () = &mut due => {
+                    let told = Progress { fraction: progress.fraction(), ..Progress::default() };
+                    Some((Ok(FlightData::new().with_app_metadata(told.encode_to_vec())), (data, progress, pause())))
+                }
+                message = data.next() => Some((message?, (data, progress, due))),
+            }
+        },
+    ))
+}
+
 fn no_rows(what: &str) -> Status {
     status_of(Error::invalid(what).hint("connect to a coordinator; workers only take rows from those"))
 }
@@ -105,12 +129,15 @@ impl FlightService for WorkerFlight {
             let portion = self.runner.clone().portion(portion, spec.settings);
             return Ok(Response::new(span.in_scope(|| portion).map_err(status_of)?));
         }
+        let progress = Arc::default();
         let (schema, stream) = match &spec.check {
             Some(check) => {
                 self.runner.check(check, &spec.settings).instrument(span).await.map_err(status_of)?
             }
             None => {
-                let stream = self.engine.query(&spec).instrument(span).await.map_err(status_of)?;
+                let query =
+                    async { self.engine.execute(self.engine.plan(&spec).await?.counted_in(&progress)).await };
+                let stream = query.instrument(span).await.map_err(status_of)?;
                 (Arc::clone(stream.schema()), stream.boxed())
             }
         };
@@ -123,7 +150,11 @@ impl FlightService for WorkerFlight {
                 FlightError::Tonic(status) => *status,
                 other => status_of(Error::internal(format!("a result could not be encoded: {other}"))),
             });
-        Ok(Response::new(data.boxed()))
+        Ok(Response::new(if spec.tell_progress {
+            with_progress(data.boxed(), progress)
+        } else {
+            data.boxed()
+        }))
     }
 
     async fn get_flight_info(

@@ -1,4 +1,4 @@
-//! A bar on standard error that follows a job, and a clock for other statements.
+//! A bar on standard error that follows a job or a query; a clock where nobody knows how far that is.
 //!
 //! It comes up only for jobs that take a moment, and is gone before their rows are printed. When a job
 //! cannot be followed there is no bar; the statement goes on.
@@ -9,11 +9,11 @@ use indicatif::{HumanBytes, HumanCount, HumanDuration, ProgressBar, ProgressStyl
 use stevedore_common::ErrorKind;
 use stevedore_proto::v1::{Job, JobPhase};
 
-use crate::client::Client;
+use crate::client::{Client, Statement};
 
 /// A job that ends sooner shows no bar.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// How often is asked for a job that does not exist yet.
+/// How often is asked for a job that does not exist yet, and for a query.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// A line that is cut at the end of the terminal: one that went on below it could not be taken away.
@@ -29,6 +29,12 @@ impl Bar {
         let bar = ProgressBar::new(100).with_style(style(SPINNER)).with_elapsed(started.elapsed());
         bar.enable_steady_tick(Duration::from_millis(120));
         Self(bar)
+    }
+
+    fn show(&self, fraction: Option<f64>, message: String) {
+        self.0.set_style(style(if fraction.is_some() { BAR } else { SPINNER }));
+        self.0.set_position((100.0 * fraction.unwrap_or_default()) as u64);
+        self.0.set_message(message);
     }
 }
 
@@ -51,29 +57,38 @@ pub(crate) async fn follow(client: &Client, job_id: &str) {
     };
     let bar = Bar::since(started);
     while let Ok(Some(job)) = jobs.message().await {
-        let percent = percent(&job);
-        // What an INSERT will read is not known beforehand.
-        bar.0.set_style(style(if percent.is_some() { BAR } else { SPINNER }));
-        bar.0.set_position(percent.unwrap_or(0));
-        bar.0.set_message(description(&job, started.elapsed()));
+        bar.show(fraction(&job), description(&job, started.elapsed()));
     }
 }
 
-/// Shows for how long a statement has run that is no job, until this future is dropped.
-pub(super) async fn clock() {
-    let started = Instant::now();
-    tokio::time::sleep(PATIENCE).await;
-    let _bar = Bar::since(started);
+/// Shows a statement that is no job, until this future is dropped.
+pub(super) async fn follow_query(client: &Client, statement: &Statement, started: Instant) {
+    tokio::time::sleep_until((started + PATIENCE).into()).await;
+    let bar = Bar::since(started);
+    while let Ok(progress) = client.query_progress(statement).await {
+        // What it does once all is read takes a time that nobody knows.
+        let fraction = progress.fraction.filter(|done| *done < 1.0);
+        bar.show(fraction, fraction.and_then(|done| time_left(done, started.elapsed())).unwrap_or_default());
+        tokio::time::sleep(RETRY).await;
+    }
+    bar.show(None, String::new());
     std::future::pending().await
 }
 
+/// Does some work while a bar is shown.
+pub(super) async fn beside<T>(work: impl Future<Output = T>, shown: impl Future<Output = ()>) -> T {
+    tokio::pin!(work);
+    tokio::select! {
+        done = &mut work => done,
+        () = shown => work.await,
+    }
+}
+
 /// How long the rest of the input takes at the rate so far, as `system.jobs` has it.
-fn time_left(job: &Job, elapsed: Duration) -> Option<Duration> {
-    let progress = job.progress.filter(|_| job.phase() == JobPhase::Running && job.waits_for.is_empty())?;
-    let left = progress.bytes_total.checked_sub(progress.bytes_done).filter(|left| *left > 0)?;
+fn time_left(done: f64, elapsed: Duration) -> Option<String> {
     // Before the first byte this is no number.
-    Duration::try_from_secs_f64((elapsed.as_secs_f64() * left as f64 / progress.bytes_done as f64).ceil())
-        .ok()
+    let left = Duration::try_from_secs_f64((elapsed.as_secs_f64() * (1.0 - done) / done).ceil()).ok()?;
+    (!left.is_zero()).then(|| format!("{} left", HumanDuration(left)))
 }
 
 fn style(template: &str) -> ProgressStyle {
@@ -82,15 +97,14 @@ fn style(template: &str) -> ProgressStyle {
 }
 
 /// How much of its input a job has read, where that is known.
-fn percent(job: &Job) -> Option<u64> {
+fn fraction(job: &Job) -> Option<f64> {
     let progress = job.progress?;
-    let (done, total) = match progress.bytes_total {
-        0 => (progress.files_done, progress.files_total),
-        total => (progress.bytes_done, total),
-    };
+    // Older servers tell the bytes alone.
+    let of_bytes =
+        (progress.bytes_total > 0).then(|| progress.bytes_done as f64 / progress.bytes_total as f64);
     match job.phase() {
-        JobPhase::Claiming => Some(0),
-        _ => Some(done.saturating_mul(100).checked_div(total)?.min(100)),
+        JobPhase::Claiming => Some(0.0),
+        _ => progress.fraction.or(of_bytes),
     }
 }
 
@@ -105,10 +119,12 @@ fn description(job: &Job, elapsed: Duration) -> String {
         JobPhase::Claiming => parts.push("finding files".to_owned()),
         JobPhase::Committing => parts.push("committing".to_owned()),
         JobPhase::Purging => parts.push("removing loaded files".to_owned()),
+        // Before the counts, since a narrow terminal cuts the end.
+        JobPhase::Running if job.waits_for.is_empty() => {
+            parts.extend(fraction(job).and_then(|done| time_left(done, elapsed)));
+        }
         _ => {}
     }
-    // Before the counts, since a narrow terminal cuts the end.
-    parts.extend(time_left(job, elapsed).map(|left| format!("{} left", HumanDuration(left))));
     if progress.files_total > 0 {
         parts.push(format!("{}/{} files", HumanCount(progress.files_done), HumanCount(progress.files_total)));
     }
@@ -131,13 +147,13 @@ mod tests {
 
     #[test]
     fn the_time_left_follows_from_the_rate_and_is_not_guessed_without_one() {
-        let left = |bytes_done, bytes_total| {
-            let progress = Some(Progress { bytes_done, bytes_total, ..Progress::default() });
+        let told = |fraction| {
+            let progress = Some(Progress { fraction, ..Progress::default() });
             let job = Job { phase: JobPhase::Running.into(), progress, ..Default::default() };
-            time_left(&job, Duration::from_secs(10)).map(|left| left.as_secs())
+            description(&job, Duration::from_secs(10))
         };
-        assert_eq!([left(200, 800), left(799, 800)], [Some(30), Some(1)]);
-        assert_eq!([left(0, 800), left(800, 800), left(0, 0)], [None; 3]);
+        assert_eq!([Some(0.25), Some(0.999)].map(told), ["30 seconds left, 0 rows", "1 second left, 0 rows"]);
+        assert_eq!([Some(0.0), Some(1.0), None].map(told), ["0 rows"; 3]);
     }
 
     #[test]
@@ -149,13 +165,14 @@ mod tests {
             bytes_total: 4 << 20,
             bytes_done: 2 << 20,
             errors: 2,
+            fraction: None,
         };
         let mut job = Job { phase: JobPhase::Running.into(), progress: Some(progress), ..Default::default() };
         assert_eq!(
             description(&job, Duration::from_secs(2)),
             "2 seconds left, 3/200 files, 1,234,567 rows, 1.00 MiB/s, 2 errors"
         );
-        assert_eq!(percent(&job), Some(50));
+        assert_eq!(fraction(&job), Some(0.5));
         job.waits_for = "a worker of warehouse 'etl'".to_owned();
         assert!(
             description(&job, Duration::from_secs(2))
@@ -165,6 +182,6 @@ mod tests {
         job.phase = JobPhase::Committing.into();
         assert!(description(&job, Duration::from_secs(2)).starts_with("committing, 3/200"));
         let unknown = Job { progress: Some(Progress::default()), ..Default::default() };
-        assert_eq!(percent(&unknown), None);
+        assert_eq!(fraction(&unknown), None);
     }
 }

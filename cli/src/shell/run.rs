@@ -28,14 +28,15 @@ pub async fn start(client: &Client, statement: &Statement, options: &Options) ->
     let shown = async {
         match &statement.job_id {
             Some(job_id) => progress::follow(client, job_id).await,
-            None => progress::clock().await,
+            None => progress::follow_query(client, statement, Instant::now()).await,
         }
     };
-    tokio::pin!(running);
-    tokio::select! {
-        rows = &mut running => rows,
-        () = shown => running.await,
-    }
+    progress::beside(running, shown).await
+}
+
+/// Whether rows go where no bar is in their way. A pipe may lead to the terminal again.
+fn prints_to_file() -> bool {
+    std::fs::metadata("/dev/stdout").is_ok_and(|output| output.is_file())
 }
 
 /// Runs a statement and prints what it gives. Where the output is a pipe that nobody reads any more, that is the end
@@ -90,7 +91,12 @@ pub(super) async fn run_accepted(
         tell(&format!("note: {note}"));
     }
     let gives_rows = !rows.schema.fields().is_empty();
-    let seen = print_rows(rows, options, out).await?;
+    let shown = async {
+        if options.progress && statement.job_id.is_none() && prints_to_file() {
+            progress::follow_query(client, statement, started).await;
+        }
+    };
+    let seen = progress::beside(print_rows(rows, options, out), shown).await?;
     let elapsed = started.elapsed();
     let told = told_of_job(client, statement.job_id.as_deref()).await;
     if options.format == Format::Table {

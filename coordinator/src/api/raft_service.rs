@@ -160,9 +160,9 @@ impl RaftService for RaftMessages {
     ) -> std::result::Result<Response<v1::JobProgressResponse>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id).map_err(status_of)?;
-        let Progress { files, rows, bytes, errors } =
+        let Progress { files, rows, bytes, errors, scanned } =
             self.progress.of_job(request.job_id.parse().map_err(status_of)?);
-        Ok(Response::new(v1::JobProgressResponse { files, rows, bytes, errors }))
+        Ok(Response::new(v1::JobProgressResponse { files, rows, bytes, errors, scanned }))
     }
 
     async fn list_workers(

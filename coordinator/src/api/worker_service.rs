@@ -139,6 +139,7 @@ impl WorkerSessions {
                             rows: progress.rows,
                             bytes: progress.bytes,
                             errors: progress.errors,
+                            scanned: progress.scanned,
                         };
                         self.progress.note(attempt, sums);
                     }

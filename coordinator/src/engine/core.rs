@@ -127,6 +127,7 @@ pub(super) struct RunningQuery {
     pub(super) handle: Arc<StatementHandle>,
     pub(super) started: std::time::Instant,
     pub(super) token: CancellationToken,
+    pub(super) progress: Arc<parking_lot::Mutex<stevedore_proto::v1::Progress>>,
 }
 
 /// Failures that could not be recorded: no commit may go on without them.

@@ -114,8 +114,8 @@ impl Engine {
             Ok(job) => job.map(|_| JobProgress { ended: true, fraction: Some(1.0) }),
             Err(_) => {
                 let job = jobs::job(&*self.replica.local(), JobId(id))?;
-                let fraction = match job.filter(|job| job.phase >= JobPhase::Running && job.bytes > 0) {
-                    Some(job) => Some(self.progress.totals(&job).await.bytes_done as f64 / job.bytes as f64),
+                let fraction = match job.filter(|job| job.phase >= JobPhase::Running) {
+                    Some(job) => self.progress.totals(&job).await.fraction,
                     None => None,
                 };
                 Ok(JobProgress { ended: false, fraction })

@@ -38,6 +38,7 @@ pub(super) async fn query_source(
         check: None,
         portion: None,
         started_on_ms: plan.started_on_ms,
+        tell_progress: false,
     })
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod names;
 pub(crate) mod numbered_scan;
 pub(crate) mod origins;
 pub(crate) mod plain_scan;
+mod progress;
 mod readers;
 mod relations;
 pub(crate) mod row_set;
@@ -49,4 +50,5 @@ pub(crate) mod test_history;
 pub(crate) mod test_support;
 
 pub use error::{from_datafusion, to_datafusion};
+pub use progress::ScanProgress;
 pub use session::{EngineConfig, PlannedQuery, QueryEngine, ResultStream, function_names};

@@ -57,6 +57,7 @@ use super::names::{self, Relations};
 use super::normalize::{natural_batch, natural_schema};
 use super::origins::Origins;
 use super::plain_scan::{self, PlainScan};
+use super::progress::ScanProgress;
 use super::readers::{Reader, Readers};
 use super::relations::{Mentions, Sources, read_ipc};
 use super::row_parameters;
@@ -140,6 +141,12 @@ impl PlannedQuery {
             self.plan = LogicalPlan::Sort(Sort { expr, input: Arc::new(self.plan), fetch: None });
         }
         Ok(self)
+    }
+
+    /// The same query, whose scans say how far they are.
+    pub(crate) fn counted_in(mut self, progress: &Arc<ScanProgress>) -> Self {
+        self.state.config_mut().set_extension(Arc::clone(progress));
+        self
     }
 
     /// What it reads, if it only passes columns of a table on.

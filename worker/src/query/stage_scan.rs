@@ -31,6 +31,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream,
 };
+use futures::TryStreamExt;
 use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::Mutex;
 use stevedore_common::file_format::{FileFormat, FormatKind, MissingFieldAs};
@@ -48,6 +49,7 @@ use super::error::to_datafusion;
 use super::file_columns::{FileColumn, Metadata, wanted_files};
 use super::folder_columns::{self, FolderColumn, FolderValues, is_same_name};
 use super::names::RelationColumns;
+use super::progress::ScanProgress;
 use super::relations::Mentions;
 use super::row_filter::row_filter;
 use super::scan::{Scan, ScanResult, scan_of};
@@ -383,8 +385,11 @@ impl Scan for StageTable {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
+        let progress = ScanProgress::of(state);
+        files.iter().for_each(|file| progress.plan(file.size));
         Ok(Arc::new(StageExec {
             groups,
+            progress,
             begun: Mutex::default(),
             spec,
             filter,
@@ -508,6 +513,7 @@ fn spread(scan: &StageScan, files: &[FileTask], partitions: usize) -> Vec<StageS
 
 pub(super) struct StageExec {
     groups: Vec<StageScan>,
+    progress: Arc<ScanProgress>,
     /// The first partition, where its first rows were read already.
     begun: Mutex<Option<Batches>>,
     spec: DecodeSpec,
@@ -541,7 +547,16 @@ impl StageExec {
     /// Reads are set up on the I/O runtime, which their stores belong to.
     fn read(&self, scan: StageScan) -> Batches {
         let _entered = self.io.enter();
-        self.reader.read(scan, self.spec.clone(), self.filter.clone())
+        let cursor = |file: &FileTask| (file.name.clone(), self.progress.begin(0..file.size));
+        let mut cursors = scan.files.iter().map(cursor).collect::<Vec<_>>().into_iter().peekable();
+        let count = move |batch: &StageBatch| {
+            // The files before it are done.
+            while cursors.next_if(|(name, _)| *name != batch.file.name).is_some() {}
+            if let Some((_, cursor)) = cursors.peek_mut() {
+                cursor.advance_by(batch.rows.input_bytes);
+            }
+        };
+        self.reader.read(scan, self.spec.clone(), self.filter.clone()).inspect_ok(count).boxed()
     }
 }
 

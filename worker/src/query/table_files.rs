@@ -25,6 +25,7 @@ use stevedore_common::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::error::{from_iceberg, to_datafusion};
+use super::progress::{ScanCursor, ScanProgress};
 
 /// Bytes read at the end of a file to get its footer in one request, mostly.
 pub(crate) const FOOTER_BYTES: usize = 64 << 10;
@@ -41,7 +42,14 @@ pub(crate) struct ParquetFiles {
 impl ParquetFiles {
     pub(crate) fn open(&self, location: &str, size: u64) -> Result<TableFileReader> {
         let input = self.file_io.new_input(location)?;
-        Ok(TableFileReader { input: Arc::new(input), reader: None, size, io: self.io.clone(), place: None })
+        Ok(TableFileReader {
+            input: Arc::new(input),
+            reader: None,
+            size,
+            io: self.io.clone(),
+            place: None,
+            cursor: None,
+        })
     }
 
     /// Runs a read on the I/O runtime.
@@ -64,6 +72,7 @@ pub(crate) struct TableFileReader {
     io: Handle,
     /// Which file of a scan it is, where its metadata are to say it.
     place: Option<usize>,
+    cursor: Option<ScanCursor>,
 }
 
 impl TableFileReader {
@@ -106,6 +115,9 @@ impl AsyncFileReader for TableFileReader {
         async move {
             // One request for ranges that almost touch.
             let merged = merge_ranges(&ranges, GAP_BYTES);
+            if let Some((cursor, first)) = self.cursor.as_mut().zip(merged.first()) {
+                cursor.advance_to(first.start);
+            }
             let bytes = self.read(merged.clone()).await?;
             Ok(ranges
                 .iter()
@@ -199,6 +211,7 @@ pub(crate) struct ReaderFactory {
     pub(crate) locations: Vec<String>,
     /// Whether files say their places, see [`file_place`].
     pub(crate) names_files: bool,
+    pub(crate) progress: Arc<ScanProgress>,
 }
 
 impl ParquetFileReaderFactory for ReaderFactory {
@@ -215,6 +228,8 @@ impl ParquetFileReaderFactory for ReaderFactory {
             .ok_or_else(|| DataFusionError::Internal(format!("'{}' is no file of this scan", file.path())))?;
         let mut reader = self.files.open(location, file.object_meta.size).map_err(to_datafusion)?;
         reader.place = place.filter(|_| self.names_files);
+        let part = file.range.map(|part| part.start.unsigned_abs()..part.end.unsigned_abs());
+        reader.cursor = Some(self.progress.begin(part.unwrap_or(0..reader.size)));
         Ok(Box::new(reader))
     }
 }

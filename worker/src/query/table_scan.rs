@@ -47,6 +47,7 @@ use super::extremes;
 use super::field_ids::{Constants, FieldIdAdapterFactory};
 use super::literals;
 use super::manifests::{MetadataReader, SnapshotFiles};
+use super::progress::ScanProgress;
 use super::scan::{Scan, ScanResult, scan_of};
 use super::spelling::planned_names;
 use super::stored_fields::Names;
@@ -317,19 +318,17 @@ impl IcebergTable {
     fn scan_config(
         &self,
         groups: Vec<FileGroup>,
-        locations: Vec<String>,
+        readers: ReaderFactory,
         projection: Option<Vec<usize>>,
         limit: Option<usize>,
         statistics: Statistics,
         constants: Constants,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let names_files = !constants.is_empty();
-        let factory = Arc::new(ReaderFactory { files: self.files.clone(), locations, names_files });
         let mut statistics = statistics;
         statistics.column_statistics.resize_with(self.stored.fields().len(), ColumnStatistics::new_unknown);
         let source = ParquetSource::new(Arc::clone(&self.stored))
             .with_metadata_size_hint(FOOTER_BYTES)
-            .with_parquet_file_reader_factory(factory);
+            .with_parquet_file_reader_factory(Arc::new(readers));
         let planned = self.stored.fields().iter().map(|field| field.name().clone());
         let columns = planned.zip(self.fields.iter().cloned()).collect();
         let adapter = FieldIdAdapterFactory { columns, names: Arc::clone(&self.names), constants };
@@ -421,11 +420,19 @@ impl IcebergTable {
             total_byte_size: Precision::Inexact(self.decoded_bytes(wanted, &files, rows)),
             column_statistics: self.column_statistics(state, wanted, &files, untouched),
         };
+        let progress = ScanProgress::of(state);
+        partitioned.iter().for_each(|file| progress.plan(file.object_meta.size));
+        let readers = ReaderFactory {
+            files: self.files.clone(),
+            locations,
+            names_files: !constants.is_empty(),
+            progress,
+        };
         let groups = spread(partitioned, state.config().target_partitions());
         let error = |e: DataFusionError| from_datafusion(&e);
         if equality.is_empty() {
             let plan = self
-                .scan_config(groups, locations, Some(wanted.to_vec()), limit, statistics, constants)
+                .scan_config(groups, readers, Some(wanted.to_vec()), limit, statistics, constants)
                 .map_err(error)?;
             return Ok(GroupScan { plan, gone, keys: Vec::new() });
         }
@@ -445,7 +452,7 @@ impl IcebergTable {
             }
         }
         let plan =
-            self.scan_config(groups, locations, Some(read), None, statistics, constants).map_err(error)?;
+            self.scan_config(groups, readers, Some(read), None, statistics, constants).map_err(error)?;
         Ok(GroupScan { plan, gone, keys })
     }
 

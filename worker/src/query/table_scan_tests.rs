@@ -8,12 +8,13 @@ use arrow::array::{
 };
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, Float32Type};
+use futures::TryStreamExt;
 use iceberg::spec::{
     Datum, ListType, Literal, NestedField, PrimitiveType, Schema as IcebergSchema, StructType, Transform,
     Type, UnboundPartitionSpec,
 };
 use stevedore_common::schema::FIELD_ID;
-use stevedore_proto::v1::relation;
+use stevedore_proto::v1::{QuerySpec, relation};
 
 use crate::query::test_support::{Fixture, TestTable, column};
 
@@ -379,4 +380,22 @@ async fn numbered_rows_have_the_same_numbers_whatever_is_read_of_them() {
 
 fn ints_as_texts(count: usize) -> ArrayRef {
     Arc::new(StringArray::from_iter_values((0..count).map(|n| n.to_string())))
+}
+
+#[tokio::test]
+async fn progress_goes_by_the_files_that_are_read() {
+    let fixture = Fixture::new();
+    let mut table = TestTable::create(&fixture, "counted", vec![column("a", "INT")]);
+    for a in 0..3 {
+        table.add(vec![(1, "a", ints(&[a]))], vec![(1, Datum::int(a), Datum::int(a))]).await;
+    }
+    let relations = vec![fixture.table("t", &table.commit().await)];
+    for (sql, fraction) in [("SELECT a FROM t WHERE a > 0", Some(1.0)), ("SELECT a FROM t WHERE a > 2", None)]
+    {
+        let spec = QuerySpec { sql: sql.into(), relations: relations.clone(), ..QuerySpec::default() };
+        let progress = Arc::default();
+        let planned = fixture.engine.plan(&spec).await.unwrap().counted_in(&progress);
+        fixture.engine.execute(planned).await.unwrap().try_collect::<Vec<_>>().await.unwrap();
+        assert_eq!(progress.fraction(), fraction, "{sql}");
+    }
 }

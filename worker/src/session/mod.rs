@@ -256,6 +256,7 @@ impl Session {
                 rows: counters.rows.load(Ordering::Relaxed),
                 bytes: counters.bytes.load(Ordering::Relaxed),
                 errors: counters.errors.load(Ordering::Relaxed),
+                scanned: counters.scanned.fraction(),
             };
             // Lost without harm.
             let _ = outgoing.try_send(message_of(ToCoordinator::Progress(progress)));

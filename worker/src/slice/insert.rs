@@ -32,7 +32,7 @@ impl SliceRunner {
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
     ) -> Result<(), SliceFailure> {
-        let mut planned = self.engine.plan(query).await?;
+        let mut planned = self.engine.plan(query).await?.counted_in(&counters.scanned);
         let rows_of = "the query";
         let insert =
             Insert::compile(&self.engine, &query.settings, target, table, planned.schema(), rows_of)?;

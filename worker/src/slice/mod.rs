@@ -54,6 +54,7 @@ use crate::condition::{Condition, WorkFolder};
 use crate::flight_token::FlightToken;
 use crate::inbox::Inbox;
 use crate::query::QueryEngine;
+use crate::query::ScanProgress;
 use crate::query::stage_scan::StageReader;
 use crate::read::WorkerResources;
 use crate::storage_access::storage_spec;
@@ -71,6 +72,8 @@ pub struct SliceCounters {
     pub bytes: AtomicU64,
     /// Rejected rows, tolerated ones too.
     pub errors: AtomicU64,
+    /// Of the query whose rows are inserted or unloaded.
+    pub scanned: Arc<ScanProgress>,
 }
 
 impl SliceCounters {
@@ -261,7 +264,15 @@ impl SliceRunner {
             SliceCounters::add(&counters.rows, rows);
             SliceCounters::add(&counters.bytes, bytes);
         };
-        let unloading = unload::run(&self.engine, &self.stores, &self.resources, attempt, source, progress);
+        let unloading = unload::run(
+            &self.engine,
+            &self.stores,
+            &self.resources,
+            attempt,
+            source,
+            &counters.scanned,
+            progress,
+        );
         let unloaded = tokio::select! {
             biased;
             () = cancel.cancelled() => return Err(Error::cancelled("the slice was cancelled").into()),

@@ -60,6 +60,7 @@ impl SliceRunner {
         if !left.deletes.is_empty() {
             return Ok(planned);
         }
+        left.data.iter().for_each(|file| counters.scanned.plan(file.entry.file_size_in_bytes()));
         for file in std::mem::take(&mut left.data) {
             let data_file = file.entry.data_file();
             let groups = groups_of(&scan, data_file, &columns, &layout).await?;
@@ -71,11 +72,14 @@ impl SliceRunner {
             };
             let reads: Vec<_> = groups.into_iter().map(|group| read(&scan, data_file, group)).collect();
             let mut groups = futures::stream::iter(reads).buffered(GROUPS_AHEAD);
+            let mut cursor = counters.scanned.begin(0..data_file.file_size_in_bytes());
             while let Some(group) = groups.try_next().await? {
+                cursor.advance_by(group.input_bytes);
                 SliceCounters::add(&counters.rows, group.rows);
                 sink.write_stored(group).await?;
             }
         }
+        left.data.iter().for_each(|file| counters.scanned.unplan(file.entry.file_size_in_bytes()));
         planned.reading(scan.table.with_files(left))
     }
 }

@@ -32,6 +32,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::query::QueryEngine;
+use crate::query::ScanProgress;
 use crate::query::functions;
 use crate::read::WorkerResources;
 use crate::storage_access::storage_spec;
@@ -113,6 +114,7 @@ pub(crate) async fn run(
     resources: &WorkerResources,
     attempt: AttemptKey,
     source: &UnloadSource,
+    scanned: &Arc<ScanProgress>,
     progress: impl Fn(u64, u64),
 ) -> Result<Unloaded> {
     let missing = |what: &str| Error::internal(format!("an unload came without {what}"));
@@ -120,7 +122,7 @@ pub(crate) async fn run(
     let store = stores.get(&storage_spec(source.storage.as_ref().ok_or_else(|| missing("its store"))?)?)?;
     let format: FileFormat = serde_json::from_str(&source.file_format)
         .map_err(|e| Error::internal(format!("the file format of an unload is not readable: {e}")))?;
-    let planned = engine.plan(query).await?;
+    let planned = engine.plan(query).await?.counted_in(scanned);
     let columns = planned.schema().fields().len() - usize::from(source.partitioned);
     let target = Arc::new(Target {
         store,

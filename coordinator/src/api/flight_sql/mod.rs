@@ -252,6 +252,9 @@ fn command_of(descriptor: &FlightDescriptor) -> std::result::Result<Command, Sta
 /// What a client sends that redeems the ticket of each statement: nothing runs before, so that it knows the id of a job
 /// while it runs.
 pub const DEFERRED: &str = "x-stevedore-deferred";
+
+/// The action that takes the `FlightInfo` of a running query and answers its `stevedore.v1.Progress`.
+pub const GET_QUERY_PROGRESS: &str = "GetQueryProgress";
 /// What marks a call whose client did not name a session.
 const GIVEN_SESSION: &str = "x-stevedore-given-session";
 

@@ -29,6 +29,7 @@ use stevedore_common::{Error, Result as StevedoreResult};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::GET_QUERY_PROGRESS;
 use super::extensions::{
     CANCEL_FLIGHT_INFO, CLOSE_SESSION, CloseSessionResult, GET_SESSION_OPTIONS, GetSessionOptionsResult,
     OptionValue, SET_SESSION_OPTIONS, SessionOptionValue, SetSessionOptionError, SetSessionOptionsRequest,
@@ -104,13 +105,16 @@ impl FlightSql {
         Ok(Response::new(encode(execution.schema, execution.batches)))
     }
 
-    async fn cancel_info(&self, info: &FlightInfo, caller: &Caller) -> Result<CancelStatus> {
+    /// The statement that a client was given this answer for; `None`: it was for something else.
+    fn handle_in(&self, info: &FlightInfo, caller: &Caller) -> Result<Option<StatementHandle>> {
         let ticket = info.endpoint.first().and_then(|endpoint| endpoint.ticket.as_ref());
         let descriptor = FlightDescriptor::new_cmd(ticket.map(|t| t.ticket.clone()).unwrap_or_default());
-        let Command::TicketStatementQuery(ticket) = command_of(&descriptor)? else {
-            return Ok(CancelStatus::NotCancellable);
-        };
-        let handle = ok_or_status(self.returned(&ticket.statement_handle, caller))?;
+        let Command::TicketStatementQuery(ticket) = command_of(&descriptor)? else { return Ok(None) };
+        ok_or_status(self.returned(&ticket.statement_handle, caller)).map(Some)
+    }
+
+    async fn cancel_info(&self, info: &FlightInfo, caller: &Caller) -> Result<CancelStatus> {
+        let Some(handle) = self.handle_in(info, caller)? else { return Ok(CancelStatus::NotCancellable) };
         let cancelled = ok_or_status(self.engine.cancel(handle.id, &handle.who).await)?;
         Ok(if cancelled { CancelStatus::Cancelled } else { CancelStatus::NotCancellable })
     }
@@ -580,6 +584,7 @@ impl FlightSqlService for FlightSql {
             action(SET_SESSION_OPTIONS, "Sets options of the session."),
             action(GET_SESSION_OPTIONS, "Reads the options of the session."),
             action(CLOSE_SESSION, "Closes the session."),
+            action(GET_QUERY_PROGRESS, "Says how far a query is, by its FlightInfo."),
         ])
     }
 
@@ -597,6 +602,13 @@ impl FlightSqlService for FlightSql {
                     .ok_or_else(|| status_of(Error::invalid("CancelFlightInfo needs the FlightInfo")))?;
                 CancelFlightInfoResult { status: self.cancel_info(&info, &session.caller).await? as i32 }
                     .encode_to_vec()
+            }
+            GET_QUERY_PROGRESS => {
+                let handle = self.handle_in(&unpack(&action.body)?, &session.caller)?;
+                let handle = handle.ok_or_else(|| {
+                    status_of(Error::invalid("GetQueryProgress needs the FlightInfo of a query"))
+                })?;
+                ok_or_status(self.engine.query_progress(&handle).await)?.encode_to_vec()
             }
             SET_SESSION_OPTIONS => self.set_options(&session, unpack(&action.body)?).await.encode_to_vec(),
             GET_SESSION_OPTIONS => {

@@ -122,12 +122,18 @@ impl Engine {
         let token = CancellationToken::new();
         let running = Running { queries: self.running.clone(), key: Uuid::now_v7() };
         let started = std::time::Instant::now();
-        let query = RunningQuery { handle: Arc::new(handle.clone()), started, token: token.clone() };
+        let progress = Arc::default();
+        let query = RunningQuery {
+            handle: Arc::new(handle.clone()),
+            started,
+            token: token.clone(),
+            progress: Arc::clone(&progress),
+        };
         // Before the worker is asked: an aggregate does nearly all its work before its first batch.
         self.running.insert(running.key, query);
         let (schema, batches) = tokio::select! {
             () = token.cancelled() => return Err(cancelled()),
-            answer = self.workers.run(&group, spec) => answer?,
+            answer = self.workers.run_noting(&group, spec, &progress) => answer?,
         };
         let batches = until_cancelled(batches, token, running);
         Ok(Execution { schema, batches, affected: None, session_change: None })
@@ -144,6 +150,13 @@ impl Engine {
             }
         }
         Ok(seen)
+    }
+
+    /// How far a query is that runs here. Nothing is known of one that does not, or that its asker may not see.
+    pub(crate) async fn query_progress(&self, handle: &StatementHandle) -> Result<v1::Progress> {
+        let seen = self.seen_queries(&self.rights(&handle.who).await?)?;
+        let query = seen.iter().find(|query| query.handle.id == handle.id);
+        Ok(query.map(|query| *query.progress.lock()).unwrap_or_default())
     }
 
     /// The columns that a query gives.

@@ -169,6 +169,7 @@ impl Engine {
             check: None,
             portion: None,
             started_on_ms: 0,
+            tell_progress: true,
         })
     }
 }

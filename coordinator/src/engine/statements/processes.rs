@@ -11,6 +11,7 @@ use crate::engine::jobs::recorded_text;
 use crate::engine::listing::jobs::{seen_job, user_value};
 use crate::engine::listing::like::Like;
 use crate::engine::session::handle::StatementHandle;
+use crate::progress::percent;
 use crate::results::Value;
 
 impl Engine {
@@ -43,7 +44,7 @@ impl Engine {
                     user_value(query.handle.asked_by.as_ref()),
                     query.handle.group()?.to_string().into(),
                     "running".into(),
-                    Value::Null,
+                    query.progress.lock().fraction.map(percent).into(),
                     (query.started.elapsed().as_millis() as u64).into(),
                     statement.into(),
                 ]);
