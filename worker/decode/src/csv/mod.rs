@@ -10,6 +10,7 @@ pub(crate) mod cells;
 pub(crate) mod dialect;
 pub mod header;
 pub(crate) mod records;
+mod separators;
 pub(crate) mod tokens;
 
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,13 +1,14 @@
 //! Where the fields of many records end.
 //!
-//! 64 bytes at a time: masks of delimiters, record ends and quotes; a prefix xor over the quotes tells
-//! what is inside them. That is right as long as every quote that opens stands where a field begins; the
-//! masks show where that is not so, and such a record is walked by [`Dialect::walk`] instead, as are all
-//! records of formats with delimiters of several bytes. Offsets go into one array, a row of it a record,
-//! so that a column is read with a stride.
+//! 64 bytes at a time, by the masks of [`super::separators`]. A record with unusual quoting is walked by [`Dialect::walk`]
+//! instead, as are all records of formats with delimiters of several bytes. Offsets go into one array, a row of it a
+//! record, so that a column is read with a stride.
 
-use super::dialect::{CarriageReturn, Dialect, Ending};
-use crate::bits::{chunk_at, escaped, prefix_xor};
+use super::dialect::{Dialect, Ending};
+use super::separators::{Masks, Separators};
+
+/// After a run of records that was not even, so many are not expected to be.
+const UNEVEN_RUNS: u8 = 8;
 
 /// The end of a field that the record does not have.
 pub(crate) const MISSING: u32 = u32::MAX;
@@ -78,6 +79,10 @@ impl FieldCount {
 pub(crate) struct Tokens {
     /// For each record: its start minus the delimiter's length, then the end of each field.
     offsets: Vec<u32>,
+    /// From record to record. In an even run they overlap: a line end is the start of the next record too.
+    stride: usize,
+    /// In an even run, 1 if a carriage return stands between each last field and its offset.
+    returns: u32,
     width: usize,
     expected: Option<FieldCount>,
     /// The physical line of each record.
@@ -93,6 +98,8 @@ impl Tokens {
     pub(crate) fn new(width: usize, expected: Option<FieldCount>, rows: usize) -> Self {
         Self {
             offsets: vec![0; (width + 1) * (rows + 1) + 64],
+            stride: width + 1,
+            returns: 0,
             width,
             expected,
             lines: Vec::with_capacity(rows),
@@ -115,8 +122,14 @@ impl Tokens {
     /// The same for the fields at a position, by row.
     #[inline(always)]
     pub(crate) fn column(&self, position: usize, delimiter: usize) -> impl Fn(usize) -> (usize, u32) {
-        let (offsets, stride) = (&self.offsets[position..], self.width + 1);
-        move |row| (offsets[row * stride].wrapping_add(delimiter as u32) as usize, offsets[row * stride + 1])
+        let (offsets, stride) = (&self.offsets[position..], self.stride);
+        let before_end = if position + 1 == self.width { self.returns } else { 0 };
+        move |row| {
+            (
+                offsets[row * stride].wrapping_add(delimiter as u32) as usize,
+                offsets[row * stride + 1] - before_end,
+            )
+        }
     }
 
     /// Writes where the bits of a chunk at `base` are, from `at` on, and says how many they are. Eight at a time, whether
@@ -139,7 +152,7 @@ impl Tokens {
     fn clear(&mut self) {
         self.lines.clear();
         self.problems.clear();
-        self.some_escapes = false;
+        (self.some_escapes, self.stride, self.returns) = (false, self.width + 1, 0);
     }
 
     #[inline(always)]
@@ -172,13 +185,15 @@ pub(crate) struct Tokeniser<'a> {
     at: usize,
     line: u64,
     has_several_fields: bool,
+    /// Runs until [`Tokeniser::even`] is tried again.
+    uneven_runs: u8,
 }
 
 impl<'a> Tokeniser<'a> {
     /// Begins at the start of `bytes`, which is a record's start in physical line `line`. Where records have several
     /// fields, a line of white space is as blank as one without any.
     pub(crate) fn new(dialect: &'a Dialect, bytes: &'a [u8], line: u64, has_several_fields: bool) -> Self {
-        Self { dialect, bytes, at: 0, line, has_several_fields }
+        Self { dialect, bytes, at: 0, line, has_several_fields, uneven_runs: 0 }
     }
 
     /// Whether a record of this one field is none.
@@ -201,12 +216,15 @@ impl<'a> Tokeniser<'a> {
     /// Replaces `tokens` by the next records, `rows` at most; none at the end of the block.
     pub(crate) fn fill(&mut self, tokens: &mut Tokens, rows: usize) {
         tokens.clear();
+        if self.fill_even(tokens, rows) {
+            return;
+        }
         while tokens.rows() < rows && self.at < self.bytes.len() {
             let unusual = match (self.dialect.delimiter.len(), self.dialect.quote) {
-                (1, Some(quote)) => self.many::<true, false>(tokens, rows, quote),
-                (1, None) if self.dialect.backslash => self.many::<false, true>(tokens, rows, 0),
+                (1, Some(_)) => self.many::<true, false>(tokens, rows),
+                (1, None) if self.dialect.backslash => self.many::<false, true>(tokens, rows),
                 // Lines of one field.
-                (1, None) => self.many::<false, false>(tokens, rows, 0),
+                (1, None) => self.many::<false, false>(tokens, rows),
                 _ => true,
             };
             if unusual {
@@ -215,19 +233,67 @@ impl<'a> Tokeniser<'a> {
         }
     }
 
+    /// Says whether the next records were an even run, and so taken.
+    fn fill_even(&mut self, tokens: &mut Tokens, rows: usize) -> bool {
+        let dialect = self.dialect;
+        let takes_all =
+            tokens.width > 1 && tokens.expected.is_none_or(|expected| expected.fields == tokens.width);
+        if self.uneven_runs > 0 || !takes_all || !dialect.comment.is_empty() {
+            self.uneven_runs = self.uneven_runs.saturating_sub(1);
+            return false;
+        }
+        let is_even = match (dialect.delimiter.len(), dialect.quote) {
+            (1, Some(_)) => self.even::<true, false>(tokens, rows),
+            (1, None) if dialect.backslash => self.even::<false, true>(tokens, rows),
+            _ => false,
+        };
+        self.uneven_runs = if is_even { 0 } else { UNEVEN_RUNS };
+        is_even
+    }
+
+    /// Takes `rows` records, or the rest of the block, if each is one line with exactly the wanted fields and all lines end
+    /// alike; else none. Separators are written down first and checked afterwards, so no branch depends on where lines end.
+    #[inline(never)]
+    fn even<const QUOTES: bool, const BACKSLASH: bool>(&mut self, tokens: &mut Tokens, rows: usize) -> bool {
+        let (dialect, bytes, width) = (self.dialect, self.bytes, tokens.width);
+        let mut separators = Separators::<QUOTES, BACKSLASH>::new(dialect);
+        let (mut base, mut fields, mut lines) = (self.at, 0, 0);
+        let first = tokens.begin(base, 1);
+        while fields < rows * width && base < bytes.len() {
+            let masks = separators.next(dialect, bytes, base, &mut tokens.some_escapes);
+            if masks.is_unusual || masks.ends != masks.line_ends {
+                return false;
+            }
+            fields += tokens.write_ends(first + fields, base, masks.delimiters | masks.ends);
+            lines += masks.ends.count_ones() as usize;
+            base += 64;
+        }
+        if lines == 0 || lines != fields / width {
+            return false;
+        }
+        // If each of these ends a line, no other separator does.
+        let mut endings = tokens.offsets[first..first + fields].chunks_exact(width).map(|ends| {
+            let (start, end) = (ends[width - 2] as usize + 1, ends[width - 1] as usize);
+            (bytes[end] == dialect.record_end).then(|| end - dialect.field_end(bytes, start, end))
+        });
+        let Some(Some(returns)) = endings.next() else { return false };
+        let taken = lines.min(rows);
+        let next = tokens.offsets[taken * width].wrapping_add(1) as usize;
+        if !endings.all(|ending| ending == Some(returns)) || taken < rows && next < bytes.len() {
+            return false;
+        }
+        (tokens.stride, tokens.returns) = (width, returns as u32);
+        tokens.lines.extend(self.line..self.line + taken as u64);
+        (self.at, self.line) = (next, self.line + taken as u64);
+        true
+    }
+
     /// Takes records until there are `rows` (false), the block ends (false), or one needs
     /// [`Tokeniser::one`] (true).
     #[inline(always)]
-    fn many<const QUOTES: bool, const BACKSLASH: bool>(
-        &mut self,
-        tokens: &mut Tokens,
-        rows: usize,
-        quote: u8,
-    ) -> bool {
+    fn many<const QUOTES: bool, const BACKSLASH: bool>(&mut self, tokens: &mut Tokens, rows: usize) -> bool {
         let dialect = self.dialect;
         let bytes = self.bytes;
-        let (delimiter, record_end) = (dialect.delimiter[0], dialect.record_end);
-        let required = dialect.carriage_return == CarriageReturn::Required;
         let width = tokens.width;
         if dialect.is_comment(&bytes[self.at..]) {
             return true;
@@ -240,60 +306,11 @@ impl<'a> Tokeniser<'a> {
         let mut fields = 0;
         let mut line = self.line;
 
-        // What the chunk before says about its successor's first byte.
-        let (mut in_quotes, mut after_separator, mut after_quote, mut after_return) =
-            (0u64, 1u64, 0u64, 0u64);
-        let mut after_closing = 0u64;
-        let mut after_backslash = false;
+        let mut separators = Separators::<QUOTES, BACKSLASH>::new(dialect);
         let mut base = self.at;
         while base < bytes.len() {
-            let (chunk, valid) = chunk_at(bytes, base);
-            let mut delimiters = if QUOTES || BACKSLASH { chunk.eq(delimiter) & valid } else { 0 };
-            let mut line_ends = chunk.eq(record_end) & valid;
-            let mut ends = line_ends;
-            if required {
-                let returns = chunk.eq(b'\r') & valid;
-                ends &= returns << 1 | after_return;
-                after_return = returns >> 63;
-            }
-            if BACKSLASH {
-                let backslashes = chunk.eq(b'\\') & valid;
-                tokens.some_escapes |= backslashes != 0;
-                let escaped = escaped(backslashes, &mut after_backslash);
-                delimiters &= !escaped;
-                ends &= !escaped;
-            }
-            let mut unusual = 0;
-            if QUOTES {
-                let quotes = chunk.eq(quote) & valid;
-                let separators = delimiters | ends;
-                if quotes | in_quotes | after_closing != 0 {
-                    let inside = prefix_xor(quotes) ^ in_quotes;
-                    unusual =
-                        quotes & inside & !(separators << 1 | after_separator | quotes << 1 | after_quote);
-                    let closing = quotes & !inside;
-                    let mut behind = (closing << 1 | after_closing) & !(separators | quotes) & valid;
-                    after_closing = closing >> 63;
-                    if behind != 0 && dialect.carriage_return != CarriageReturn::None {
-                        let next_ends = u64::from(bytes.get(base + 64) == Some(&record_end)) << 63;
-                        behind &= !(chunk.eq(b'\r') & (line_ends >> 1 | next_ends));
-                    }
-                    unusual |= behind;
-                    if let Some(escape) = dialect.escape {
-                        unusual |= chunk.eq(escape) & valid & inside;
-                    }
-                    delimiters &= !inside;
-                    ends &= !inside;
-                    in_quotes = (inside >> 63).wrapping_neg();
-                }
-                after_separator = separators >> 63;
-                after_quote = quotes >> 63;
-                if unusual != 0 {
-                    let before = (unusual & unusual.wrapping_neg()) - 1;
-                    delimiters &= before;
-                    line_ends &= before;
-                }
-            }
+            let Masks { mut delimiters, mut line_ends, ends, is_unusual } =
+                separators.next(dialect, bytes, base, &mut tokens.some_escapes);
             while delimiters | line_ends != 0 {
                 // The next line end, and the delimiters before it: all, where there is none.
                 let bit = line_ends & line_ends.wrapping_neg();
@@ -335,7 +352,7 @@ impl<'a> Tokeniser<'a> {
                 }
                 slot = tokens.begin(record_start, 1);
             }
-            if unusual != 0 {
+            if is_unusual {
                 self.at = record_start;
                 self.line = record_line;
                 return true;
@@ -382,6 +399,7 @@ impl<'a> Tokeniser<'a> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::csv::dialect::CarriageReturn;
     use proptest::prelude::*;
     use stevedore_common::file_format::{FileFormat, FormatKind};
 
@@ -394,8 +412,18 @@ mod tests {
         several: bool,
         walk: bool,
     ) -> (Rows, Vec<(usize, Problem)>) {
-        let width = 4;
-        let mut tokens = Tokens::new(width, Some(FieldCount::exactly(2)), rows);
+        tokens_of(Tokens::new(4, Some(FieldCount::exactly(2)), rows), dialect, bytes, rows, several, walk)
+    }
+
+    fn tokens_of(
+        mut tokens: Tokens,
+        dialect: &Dialect,
+        bytes: &[u8],
+        rows: usize,
+        several: bool,
+        walk: bool,
+    ) -> (Rows, Vec<(usize, Problem)>) {
+        let width = tokens.width;
         let mut tokeniser = Tokeniser::new(dialect, bytes, 1, several);
         let (mut all, mut problems) = (Vec::new(), Vec::new());
         loop {
@@ -410,6 +438,7 @@ mod tests {
             if tokens.rows() == 0 {
                 return (all, problems);
             }
+            assert!(tokens.rows() == rows || tokeniser.at == bytes.len());
             problems.extend(tokens.problems.iter().map(|(row, problem)| (row + all.len(), *problem)));
             for row in 0..tokens.rows() {
                 // The start of a field after a missing one means nothing.
@@ -463,7 +492,43 @@ mod tests {
         );
     }
 
+    #[test]
+    fn only_lines_that_are_alike_are_an_even_run() {
+        let is_even = |text: &str| {
+            Tokeniser::new(&csv(|_| ()), text.as_bytes(), 1, true).fill_even(&mut Tokens::new(2, None, 9), 9)
+        };
+        assert_eq!(["a,b\n,\n", "a,\"b,\"\"\"\r\n,\r\n"].map(is_even), [true; 2]);
+        let uneven = ["a,b\r\nc,d\n", "a\nb,c,d\n", "a\nb\n", "a,\"\n\"\n", "a,b\nc,d", "a,5\"\n", "a,b\n\n"];
+        assert_eq!(uneven.map(is_even), [false; 7]);
+    }
+
     proptest! {
+        #[test]
+        fn even_runs_and_walking_agree(
+            fields in proptest::collection::vec(proptest::sample::select(vec![
+                "", "a", " ", "longer text without any", "\"q\"\"r\"", "\\N", "\"\\,\"",
+            ]), 0..200),
+            flaws in proptest::collection::vec(
+                (any::<proptest::sample::Index>(), proptest::sample::select(vec![",", "\n", "\r", "\r\n", "\"", "\\"])), 0..3,
+            ),
+            width in 2usize..6, rows in 1usize..20, tsv: bool, crlf: bool,
+            carriage_return in proptest::sample::select(vec![CarriageReturn::None, CarriageReturn::Optional, CarriageReturn::Required]),
+        ) {
+            let mut text: String = fields.chunks(width).map(|row| row.join(",") + if crlf { "\r\n" } else { "\n" }).collect();
+            for (place, flaw) in flaws {
+                text.insert_str(place.index(text.len() + 1), flaw);
+            }
+            let mut format = FileFormat::defaults(if tsv { FormatKind::Tsv } else { FormatKind::Csv });
+            format.field_delimiter = ",".into();
+            let mut dialect = Dialect::new(&format);
+            dialect.carriage_return = carriage_return;
+            let [by_masks, walked] = [false, true].map(|walk| {
+                let room = Tokens::new(width, Some(FieldCount::or_open_end(width)), rows);
+                tokens_of(room, &dialect, text.as_bytes(), rows, true, walk)
+            });
+            prop_assert_eq!(by_masks, walked);
+        }
+
         #[test]
         fn masks_and_walking_agree(
             pieces in proptest::collection::vec(proptest::sample::select(vec![
