@@ -49,8 +49,21 @@ impl BufferPool {
 
     /// An empty buffer with room for `bytes`, which is the pool's if that would fill more than half of one.
     pub fn take(&self, bytes: usize) -> PooledBuffer {
+        let mut buffer = self.take_or(bytes, Vec::with_capacity);
+        buffer.bytes.clear();
+        buffer
+    }
+
+    /// The same with a length of `bytes`, all of which must be overwritten: they may be those of its last use.
+    pub(crate) fn take_to_overwrite(&self, bytes: usize) -> PooledBuffer {
+        let mut buffer = self.take_or(bytes, |size| vec![0; size]);
+        buffer.bytes.resize(bytes, 0);
+        buffer
+    }
+
+    fn take_or(&self, bytes: usize, new: fn(usize) -> Vec<u8>) -> PooledBuffer {
         let Some((shelf, size)) = self.0.shelf_of(bytes) else {
-            return PooledBuffer { bytes: Vec::with_capacity(bytes), home: None };
+            return PooledBuffer { bytes: new(bytes), home: None };
         };
         let mut free = self.0.free.lock();
         let kept = free.buffers.get_mut(shelf).and_then(Vec::pop);
@@ -59,7 +72,7 @@ impl BufferPool {
         }
         drop(free);
         let home = Some((self.clone(), shelf));
-        PooledBuffer { bytes: kept.unwrap_or_else(|| Vec::with_capacity(size)), home }
+        PooledBuffer { bytes: kept.unwrap_or_else(|| new(size)), home }
     }
 }
 
@@ -75,12 +88,11 @@ impl Shelves {
         self.smallest.checked_shl(u32::try_from(shelf).ok()?)
     }
 
-    fn put_back(&self, shelf: usize, mut buffer: Vec<u8>) {
+    fn put_back(&self, shelf: usize, buffer: Vec<u8>) {
         let Some(size) = self.size_of(shelf) else { return };
         let is_grown = buffer.capacity() >= 2 * size;
         let mut free = self.free.lock();
         if !is_grown && free.bytes + size <= self.kept_bytes {
-            buffer.clear();
             free.bytes += size;
             free.buffers[shelf].push(buffer);
         }

@@ -10,7 +10,7 @@ use std::fs::{File, Metadata, OpenOptions};
 use std::io::{ErrorKind as IoKind, Write as _};
 use std::ops::Range;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
@@ -18,8 +18,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use rustix::buffer::spare_capacity;
-use rustix::io::{pread, retry_on_intr};
+use rustix::fs::{Mode, OFlags, open, openat};
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
@@ -111,15 +110,52 @@ impl FsBackend {
             return Err(Error::invalid(format!("'/{path}' is not a regular file")));
         }
         let file = File::open(&real).map_err(|e| explain(e, &path))?;
-        // A folder may have become a link between the check and the opening.
-        if let Ok(opened) = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
-            && !self.allowed(&opened)
-        {
+        if !self.is_within_roots(&file) {
             return Err(self.refused(&path));
         }
         check_version(&file, &path, &version)?;
         Ok(FsFile { file: Arc::new(file), path, version })
     }
+
+    /// A folder may have become a link between the check of a path and its opening.
+    fn is_within_roots(&self, file: &File) -> bool {
+        let opened = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()));
+        opened.ok().is_none_or(|opened| self.allowed(&opened))
+    }
+
+    fn open_folder(&self, path: &str) -> Option<File> {
+        let folder =
+            open(self.resolve(path).ok()?, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()).ok()?;
+        Some(File::from(folder)).filter(|folder| self.is_within_roots(folder))
+    }
+
+    /// Reads whole files. Resolving a path costs more than reading a small file, so neighbours share that of their folder.
+    fn read_whole(&self, files: &[(String, FileVersion)]) -> Vec<Result<Bytes>> {
+        let mut last: Option<(&str, Option<File>)> = None;
+        let mut read = Vec::with_capacity(files.len());
+        for (path, version) in files {
+            let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
+            last.take_if(|(last, _)| *last != folder);
+            let (_, opened) = last.get_or_insert_with(|| (folder, self.open_folder(folder)));
+            read.push(match opened.as_ref().and_then(|folder| read_in(folder, name, version)) {
+                Some(bytes) => Ok(bytes),
+                // This way follows links, and says what is wrong.
+                None => self
+                    .open_now(path.clone(), version.clone())
+                    .and_then(|file| file.read_now(0..version.size)),
+            });
+        }
+        read
+    }
+}
+
+/// A version of a regular file that lies in the folder itself.
+fn read_in(folder: &File, name: &str, version: &FileVersion) -> Option<Bytes> {
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let file = File::from(openat(folder, name, flags, Mode::empty()).ok()?);
+    let bytes = read_exact_at(&file, 0, usize::try_from(version.size).ok()?).ok()?;
+    let meta = file.metadata().ok()?;
+    (meta.is_file() && version_of(&meta).same_content(version)).then_some(bytes)
 }
 
 fn explain(e: std::io::Error, path: &str) -> Error {
@@ -205,11 +241,7 @@ impl Backend for FsBackend {
 
     async fn read_at_once(&self, files: Vec<(String, FileVersion)>) -> Option<Vec<Result<Bytes>>> {
         let this = self.clone();
-        let read = move |(path, version): (String, FileVersion)| {
-            let size = version.size;
-            this.open_now(path, version)?.read_now(0..size)
-        };
-        blocking(move || Ok(files.into_iter().map(read).collect())).await.ok()
+        blocking(move || Ok(this.read_whole(&files))).await.ok()
     }
 
     async fn put(&self, path: &str, bytes: Bytes, new: bool) -> Result<()> {
@@ -373,19 +405,9 @@ impl FsFile {
     }
 }
 
-/// Reads so many bytes, into memory that is not filled with zeros first.
 fn read_exact_at(file: &File, offset: u64, len: usize) -> std::io::Result<Bytes> {
-    let mut pooled = READ_BUFFERS.take(len);
-    let buffer = pooled.vec();
-    while buffer.len() < len {
-        let at = offset.saturating_add(buffer.len() as u64);
-        let read = retry_on_intr(|| pread(file, spare_capacity(buffer), at))?;
-        if read == 0 {
-            return Err(IoKind::UnexpectedEof.into());
-        }
-    }
-    // More may have been reserved, and read.
-    buffer.truncate(len);
+    let mut pooled = READ_BUFFERS.take_to_overwrite(len);
+    file.read_exact_at(pooled.vec(), offset)?;
     Ok(pooled.freeze())
 }
 

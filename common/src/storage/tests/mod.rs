@@ -111,6 +111,7 @@ async fn local_files_outside_the_allowed_roots_are_refused_also_through_links() 
         names(&store, &under(dir.path(), "in/"), ListOptions::default()).await.unwrap(),
         [under(dir.path(), "in/ok.csv")]
     );
+    let secret = fs_store(outside.path()).head(&under(outside.path(), "secret.csv")).await.unwrap().version;
     for path in [
         under(outside.path(), "secret.csv"),
         under(outside.path(), "absent.csv"),
@@ -119,6 +120,8 @@ async fn local_files_outside_the_allowed_roots_are_refused_also_through_links() 
         "etc/passwd".to_owned(),
     ] {
         assert_eq!(store.head(&path).await.unwrap_err().kind(), ErrorKind::PermissionDenied, "{path}");
+        let read = store.read_small(vec![(path.clone(), secret.clone())]).await.remove(0);
+        assert_eq!(read.unwrap_err().kind(), ErrorKind::PermissionDenied, "{path}");
     }
     let written = store.put(&under(dir.path(), "in/way_out/new.csv"), Bytes::from("x")).await;
     assert_eq!(written.unwrap_err().kind(), ErrorKind::PermissionDenied);
