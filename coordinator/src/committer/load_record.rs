@@ -5,7 +5,7 @@
 //! whoever has a version of the table has all that was loaded into it, as far back as records are kept.
 
 use std::fmt::Display;
-use std::io::{BufRead, BufReader, Cursor, Write};
+use std::io::{BufRead, BufReader, BufWriter, Cursor, Write};
 
 use bytes::Bytes;
 use iceberg::spec::TableMetadata;
@@ -87,7 +87,7 @@ fn is_zero(count: &u64) -> bool {
 }
 
 /// Lines on their way into a record.
-pub struct LineWriter(zstd::Encoder<'static, Vec<u8>>);
+pub struct LineWriter(BufWriter<zstd::Encoder<'static, Vec<u8>>>);
 
 impl LineWriter {
     /// Nothing yet.
@@ -95,7 +95,7 @@ impl LineWriter {
     /// # Errors
     /// Internal.
     pub fn new() -> Result<Self> {
-        Ok(Self(zstd::Encoder::new(Vec::new(), 0)?))
+        Ok(Self(BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?)))
     }
 
     /// Adds a line.
@@ -113,7 +113,7 @@ impl LineWriter {
     /// # Errors
     /// Internal.
     pub fn finish(self) -> Result<Bytes> {
-        Ok(self.0.finish()?.into())
+        Ok(self.0.into_inner().map_err(std::io::Error::from)?.finish()?.into())
     }
 }
 

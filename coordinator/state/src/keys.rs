@@ -258,8 +258,11 @@ pub(crate) fn file_parts(job: JobId, file: FileIndex) -> Key {
 pub(crate) fn file_part(job: JobId, file: FileIndex, part: u32) -> Key {
     file_parts(job, file).u32(part)
 }
+pub(crate) fn purged_files(job: JobId) -> Key {
+    job_details(job).u8(b'w')
+}
 pub(crate) fn purged_file(job: JobId, file: FileIndex) -> Key {
-    job_details(job).u8(b'w').u32(file.0)
+    purged_files(job).u32(file.0)
 }
 pub(crate) fn skipped_chunks(job: JobId) -> Key {
     job_details(job).u8(b'x')

@@ -17,7 +17,7 @@ use stevedore_common::{Error, Result};
 
 use super::backend::{KeyValue, Writes};
 
-const WAIT: Duration = Duration::from_millis(250);
+const WAIT: Duration = Duration::from_secs(1);
 /// The weight at which the writer takes what waits to the store itself; at half of it the thread is woken.
 const MOST_WEIGHT: usize = 8 << 20;
 /// What a key weighs beside its value: the store's time goes by keys rather than by bytes.
@@ -73,7 +73,7 @@ impl<S: KeyValue> Shared<S> {
         if waiting.weight <= kept {
             return Ok(());
         }
-        let (last, weight) = (waiting.batches, waiting.weight);
+        let last = waiting.batches;
         let values = waiting.values.iter();
         let writes =
             values.map(|(key, (_, value))| (key.to_vec(), value.as_deref().map(<[u8]>::to_vec))).collect();
@@ -81,9 +81,13 @@ impl<S: KeyValue> Shared<S> {
         self.store.apply(writes).inspect_err(|error| self.waiting.write().failure = Some(error.clone()))?;
         let mut waiting = self.waiting.write();
         waiting.values.retain(|_, (batch, _)| *batch > last);
-        waiting.weight -= weight;
+        waiting.weight = waiting.values.values().map(|(_, value)| weight_of(value.as_deref())).sum();
         Ok(())
     }
+}
+
+fn weight_of(value: Option<&[u8]>) -> usize {
+    KEY_WEIGHT + value.map_or(0, <[u8]>::len)
 }
 
 impl Waiting {
@@ -125,8 +129,10 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
         waiting.batches += 1;
         let batch = waiting.batches;
         for (key, value) in writes {
-            waiting.weight += KEY_WEIGHT + value.as_ref().map_or(0, Vec::len);
-            waiting.values.insert(key.into(), (batch, value.map(Bytes::from)));
+            waiting.weight += weight_of(value.as_deref());
+            if let Some((_, replaced)) = waiting.values.insert(key.into(), (batch, value.map(Bytes::from))) {
+                waiting.weight -= weight_of(replaced.as_deref());
+            }
         }
         let weight = waiting.weight;
         drop(waiting);

@@ -189,7 +189,8 @@ pub fn file_statuses(
     after: Option<FileIndex>,
     limit: usize,
 ) -> Result<Vec<FileStatus>> {
-    let mut slices = SliceLookup { view, job, known: BTreeMap::new() };
+    let may_have_purged = !view.scan(&keys::purged_files(job.id), None, 1)?.is_empty();
+    let mut slices = SliceLookup { view, job, known: BTreeMap::new(), may_have_purged };
     job_files(view, job.id, after, limit)?
         .into_iter()
         .map(|(index, file)| slices.status(index, file))
@@ -203,7 +204,7 @@ pub(crate) fn committed_file_status(
     index: FileIndex,
 ) -> Result<Option<FileStatus>> {
     let Some(file) = job_file(view, job.id, index)? else { return Ok(None) };
-    SliceLookup { view, job, known: BTreeMap::new() }.status(index, file).map(Some)
+    SliceLookup { view, job, known: BTreeMap::new(), may_have_purged: true }.status(index, file).map(Some)
 }
 
 /// Looks up whether a part's report counts, each slice once.
@@ -211,6 +212,7 @@ struct SliceLookup<'a> {
     view: &'a dyn ReadView,
     job: &'a Job,
     known: BTreeMap<SliceIndex, Option<Slice>>,
+    may_have_purged: bool,
 }
 
 impl SliceLookup<'_> {
@@ -232,9 +234,12 @@ impl SliceLookup<'_> {
 
     fn status(&mut self, index: FileIndex, file: JobFile) -> Result<FileStatus> {
         let mut merged = Merged::default();
-        let prefix = keys::file_parts(self.job.id, index);
-        for (key, value) in keys::scan_all(self.view, &prefix)? {
-            let part: FilePart = keys::decode(&key, &value)?;
+        // Most files have one part, and a scan costs several times as much as reading a key.
+        let parts = match keys::read::<FilePart>(self.view, &keys::file_part(self.job.id, index, 0))? {
+            Some(only) if only.parts == 1 => vec![only],
+            _ => keys::read_all(self.view, &keys::file_parts(self.job.id, index))?,
+        };
+        for part in parts {
             match &part.report {
                 Some(report) if report.outcome == FileOutcome::Failed || self.counts(&part)? => {
                     merged.add(report);
@@ -243,7 +248,7 @@ impl SliceLookup<'_> {
             }
         }
         // Only a committed job purges: spare the others the look.
-        let purge = match self.job.phase.is_committed() {
+        let purge = match self.may_have_purged && self.job.phase.is_committed() {
             true => keys::read(self.view, &keys::purged_file(self.job.id, index))?,
             false => None,
         };
