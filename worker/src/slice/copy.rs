@@ -227,10 +227,15 @@ impl Input {
         let by_element = spec.format.kind == FormatKind::Json;
         let at_a_time = cpu.threads() + 1;
         let consumer = Consumer { filter: transform.row_filter().cloned(), ..consumer };
-        let make_ready = move |FileRead { index, event }: FileRead| {
-            let index = first + index;
+        let passing = Arc::clone(&transform);
+        let pass = move |FileRead { index, event }: FileRead| {
+            let rows =
+                if let FileEvent::Batch(decoded) = &event { passing.as_decoded(decoded) } else { None };
+            (first + index, Ok(rows.map_or(Ready::Other(event), Ready::Rows)))
+        };
+        let make_ready = move |(index, event): (usize, Result<Ready>)| {
             let ready = match (event, names.get(index)) {
-                (FileEvent::Batch(decoded), Some(file)) => {
+                (Ok(Ready::Other(FileEvent::Batch(decoded))), Some(file)) => {
                     transform.apply(decoded, file).map(|mut loaded| {
                         if by_element {
                             loaded.errors.iter_mut().for_each(RowError::name_element);
@@ -238,7 +243,7 @@ impl Input {
                         Ready::Rows(loaded)
                     })
                 }
-                (event, _) => Ok(Ready::Other(event)),
+                (event, _) => event,
             };
             (index, ready)
         };
@@ -251,8 +256,14 @@ impl Input {
         .map(move |reads| {
             let (cpu, make_ready) = (cpu.clone(), make_ready.clone());
             let first = reads.first().map_or(0, |read| first + read.index);
-            let ready = move || reads.into_iter().map(make_ready).collect::<Vec<_>>();
-            async move { cpu.run(|| Ok(ready())).await.unwrap_or_else(|e| vec![(first, Err(e))]) }
+            let events: Vec<_> = reads.into_iter().map(&pass).collect();
+            async move {
+                if !events.iter().any(|(_, event)| matches!(event, Ok(Ready::Other(FileEvent::Batch(_))))) {
+                    return events;
+                }
+                let ready = cpu.run(move || Ok(events.into_iter().map(make_ready).collect()));
+                ready.await.unwrap_or_else(|e| vec![(first, Err(e))])
+            }
         })
         .buffered(at_a_time)
         .flat_map(futures::stream::iter)

@@ -80,7 +80,7 @@ impl SliceRunner {
             for piece in pieces(batch) {
                 let piece = self.resources.cpu.run(move || owned(&piece)).await?;
                 SliceCounters::add(&counters.bytes, piece.get_array_memory_size() as u64);
-                self.write_cast(&insert, piece, &mut first, sink, counters).await?;
+                self.take(self.cast(&insert, piece, &mut first).await?, sink, counters).await?;
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::SchemaRef;
-use futures::StreamExt;
+use futures::TryStreamExt;
 use stevedore_common::schema::{Column, TableSchema};
 use stevedore_common::{Error, Result};
 use stevedore_decode::cast::{CastContext, check_field};
@@ -40,29 +40,38 @@ impl SliceRunner {
         if let Some(sources) = insert.sources() {
             planned = self.pass_through(planned, &sources, table, sink, counters).await?;
         }
-        let mut rows = self.engine.execute(planned).await?;
         let mut first = 0;
-        while let Some(batch) = rows.next().await {
-            self.write_cast(&insert, batch?, &mut first, sink, counters).await?;
+        let rows = self.engine.execute(planned).await?.map_ok(|batch| self.cast(&insert, batch, &mut first));
+        let mut rows = rows.try_buffered(self.resources.cpu.threads() + 1);
+        while let Some(batch) = rows.try_next().await? {
+            self.take(batch, sink, counters).await?;
         }
         Ok(())
     }
 
-    /// Gives a batch to the sink as rows of its table. `first` is the number of its first row, then of the next one.
-    pub(super) async fn write_cast(
+    /// A batch as rows of its table. `first` is the number of its first row, then of the next one.
+    pub(super) fn cast(
         &self,
         insert: &Arc<Insert>,
         batch: RecordBatch,
         first: &mut u64,
+    ) -> impl Future<Output = Result<RecordBatch>> + use<> {
+        let (insert, before, cpu) = (insert.clone(), *first, self.resources.cpu.clone());
+        *first += batch.num_rows() as u64;
+        async move { cpu.run(move || insert.apply(&batch, before)).await }
+    }
+
+    /// Gives rows to the sink, and counts them.
+    pub(super) async fn take(
+        &self,
+        batch: RecordBatch,
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
     ) -> Result<()> {
-        let (insert, before) = (insert.clone(), *first);
-        *first += batch.num_rows() as u64;
-        let batch = self.resources.cpu.run(move || insert.apply(&batch, before)).await?;
-        let count = batch.num_rows() as u64;
-        sink.write(batch).await?;
-        SliceCounters::add(&counters.rows, count);
+        if batch.num_rows() > 0 {
+            SliceCounters::add(&counters.rows, batch.num_rows() as u64);
+            sink.write(batch).await?;
+        }
         Ok(())
     }
 }

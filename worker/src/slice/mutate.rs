@@ -218,19 +218,6 @@ impl SliceRunner {
         Ok(changes.finish())
     }
 
-    async fn take(
-        &self,
-        batch: RecordBatch,
-        sink: &mut dyn BatchSink,
-        counters: &SliceCounters,
-    ) -> Result<(), SliceFailure> {
-        if batch.num_rows() > 0 {
-            SliceCounters::add(&counters.rows, batch.num_rows() as u64);
-            sink.write(batch).await?;
-        }
-        Ok(())
-    }
-
     /// Writes the rows of the touched files that stay as they were.
     #[allow(clippy::too_many_arguments, reason = "what a slice works with, and what is found by then")]
     async fn copy_staying(

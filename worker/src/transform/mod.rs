@@ -183,20 +183,38 @@ impl Transform {
     /// Where each column of the table is a decoded column of its type or a default, and no row is dropped:
     /// which is which, so that row groups may be taken column by column.
     pub fn stored_target(transform: &Arc<Self>, layout: Arc<StoredLayout>) -> Option<StoredTarget> {
-        if transform.filter.is_some() || !transform.file_columns.is_empty() {
+        let columns = transform.decoded_columns()?;
+        let defaults = Arc::clone(transform) as Arc<dyn ColumnDefaults>;
+        Some(StoredTarget { layout, columns, defaults, least_rows: LEAST_ROWS })
+    }
+
+    /// For each column of the table the decoded one that it is, or none for its default; unless something is computed.
+    fn decoded_columns(&self) -> Option<Vec<Option<usize>>> {
+        if self.filter.is_some() || !self.file_columns.is_empty() {
             return None;
         }
-        let columns = transform.outputs.iter().map(|output| match &output.source {
+        let columns = self.outputs.iter().map(|output| match &output.source {
             OutputSource::Default => Some(None),
             OutputSource::Expression { expr, .. } => {
                 let column = expr.as_any().downcast_ref::<PhysicalColumn>()?.index();
-                let decoded = transform.spec.columns.get(column)?.ty.as_ref()?;
+                let decoded = self.spec.columns.get(column)?.ty.as_ref()?;
                 (*decoded == output.column.ty).then_some(Some(column))
             }
         });
-        let columns = columns.collect::<Option<_>>()?;
-        let defaults = Arc::clone(transform) as Arc<dyn ColumnDefaults>;
-        Some(StoredTarget { layout, columns, defaults, least_rows: LEAST_ROWS })
+        columns.collect()
+    }
+
+    /// The same as [`Transform::apply`] for rows that are good as they were decoded. Looks at no value.
+    pub(crate) fn as_decoded(&self, decoded: &DecodedBatch) -> Option<LoadedBatch> {
+        let is_good = decoded.errors.is_empty() && decoded.defaulted.iter().all(Option::is_none);
+        if !is_good || self.foreign_types.iter().any(Option::is_some) {
+            return None;
+        }
+        let columns =
+            self.decoded_columns()?.into_iter().map(|column| decoded.batch.columns().get(column?).cloned());
+        // This refuses NULL in a column that is NOT NULL.
+        let batch = RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Option<_>>()?).ok()?;
+        Some(LoadedBatch { batch, errors: Vec::new(), input_bytes: decoded.input_bytes })
     }
 
     /// Makes table rows of decoded ones. CPU work.
