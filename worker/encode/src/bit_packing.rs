@@ -1,5 +1,7 @@
 //! Parquet's ways to write small integers: bit-packed, and the hybrid of that with runs.
 
+use arrow::datatypes::ToByteSlice;
+
 /// Values that are packed together, and the shortest run.
 pub(crate) const GROUP: usize = 32;
 /// Groups under one header, which so has one byte.
@@ -15,22 +17,32 @@ pub(crate) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
 }
 
 /// Writes values that have no more than `width` bits, the first one in the lowest.
-#[inline]
 pub(crate) fn pack<T: Copy + Into<u64>>(values: &[T; GROUP], width: u32, out: &mut Vec<u8>) {
-    let (mut word, mut filled) = (0u64, 0);
-    for value in values {
-        let value: u64 = (*value).into();
-        word |= value << filled;
-        filled += width;
-        if filled >= 64 {
-            out.extend_from_slice(&word.to_le_bytes());
-            filled -= 64;
-            // In two steps, since it may be by all 64 bits.
-            word = value >> 1 >> (width - filled - 1);
-        }
+    let mut words = [0; GROUP];
+    // With a constant width the loop becomes shifts without a branch.
+    macro_rules! by_width {
+        ($($width:literal)*) => {
+            match width {
+                $($width => pack_words(values, $width, &mut words),)*
+                _ => pack_words(values, width, &mut words),
+            }
+        };
     }
-    if filled > 0 {
-        out.extend_from_slice(&(word as u32).to_le_bytes());
+    by_width!(
+        1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24
+        25 26 27 28 29 30 31 32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47 48
+    );
+    out.extend_from_slice(&words.to_byte_slice()[..GROUP * width as usize / 8]);
+}
+
+#[inline(always)]
+fn pack_words<T: Copy + Into<u64>>(values: &[T; GROUP], width: u32, words: &mut [u64; GROUP]) {
+    for (place, value) in values.iter().enumerate() {
+        let (value, bit): (u64, _) = ((*value).into(), place * width as usize);
+        words[bit / 64] |= value << (bit % 64);
+        if bit % 64 + width as usize > 64 {
+            words[bit / 64 + 1] = value >> (64 - bit % 64);
+        }
     }
 }
 

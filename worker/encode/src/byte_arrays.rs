@@ -6,7 +6,6 @@ use std::ops::Range;
 use arrow::array::{Array, AsArray, GenericByteArray};
 use arrow::datatypes::{ArrowNativeType, ByteArrayType, DataType};
 use foldhash::fast::RandomState;
-use hashbrown::HashTable;
 use parquet::basic::Encoding;
 use stevedore_decode::Padded;
 use stevedore_decode::parquet::{Extremes, Facts};
@@ -70,6 +69,7 @@ impl ByteArrays {
                 },
             );
         } else {
+            self.plain.reserve(offsets[rows.end].as_usize() - offsets[rows.start].as_usize() + 4 * taken);
             each_valid(
                 array,
                 rows,
@@ -119,7 +119,7 @@ impl Values for ByteArrays {
         self.indexes.clear();
         self.known_bytes = self.dictionary.plain.len();
         if self.known_bytes >= DICTIONARY_BYTES {
-            (self.indexed, self.dictionary.table) = (false, HashTable::new());
+            (self.indexed, self.dictionary.table) = (false, Table::default());
         }
         (Encoding::RLE_DICTIONARY, Content::Numbers)
     }
@@ -135,7 +135,11 @@ impl Values for ByteArrays {
 
     fn memory_bytes(&self) -> usize {
         let Dictionary { plain, table, .. } = &self.dictionary;
-        self.plain.capacity() + 4 * self.indexes.capacity() + plain.capacity() + table.allocation_size()
+        self.plain.capacity()
+            + 4 * self.indexes.capacity()
+            + plain.capacity()
+            + 4 * table.slots.len()
+            + size_of::<Entry>() * table.entries.capacity()
     }
 }
 
@@ -144,8 +148,39 @@ struct Dictionary {
     /// The entries as their page has them.
     plain: Vec<u8>,
     entries: usize,
-    table: HashTable<Entry>,
+    table: Table,
     hasher: RandomState,
+}
+
+/// Open addressing, and so sparse that the first slot is nearly always the right one.
+struct Table {
+    /// Places of entries, or [`FREE`]; a power of two of them.
+    slots: Vec<u32>,
+    entries: Vec<Entry>,
+}
+
+const FREE: u32 = u32::MAX;
+const LEAST_SLOTS_AN_ENTRY: usize = 6;
+
+impl Default for Table {
+    fn default() -> Self {
+        Self { slots: vec![FREE], entries: Vec::new() }
+    }
+}
+
+impl Table {
+    /// The first slot for a hash that is free, or whose entry is the wanted one.
+    #[inline(always)]
+    fn slot(&self, hash: u64, is_wanted: impl Fn(&Entry) -> bool) -> usize {
+        let mask = self.slots.len() - 1;
+        let mut slot = hash as usize & mask;
+        while let Some(entry) = self.entries.get(self.slots[slot] as usize)
+            && !is_wanted(entry)
+        {
+            slot = (slot + 1) & mask;
+        }
+        slot
+    }
 }
 
 /// Most values that repeat are short: they are hashed and compared as three words, whatever their length.
@@ -154,7 +189,6 @@ type Head = [u64; 3];
 struct Entry {
     head: Head,
     bytes: Range<u32>,
-    place: u32,
 }
 
 impl Entry {
@@ -187,21 +221,33 @@ impl Dictionary {
     fn place<'a>(&mut self, value: Padded<'a>, extremes: &mut Extremes<'a>) -> u32 {
         let (head, bytes) = (value.head(), value.bytes());
         let hash = hash(&self.hasher, head, bytes);
-        match self.table.find(hash, |entry| entry.is(head, bytes, &self.plain)) {
-            Some(entry) => entry.place,
-            None => self.add(hash, value, extremes),
+        let slot = self.table.slot(
+            hash,
+            #[inline(always)]
+            |entry| entry.is(head, bytes, &self.plain),
+        );
+        match self.table.slots[slot] {
+            FREE => self.add(slot, value, extremes),
+            place => place,
         }
     }
 
     #[inline(never)]
-    fn add<'a>(&mut self, of_value: u64, value: Padded<'a>, extremes: &mut Extremes<'a>) -> u32 {
+    fn add<'a>(&mut self, slot: usize, value: Padded<'a>, extremes: &mut Extremes<'a>) -> u32 {
         extremes.include(value.bytes());
         write_plain(value, &mut self.plain);
         let (place, end) = (self.entries as u32, self.plain.len() as u32);
         self.entries += 1;
-        let entry = Entry { head: value.head(), bytes: end - value.bytes().len() as u32..end, place };
-        self.table
-            .insert_unique(of_value, entry, |entry| hash(&self.hasher, entry.head, entry.value(&self.plain)));
+        let table = &mut self.table;
+        table.entries.push(Entry { head: value.head(), bytes: end - value.bytes().len() as u32..end });
+        table.slots[slot] = place;
+        if table.slots.len() < LEAST_SLOTS_AN_ENTRY * self.entries {
+            table.slots = vec![FREE; (LEAST_SLOTS_AN_ENTRY * self.entries).next_power_of_two()];
+            for (place, entry) in (0..).zip(&table.entries) {
+                let slot = table.slot(hash(&self.hasher, entry.head, entry.value(&self.plain)), |_| false);
+                table.slots[slot] = place;
+            }
+        }
         place
     }
 }

@@ -15,7 +15,7 @@ static IDLE: Mutex<Vec<Workspace>> = Mutex::new(Vec::new());
 /// What a page holds, which says how matches are best looked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Decimal fractions as doubles are often alike in six bytes, and seldom in seven.
+    /// Decimal fractions as doubles are often alike in five or six bytes, and seldom in seven.
     Numbers,
     /// Few long matches are faster and smaller than many short ones.
     Text,
@@ -52,7 +52,7 @@ pub(crate) struct Compressor {
 impl Compressor {
     pub(crate) fn compress(&mut self, page: &[u8], content: Content) -> io::Result<&[u8]> {
         let (strategy, min_match) = match content {
-            Content::Numbers => (Strategy::ZSTD_fast, 6),
+            Content::Numbers => (Strategy::ZSTD_fast, 5),
             Content::Text => (Strategy::ZSTD_fast, 7),
             Content::LongText => (Strategy::ZSTD_dfast, 7),
         };
