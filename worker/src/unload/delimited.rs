@@ -24,6 +24,8 @@ pub(super) struct Delimited {
     format: FileFormat,
     /// The starts of the delimiter that make it begin too early where a text ends in them, as `|` of `||`.
     early: Vec<String>,
+    /// By byte: whether a quote, a delimiter or a line break begins with it.
+    may_break: [bool; 256],
     /// A line with nothing in it is no record of CSV.
     blank_is_lost: bool,
     /// The field that is NULL; `None`: there is none.
@@ -35,7 +37,12 @@ impl Delimited {
     pub(super) fn new(format: &FileFormat, columns: usize) -> Self {
         let delimiter = &format.field_delimiter;
         let starts = delimiter.char_indices().skip(1).map(|(at, _)| delimiter.split_at(at));
+        let breaking: [&str; 5] =
+            [delimiter, &format.record_delimiter, &format.quote.to_string(), "\r", "\n"];
         let mut delimited = Self {
+            may_break: std::array::from_fn(|byte| {
+                breaking.iter().any(|text| text.bytes().next().is_none_or(|first| usize::from(first) == byte))
+            }),
             early: starts
                 .filter(|(_, rest)| delimiter.starts_with(rest))
                 .map(|(start, _)| start.to_owned())
@@ -173,7 +180,9 @@ impl Delimited {
     /// Whether the text, as it stands, would end its field or its record, or begin a quoted one.
     #[inline]
     fn breaks(&self, text: &str) -> bool {
-        text.contains(self.format.quote) || self.ends_field(text)
+        let may_break =
+            text.bytes().fold(text.is_empty(), |may, byte| may | self.may_break[usize::from(byte)]);
+        may_break && (text.contains(self.format.quote) || self.ends_field(text))
     }
 
     #[inline]

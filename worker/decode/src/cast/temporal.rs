@@ -50,23 +50,35 @@ pub fn utc_to_local(micros: i64, zone: Zone) -> i64 {
 
 /// Appends a date as `2024-01-31`.
 pub fn push_date(days: i64, out: &mut String) {
-    use std::fmt::Write as _;
     let (year, month, day) = civil(days);
-    let _ = if year < 0 {
-        write!(out, "-{:04}-{month:02}-{day:02}", -year)
-    } else {
-        write!(out, "{year:04}-{month:02}-{day:02}")
-    };
+    match year {
+        0..=9999 => push_digits::<4>("", year, out),
+        ..0 => out.push_str(&format!("-{:04}", -year)),
+        _ => out.push_str(&year.to_string()),
+    }
+    push_digits::<2>("-", month, out);
+    push_digits::<2>("-", day, out);
+}
+
+/// Appends a separator and `N` digits, several times as fast as `write!`.
+#[inline(always)]
+fn push_digits<const N: u32>(separator: &str, value: i64, out: &mut String) {
+    out.push_str(separator);
+    for place in (0..N).rev() {
+        out.push(char::from(b'0' + (value as u32 / 10u32.pow(place) % 10) as u8));
+    }
 }
 
 /// Appends a TIMESTAMP as `2024-01-31 12:34:56.000000` in a zone.
 pub fn push_timestamp(micros: i64, zone: Zone, out: &mut String) {
-    use std::fmt::Write as _;
     let local = utc_to_local(micros, zone);
     push_date(local.div_euclid(MICROS_PER_DAY), out);
     let time = local.rem_euclid(MICROS_PER_DAY);
     let (seconds, fraction) = (time / 1_000_000, time % 1_000_000);
-    let _ = write!(out, " {:02}:{:02}:{:02}.{fraction:06}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+    push_digits::<2>(" ", seconds / 3600, out);
+    push_digits::<2>(":", seconds / 60 % 60, out);
+    push_digits::<2>(":", seconds % 60, out);
+    push_digits::<6>(".", fraction, out);
 }
 
 /// Year, month and day of a day number (days since 1970-01-01, proleptic Gregorian).
