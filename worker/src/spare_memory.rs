@@ -20,7 +20,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const LARGE_BLOCK: libc::c_int = 2 << 20;
 /// What the allocator may keep at the end of each of its heaps, bytes. Without it, a bound of its own for large blocks
-/// makes it give back and ask again all the time.
+/// makes it give back and ask again all the time. New heaps begin with as much room: else each page that they grow by is a
+/// system call, which holds up the page faults of all threads.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const KEPT: libc::c_int = 16 << 20;
 /// Where operators set the allocator up themselves.
@@ -33,7 +34,9 @@ pub(crate) fn set_up_allocator() {
     if SET_BY.iter().any(|variable| std::env::var_os(variable).is_some()) {
         return;
     }
-    for (parameter, bytes) in [(libc::M_MMAP_THRESHOLD, LARGE_BLOCK), (libc::M_TRIM_THRESHOLD, KEPT)] {
+    for (parameter, bytes) in
+        [(libc::M_MMAP_THRESHOLD, LARGE_BLOCK), (libc::M_TRIM_THRESHOLD, KEPT), (libc::M_TOP_PAD, KEPT)]
+    {
         #[expect(
             unsafe_code,
             reason = "a call into the C library, which takes numbers and may be made by any thread"

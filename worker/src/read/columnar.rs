@@ -231,10 +231,9 @@ async fn stored_group(
         // Each takes the next column that nobody has, so that a long one does not hold up the others.
         cpu.run(move || {
             loop {
-                let index = next.fetch_add(1, Ordering::Relaxed);
-                if index >= plan.len() {
+                let Some(&index) = plan.order().get(next.fetch_add(1, Ordering::Relaxed)) else {
                     return Ok(());
-                }
+                };
                 match file.stored_column(&task, &bytes, &plan, &target, index) {
                     Some(column) => columns.lock().push((index, column)),
                     // The others need not begin.

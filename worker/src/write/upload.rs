@@ -21,7 +21,7 @@ use super::local_file::LocalFile;
 const PART_BYTES: usize = 8 << 20;
 /// The same for the local file system, which has no price for a request: small enough to be written while the
 /// CPU's caches hold it.
-const LOCAL_PART_BYTES: usize = 1 << 20;
+const LOCAL_PART_BYTES: usize = 256 << 10;
 /// Parts that wait for the upload.
 const WAITING_PARTS: usize = 2;
 /// Parts uploaded at a time.

@@ -13,6 +13,7 @@ mod facts;
 mod levels;
 mod pages;
 
+use std::cmp::Reverse;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -178,6 +179,8 @@ pub trait ColumnDefaults: Send + Sync {
 #[derive(Debug)]
 pub struct StoredPlan {
     columns: Vec<Way>,
+    /// Their places, the largest first.
+    order: Vec<usize>,
     /// Bytes of the columns that are made anew, about: decompressed where they are encoded again, as they are stored
     /// where they are given levels.
     encoded_bytes: u64,
@@ -189,6 +192,11 @@ impl StoredPlan {
     #[must_use]
     pub fn without_recompressing(self) -> Self {
         Self { recompress: false, ..self }
+    }
+
+    /// The places of the columns, in the order in which threads should take them so as to end together.
+    pub fn order(&self) -> &[usize] {
+        &self.order
     }
 
     /// How many columns the table has.
@@ -278,7 +286,15 @@ impl ParquetFile {
             });
         }
         let copies = columns.iter().any(|way| matches!(way, Way::Copy { .. }));
+        let mut order: Vec<usize> = (0..columns.len()).collect();
+        order.sort_by_cached_key(|place| match columns[*place] {
+            Way::Copy { column, .. } | Way::Encode { column, .. } => {
+                Reverse(self.stored_bytes(row_group, column))
+            }
+            Way::Null { .. } | Way::Default => Reverse(None),
+        });
         copies.then_some(StoredPlan {
+            order,
             columns,
             encoded_bytes,
             recompress: target.layout.encoders.recompress(),
@@ -300,7 +316,7 @@ impl ParquetFile {
             Some(Way::Copy { column, output, alike }) => {
                 let table = target.layout.columns.get(index)?;
                 let values = || self.values(task, bytes, *column, *output);
-                let stored_bytes = self.stored_bytes(task, *column)?;
+                let stored_bytes = self.stored_bytes(task.row_group, *column)?;
                 if plan.recompress && stored_bytes >= LEAST_RECOMPRESSED {
                     if table.bytes_of_1000.load(Ordering::Relaxed) == 0 {
                         let first = values()?.next()??;
@@ -339,8 +355,8 @@ impl ParquetFile {
         guarded(what, || Ok(make())).ok().flatten()
     }
 
-    fn stored_bytes(&self, task: &RowGroupTask, column: usize) -> Option<u64> {
-        let group = self.metadata.row_groups().get(task.row_group)?;
+    fn stored_bytes(&self, row_group: usize, column: usize) -> Option<u64> {
+        let group = self.metadata.row_groups().get(row_group)?;
         let chunks = group.columns().get(self.leaves.get(column)?.clone())?;
         Some(chunks.iter().map(|chunk| chunk.compressed_size().unsigned_abs()).sum())
     }
