@@ -9,6 +9,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
@@ -26,13 +27,11 @@ use prost::Message;
 use stevedore_common::Error;
 use stevedore_common::telemetry::SpanParentExt;
 use stevedore_proto::MAX_MESSAGE_BYTES;
-use stevedore_proto::v1::Progress;
-use stevedore_proto::v1::{PutCommand, QuerySpec};
+use stevedore_proto::v1::{Progress, PutCommand, QuerySpec};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
-use crate::query::QueryEngine;
-use crate::query::ScanProgress;
+use crate::query::{QueryEngine, ScanProgress};
 use crate::slice::{SliceRunner, attempt_key};
 use stevedore_status::{error_of_status, status_of};
 
@@ -84,21 +83,16 @@ fn spec(bytes: &[u8]) -> Result<QuerySpec, Status> {
 }
 
 /// The messages of a result, and now and then one that says how far its query is.
-fn with_progress(data: Answer<FlightData>, progress: Arc<ScanProgress>) -> Answer<FlightData> {
-    let pause = || Box::pin(tokio::time::sleep(PROGRESS_EVERY));
-    Box::pin(futures::stream::unfold(
-        (data, progress, pause()),
-        move |(mut data, progress, mut due)| async move {
-            tokio::select! {
-                biased;
-                () = &mut due => {
-                    let told = Progress { fraction: progress.fraction(), ..Progress::default() };
-                    Some((Ok(FlightData::new().with_app_metadata(told.encode_to_vec())), (data, progress, pause())))
-                }
-                message = data.next() => Some((message?, (data, progress, due))),
-            }
-        },
-    ))
+fn with_progress(mut data: Answer<FlightData>, progress: Arc<ScanProgress>) -> Answer<FlightData> {
+    let mut due = tokio::time::interval_at(tokio::time::Instant::now() + PROGRESS_EVERY, PROGRESS_EVERY);
+    due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    Box::pin(futures::stream::poll_fn(move |context| {
+        if due.poll_tick(context).is_pending() {
+            return data.poll_next_unpin(context);
+        }
+        let told = Progress { fraction: progress.fraction(), ..Progress::default() };
+        Poll::Ready(Some(Ok(FlightData::new().with_app_metadata(told.encode_to_vec()))))
+    }))
 }
 
 fn no_rows(what: &str) -> Status {

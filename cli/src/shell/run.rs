@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::Instant;
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{Statement as Parsed, TransactionControl};
@@ -91,12 +91,14 @@ pub(super) async fn run_accepted(
         tell(&format!("note: {note}"));
     }
     let gives_rows = !rows.schema.fields().is_empty();
-    let shown = async {
-        if options.progress && statement.job_id.is_none() && prints_to_file() {
-            progress::follow_query(client, statement, started).await;
-        }
+    let seen = if options.progress && statement.job_id.is_none() && prints_to_file() {
+        // Rows that are always there would never give the bar a turn.
+        let batches = rows.batches.then(|batch| tokio::task::yield_now().map(|()| batch)).boxed();
+        let printing = print_rows(Rows { batches, schema: rows.schema }, options, out);
+        progress::beside(printing, progress::follow_query(client, statement, started)).await?
+    } else {
+        print_rows(rows, options, out).await?
     };
-    let seen = progress::beside(print_rows(rows, options, out), shown).await?;
     let elapsed = started.elapsed();
     let told = told_of_job(client, statement.job_id.as_deref()).await;
     if options.format == Format::Table {

@@ -63,6 +63,7 @@ hand_on! {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use sqlparser::dialect::GenericDialect;
     use sqlparser::parser::Parser;
 

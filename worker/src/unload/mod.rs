@@ -31,9 +31,8 @@ use stevedore_proto::v1::UnloadSource;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::query::QueryEngine;
-use crate::query::ScanProgress;
 use crate::query::functions;
+use crate::query::{QueryEngine, ScanProgress};
 use crate::read::WorkerResources;
 use crate::storage_access::storage_spec;
 

@@ -29,7 +29,6 @@ use stevedore_common::{Error, Result as StevedoreResult};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::GET_QUERY_PROGRESS;
 use super::extensions::{
     CANCEL_FLIGHT_INFO, CLOSE_SESSION, CloseSessionResult, GET_SESSION_OPTIONS, GetSessionOptionsResult,
     OptionValue, SET_SESSION_OPTIONS, SessionOptionValue, SetSessionOptionError, SetSessionOptionsRequest,
@@ -38,9 +37,9 @@ use super::extensions::{
 use super::metadata::TypeCase;
 use super::prepared::{parameter_schema, read_parameters, row_ipc, rows_ipc, schema_bytes};
 use super::{
-    CATALOG, DEFERRED, DoGetStream, FlightSql, GIVEN_SESSION, advertised_schema, check_begin, command_of,
-    encode, give_session, info_of, metadata, named_transaction, one_batch, statement_info, unsupported,
-    with_cookie, with_key,
+    CATALOG, DEFERRED, DoGetStream, FlightSql, GET_QUERY_PROGRESS, GIVEN_SESSION, advertised_schema,
+    check_begin, command_of, encode, give_session, info_of, metadata, named_transaction, one_batch,
+    statement_info, unsupported, with_cookie, with_key,
 };
 use crate::api::doors::caller_of;
 use crate::api::sessions::{ClientSession, bearer_token, new_token, session_id};
