@@ -165,7 +165,7 @@ impl Pace {
             percent: totals.fraction.map(percent),
             rows_per_second: scaled(totals.rows, 1_000, elapsed_ms),
             bytes_per_second: scaled(totals.bytes_done, 1_000, elapsed_ms).filter(|_| totals.bytes_total > 0),
-            seconds_left: totals.fraction.filter(|done| is_reading && *done > 0.0).map(left),
+            seconds_left: totals.fraction.filter(|done| is_reading && percent(*done) > 0).map(left),
         }
     }
 }
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn no_time_left_is_guessed_without_a_rate_or_after_the_end() {
-        assert_eq!(pace(JobPhase::Running, 0, 800, 1_000), [Some(0), Some(50), Some(0), None]);
+        assert_eq!(pace(JobPhase::Running, 4, 800, 1_000), [Some(0), Some(50), Some(4), None]);
         assert_eq!(pace(JobPhase::Running, 200, 800, 0), [Some(25), None, None, None]);
         assert_eq!(pace(JobPhase::Running, 0, 0, 1_000), [None, Some(50), None, None]);
         assert_eq!(pace(JobPhase::Cancelled, 200, 800, 1_000), [Some(25), Some(50), Some(200), None]);

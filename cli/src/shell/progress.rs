@@ -86,9 +86,9 @@ pub(super) async fn beside<T>(work: impl Future<Output = T>, shown: impl Future<
 
 /// How long the rest of the input takes at the rate so far, as `system.jobs` has it.
 fn time_left(done: f64, elapsed: Duration) -> Option<String> {
-    // Before the first byte this is no number.
     let left = Duration::try_from_secs_f64((elapsed.as_secs_f64() * (1.0 - done) / done).ceil()).ok()?;
-    (!left.is_zero()).then(|| format!("{} left", HumanDuration(left)))
+    // The first percent says nothing of the rate.
+    (done >= 0.01 && !left.is_zero()).then(|| format!("{} left", HumanDuration(left)))
 }
 
 fn style(template: &str) -> ProgressStyle {
@@ -153,7 +153,7 @@ mod tests {
             description(&job, Duration::from_secs(10))
         };
         assert_eq!([Some(0.25), Some(0.999)].map(told), ["30 seconds left, 0 rows", "1 second left, 0 rows"]);
-        assert_eq!([Some(0.0), Some(1.0), None].map(told), ["0 rows"; 3]);
+        assert_eq!([Some(0.0), Some(0.001), Some(1.0), None].map(told), ["0 rows"; 4]);
     }
 
     #[test]
