@@ -162,7 +162,7 @@ impl Pace {
         let is_reading = phase == JobPhase::Running && elapsed_ms > 0;
         let left = |done: f64| (elapsed_ms as f64 / 1e3 * (1.0 - done) / done).ceil() as u64;
         Self {
-            percent: totals.fraction.map(percent),
+            percent: if phase.is_committed() { Some(100) } else { totals.fraction.map(percent) },
             rows_per_second: scaled(totals.rows, 1_000, elapsed_ms),
             bytes_per_second: scaled(totals.bytes_done, 1_000, elapsed_ms).filter(|_| totals.bytes_total > 0),
             seconds_left: totals.fraction.filter(|done| is_reading && percent(*done) > 0).map(left),
@@ -172,7 +172,8 @@ impl Pace {
 
 /// Rounded down, so that 100 is all.
 pub(crate) fn percent(fraction: f64) -> u64 {
-    (100.0 * fraction) as u64
+    // As a double, 100 times 0.29 is just below 29.
+    (100.0 * fraction).next_up() as u64
 }
 
 /// `amount * times / per`; `None` if `per` is 0 or the result does not fit.
@@ -202,11 +203,20 @@ mod tests {
 
     #[test]
     fn no_time_left_is_guessed_without_a_rate_or_after_the_end() {
+        assert_eq!(pace(JobPhase::Running, 0, 800, 1_000), [Some(0), Some(50), Some(0), None]);
         assert_eq!(pace(JobPhase::Running, 4, 800, 1_000), [Some(0), Some(50), Some(4), None]);
         assert_eq!(pace(JobPhase::Running, 200, 800, 0), [Some(25), None, None, None]);
         assert_eq!(pace(JobPhase::Running, 0, 0, 1_000), [None, Some(50), None, None]);
         assert_eq!(pace(JobPhase::Cancelled, 200, 800, 1_000), [Some(25), Some(50), Some(200), None]);
+        assert_eq!(pace(JobPhase::Committed, 0, 0, 1_000), [Some(100), Some(50), None, None]);
         assert_eq!(pace(JobPhase::Committed, 800, 800, 1_000), [Some(100), Some(50), Some(800), None]);
+    }
+
+    #[test]
+    fn whole_percents_are_exact() {
+        for done in 0..=100 {
+            assert_eq!(pace(JobPhase::Running, done, 100, 1_000)[0], Some(done));
+        }
     }
 
     #[test]
