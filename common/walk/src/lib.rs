@@ -1,6 +1,6 @@
 //! Walks SQL syntax trees with sqlparser's visitors.
 //!
-//! sqlparser's own `visit` is compiled anew for each type of visitor, over some 400 types of nodes. Here all visitors pass
+//! sqlparser's own `visit` is compiled anew for each type of visitor, over every type of node. Here all visitors pass
 //! as one type, which saves that time and code.
 
 use std::ops::ControlFlow;

@@ -60,7 +60,7 @@ pub fn push_date(days: i64, out: &mut String) {
     push_digits::<2>("-", day, out);
 }
 
-/// Appends a separator and `N` digits, several times as fast as `write!`.
+/// Appends a separator and `N` digits, without the cost of a formatter.
 #[inline(always)]
 fn push_digits<const N: u32>(separator: &str, value: i64, out: &mut String) {
     out.push_str(separator);
