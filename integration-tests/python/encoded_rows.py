@@ -11,6 +11,8 @@ COLUMNS = {
     "nothing": "NULL::VARCHAR",
     "price": f"{NOISE}::DECIMAL(15, 2)",
     "measure": f"CASE WHEN value < 20000 AND value % 9 > 0 THEN sqrt({NOISE}::DOUBLE) END",
+    "amount": f"CASE WHEN value % 13 > 0 THEN ({NOISE} % 10000000)::DOUBLE / 100 END",
+    "latitude": f"(30000000 + {NOISE} % 10000000)::DOUBLE / 1000000",
     "flag": f"CASE WHEN value % 3 > 0 THEN {NOISE} % 2 = 0 END",
     "kind": f"CASE WHEN value % 11 > 0 THEN 'kind ' || ({NOISE} % 300)::VARCHAR END",
     "text": f"'città ' || {NOISE}::VARCHAR",

@@ -16,10 +16,11 @@ const ROWS: usize = 256 << 10;
 
 fn chunks(criterion: &mut Criterion) {
     let numbers = || StdRng::seed_from_u64(1).random_iter::<u32>().take(ROWS).map(i64::from);
-    let columns: [(&str, ArrayRef); 5] = [
+    let columns: [(&str, ArrayRef); 6] = [
         ("integers", Arc::new(numbers().collect::<Int64Array>())),
         ("mostly_null", Arc::new(numbers().map(|n| (n % 20 == 0).then_some(n)).collect::<Int64Array>())),
         ("doubles", Arc::new(numbers().map(|n| n as f64 / 1e6).collect::<Float64Array>())),
+        ("prices", Arc::new(numbers().map(|n| (n % 1_000_000) as f64 / 100.0).collect::<Float64Array>())),
         ("names", Arc::new(StringArray::from_iter_values(numbers().map(|n| format!("berth-{}", n % 2000))))),
         ("texts", Arc::new(StringArray::from_iter_values(numbers().map(|n| format!("/orders/{n}/items"))))),
     ];

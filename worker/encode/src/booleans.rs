@@ -6,8 +6,8 @@ use arrow::array::{Array, AsArray, BooleanBufferBuilder};
 use parquet::basic::Encoding;
 use stevedore_decode::parquet::Facts;
 
+use crate::compress::Content;
 use crate::flat::{Values, each_valid};
-use crate::workspace::Content;
 
 pub(crate) struct Booleans(BooleanBufferBuilder);
 

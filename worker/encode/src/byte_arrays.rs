@@ -11,12 +11,14 @@ use stevedore_decode::Padded;
 use stevedore_decode::parquet::{Extremes, Facts};
 
 use crate::bit_packing::write_indexes;
-use crate::flat::{DICTIONARY_BYTES, Values, each_valid};
+use crate::compress::Content;
+use crate::flat::{DICTIONARY_BYTES, PAGE_BYTES, Values, each_valid};
 use crate::sample::LeafEncoding;
-use crate::workspace::Content;
 
 /// Values of so many bytes on average are long text.
 const LONG_BYTES: usize = 256;
+/// Its pages are larger: the compressor has to learn its words anew in each.
+const LONG_PAGE_BYTES: usize = 1 << 20;
 
 pub(crate) struct ByteArrays {
     dictionary: Dictionary,
@@ -42,6 +44,10 @@ impl ByteArrays {
             values: 0,
             value_bytes: 0,
         }
+    }
+
+    fn is_long_text(&self) -> bool {
+        !self.indexed && self.value_bytes >= self.values.max(1) * LONG_BYTES
     }
 
     fn take_of<T: ByteArrayType>(
@@ -109,11 +115,14 @@ impl Values for ByteArrays {
         self.plain.len() + 2 * self.indexes.len() + self.dictionary.plain.len() - self.known_bytes
     }
 
+    fn full_page_bytes(&self) -> usize {
+        if self.is_long_text() { LONG_PAGE_BYTES } else { PAGE_BYTES }
+    }
+
     fn end_page(&mut self, page: &mut Vec<u8>, _: &mut Facts) -> (Encoding, Content) {
         if !self.indexed {
             page.append(&mut self.plain);
-            let is_long = self.value_bytes >= self.values * LONG_BYTES;
-            return (Encoding::PLAIN, if is_long { Content::LongText } else { Content::Text });
+            return (Encoding::PLAIN, if self.is_long_text() { Content::LongText } else { Content::Text });
         }
         write_indexes(&self.indexes, self.dictionary.entries, page);
         self.indexes.clear();
@@ -121,7 +130,7 @@ impl Values for ByteArrays {
         if self.known_bytes >= DICTIONARY_BYTES {
             (self.indexed, self.dictionary.table) = (false, Table::default());
         }
-        (Encoding::RLE_DICTIONARY, Content::Numbers)
+        (Encoding::RLE_DICTIONARY, Content::Packed)
     }
 
     fn dictionary(&self) -> Option<(&[u8], usize)> {

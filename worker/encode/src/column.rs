@@ -1,6 +1,7 @@
 //! The columns of a file, and the writer for one of them in one row group.
 
 use std::fmt;
+use std::sync::Arc;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{FieldRef, SchemaRef};
@@ -12,15 +13,15 @@ use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor};
 use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::EncodedChunk;
 
+use crate::compress::{Trials, ZSTD_LEVEL};
 use crate::flat::FlatWriter;
 use crate::library::leaf_writers;
+use crate::pages::Pages;
 use crate::sample::leaf_encodings;
-use crate::workspace::ZSTD_LEVEL;
 
 /// What the pages under way of all columns hold together, where the bounds of a page allow it.
 const OPEN_PAGES_BYTES: usize = 8 << 20;
 const LEAST_PAGE_BYTES: usize = 64 << 10;
-const MOST_PAGE_BYTES: usize = 256 << 10;
 /// The library has a compressor for each leaf, which grows up to this with its pages, and does not count it.
 const COMPRESSOR_BYTES: usize = 512 << 10;
 
@@ -51,6 +52,7 @@ pub struct FileLayout {
     parquet_schema: SchemaDescriptor,
     /// By column.
     leaves: Vec<Vec<ColumnDescPtr>>,
+    trials: Vec<Arc<Trials>>,
     compatible: bool,
     compression: Compression,
 }
@@ -69,7 +71,8 @@ impl FileLayout {
             true => Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(unsupported)?),
             false => Compression::UNCOMPRESSED,
         };
-        Ok(Self { schema, parquet_schema, leaves, compatible: options.compatible, compression })
+        let trials = leaves.iter().map(|_| Arc::default()).collect();
+        Ok(Self { schema, parquet_schema, leaves, trials, compatible: options.compatible, compression })
     }
 
     /// The types that writers take.
@@ -90,9 +93,10 @@ impl FileLayout {
         let missing = || Error::internal(format!("the file has no column {column}"));
         let field = self.schema.fields().get(column).ok_or_else(missing)?.clone();
         let (leaves, encodings) = (&self.leaves[column], leaf_encodings(sample, self.compatible));
-        let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).clamp(LEAST_PAGE_BYTES, MOST_PAGE_BYTES);
+        let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(LEAST_PAGE_BYTES);
         let flat = leaves.first().zip(encodings.first()).and_then(|(leaf, encoding)| {
-            FlatWriter::new(field.data_type(), leaf, *encoding, self.compression, page_bytes)
+            let pages = Pages::new(self.compression, self.trials[column].clone());
+            FlatWriter::new(field.data_type(), leaf, *encoding, pages, page_bytes)
         });
         let leaves = match flat {
             Some(flat) => Leaves::Flat(Box::new(flat)),

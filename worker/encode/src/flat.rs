@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use arrow::array::{Array, BooleanBufferBuilder};
 use arrow::datatypes::{DataType, TimeUnit};
-use parquet::basic::{Compression, Encoding, Type as PhysicalType};
+use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::errors::{ParquetError, Result};
 use parquet::schema::types::ColumnDescPtr;
 use stevedore_decode::parquet::{EncodedChunk, Facts};
@@ -12,12 +12,15 @@ use stevedore_decode::parquet::{EncodedChunk, Facts};
 use crate::bit_packing::{write_bitmap, write_run};
 use crate::booleans::Booleans;
 use crate::byte_arrays::ByteArrays;
+use crate::compress::Content;
 use crate::numbers::Numbers;
 use crate::pages::Pages;
 use crate::sample::LeafEncoding;
-use crate::workspace::{Content, Workspace};
+use crate::workspace::Workspace;
 
 const PAGE_ROWS: usize = 32 << 10;
+/// So much stays in the CPU's cache while it is compressed.
+pub(crate) const PAGE_BYTES: usize = 256 << 10;
 /// Pages are plain once the dictionary has grown beyond this.
 pub(crate) const DICTIONARY_BYTES: usize = 1 << 20;
 
@@ -28,6 +31,11 @@ pub(crate) trait Values: Send {
 
     /// Bytes of the values that were taken, before they are encoded.
     fn page_bytes(&self) -> usize;
+
+    /// How many of them make a page, where there is the memory.
+    fn full_page_bytes(&self) -> usize {
+        PAGE_BYTES
+    }
 
     /// Appends the values that were taken, encoded, and forgets them.
     fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut Facts) -> (Encoding, Content);
@@ -76,7 +84,7 @@ impl FlatWriter {
         ty: &DataType,
         column: &ColumnDescPtr,
         encoding: LeafEncoding,
-        compression: Compression,
+        pages: Pages,
         page_bytes: usize,
     ) -> Option<Self> {
         use DataType::{Date32, Decimal128, Int32, Int64, Timestamp};
@@ -99,7 +107,7 @@ impl FlatWriter {
             values,
             valid: BooleanBufferBuilder::new(0),
             facts: Facts::default(),
-            pages: Pages::new(compression),
+            pages,
         })
     }
 
@@ -111,18 +119,23 @@ impl FlatWriter {
         let mut row = 0;
         while row < array.len() {
             let rows = row..array.len().min(row + PAGE_ROWS - self.valid.len());
-            let room = self.page_bytes - self.values.page_bytes();
+            let room = self.room();
             let taken = self.values.take(array, rows, room, &mut self.facts);
             match array.nulls() {
                 Some(nulls) => self.valid.append_buffer(&nulls.inner().slice(row, taken)),
                 None => self.valid.append_n(taken, true),
             }
             row += taken;
-            if self.valid.len() == PAGE_ROWS || self.values.page_bytes() >= self.page_bytes {
+            if self.valid.len() == PAGE_ROWS || self.room() == 0 {
                 self.end_page()?;
             }
         }
         Ok(())
+    }
+
+    /// Bytes that the page under way still takes.
+    fn room(&self) -> usize {
+        self.page_bytes.min(self.values.full_page_bytes()).saturating_sub(self.values.page_bytes())
     }
 
     fn end_page(&mut self) -> Result<()> {

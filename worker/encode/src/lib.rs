@@ -11,6 +11,7 @@ mod bit_packing;
 mod booleans;
 mod byte_arrays;
 mod column;
+mod compress;
 mod delta;
 mod flat;
 mod library;

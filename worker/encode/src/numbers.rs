@@ -10,14 +10,17 @@ use parquet::basic::Encoding;
 use stevedore_decode::parquet::Facts;
 
 use crate::bit_packing::write_indexes;
+use crate::compress::Content;
 use crate::delta::write_deltas;
 use crate::flat::{DICTIONARY_BYTES, Values, each_valid};
 use crate::sample::LeafEncoding;
-use crate::workspace::Content;
 
 const _: () = assert!(cfg!(target_endian = "little"), "plain pages are the values as they lie in memory");
 
 pub(crate) trait Number: ArrowNativeType {
+    /// What plain pages hold.
+    const PLAIN: Content = Content::Numbers;
+
     /// Tells NaNs apart, and the two zeros.
     fn bits(self) -> u64;
     /// Of a decimal whose precision the type holds.
@@ -54,15 +57,16 @@ macro_rules! integers {
 integers!(i32, i64);
 
 macro_rules! floats {
-    ($($ty:ty: $widen:ident),*) => {$(
+    ($($ty:ty: $widen:ident, $plain:ident);*) => {$(
         impl Number for $ty {
+            const PLAIN: Content = Content::$plain;
             fn bits(self) -> u64 { self.to_bits().into() }
             fn of_decimal(value: i128) -> Self { value as Self }
             fn widen_bounds(values: &[Self], facts: &mut Facts) { facts.$widen(values.iter().copied()) }
         }
     )*};
 }
-floats!(f32: floats, f64: doubles);
+floats!(f32: floats, Numbers; f64: doubles, Doubles);
 
 /// Appends those of `rows` that are not NULL. The array holds values as wide as `T`, or decimals.
 pub(crate) fn gather<T: Number>(array: &dyn Array, rows: Range<usize>, out: &mut Vec<T>) {
@@ -131,7 +135,7 @@ impl<T: Number> Values for Numbers<T> {
             LeafEncoding::Plain => write_plain(&self.values, page),
         };
         self.values.clear();
-        (encoding, Content::Numbers)
+        (encoding, if encoding == Encoding::PLAIN { T::PLAIN } else { Content::Packed })
     }
 
     fn dictionary(&self) -> Option<(&[u8], usize)> {

@@ -1,6 +1,7 @@
 //! The finished pages of a chunk, and what the footer says of them.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::basic::{Compression, Encoding};
@@ -12,13 +13,14 @@ use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
 use stevedore_decode::parquet::EncodedChunk;
 
-use crate::workspace::{Compressor, Content};
+use crate::compress::{Compressor, Content, Trials};
 
 /// More than the header of a page without statistics takes.
 const HEADER_BYTES: usize = 40;
 
 pub(crate) struct Pages {
     compression: Compression,
+    trials: Arc<Trials>,
     /// Each with its header.
     pages: VecDeque<Bytes>,
     counts: Vec<PageEncodingStats>,
@@ -29,9 +31,10 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    pub(crate) fn new(compression: Compression) -> Self {
+    pub(crate) fn new(compression: Compression, trials: Arc<Trials>) -> Self {
         Self {
             compression,
+            trials,
             pages: VecDeque::new(),
             counts: Vec::new(),
             rows: 0,
@@ -88,7 +91,7 @@ impl Pages {
     fn compressed(&self, body: &[u8], content: Content, compressor: &mut Compressor) -> Result<Bytes> {
         Ok(Bytes::copy_from_slice(match self.compression {
             Compression::UNCOMPRESSED => body,
-            _ => compressor.compress(body, content)?,
+            _ => compressor.compress(body, content, &self.trials)?,
         }))
     }
 
