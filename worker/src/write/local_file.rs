@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::thread::JoinHandle;
 
 /// Bytes that are worth a sync of their own.
-const SYNC_BYTES: usize = 3 << 20;
+const SYNC_BYTES: usize = 2 << 20;
 
 /// A file that does not have its name yet; removed when it is dropped so.
 pub(super) struct LocalFile {

@@ -2,17 +2,21 @@
 //!
 //! [`PartSink`] is written to by encoding threads; full parts cross a bounded channel to a task that
 //! uploads several at a time. A small file is one put. The file exists only after [`PartSink::complete`]
-//! and the task's answer: a sink that is dropped earlier aborts the upload.
+//! and the task's answer: a sink that is dropped earlier aborts the upload. Parts of a local file are written by
+//! the thread that fills them.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
 use stevedore_common::buffers::{BufferPool, PooledBuffer};
 use stevedore_common::{Error, Result};
-use tokio::sync::mpsc;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::local_file::LocalFile;
@@ -38,14 +42,32 @@ pub(super) struct PartSink {
     buffer: PooledBuffer,
     part_bytes: usize,
     buffers: BufferPool,
-    pieces: mpsc::Sender<Piece>,
+    destination: Destination,
+}
+
+enum Destination {
+    Store(mpsc::Sender<Piece>),
+    Local(LocalUpload),
+}
+
+impl Destination {
+    /// Why it fails is the upload's answer.
+    fn send(&mut self, piece: Piece) -> io::Result<()> {
+        let is_taken = match self {
+            Self::Store(pieces) => pieces.blocking_send(piece).is_ok(),
+            Self::Local(upload) => upload.send(piece),
+        };
+        is_taken
+            .then_some(())
+            .ok_or_else(|| io::Error::new(io::ErrorKind::BrokenPipe, "the upload ended early"))
+    }
 }
 
 impl PartSink {
     /// Sends the rest. Blocks like a write.
     pub(super) fn complete(&mut self) -> Result<()> {
         let rest = self.next_part();
-        self.pieces.blocking_send(Piece::Last(rest)).map_err(|_| Error::storage("the upload ended early"))
+        self.destination.send(Piece::Last(rest)).map_err(|e| Error::storage(e.to_string()))
     }
 
     fn next_part(&mut self) -> Bytes {
@@ -60,9 +82,7 @@ impl io::Write for PartSink {
         part.extend_from_slice(&data[..taken]);
         if part.len() == self.part_bytes {
             let part = self.next_part();
-            self.pieces
-                .blocking_send(Piece::Part(part))
-                .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the upload ended early"))?;
+            self.destination.send(Piece::Part(part))?;
         }
         Ok(taken)
     }
@@ -111,38 +131,57 @@ pub(super) fn start(
     local: bool,
     buffers: &BufferPool,
 ) -> (PartSink, Upload) {
-    let (pieces, received) = mpsc::channel(WAITING_PARTS);
-    let upload = tokio::spawn(async move {
-        let durable = match local {
-            true => write_local(&path, received).await,
-            false => upload(store.as_ref(), &path, received).await,
-        };
-        durable.map_err(|e| e.context(format!("writing data file '{path}'")))
-    });
+    let context = format!("writing data file '{path}'");
+    let (destination, durable) = if local {
+        let (answer, answered) = oneshot::channel();
+        let target = std::path::Path::new("/").join(path.as_ref());
+        let upload = LocalUpload { target, file: None, answer: Some(answer), runtime: Handle::current() };
+        (Destination::Local(upload), async { answered.await.map_err(|_| given_up())? }.boxed())
+    } else {
+        let (pieces, received) = mpsc::channel(WAITING_PARTS);
+        (Destination::Store(pieces), async move { upload(store.as_ref(), &path, received).await }.boxed())
+    };
+    let upload = tokio::spawn(async { durable.await.map_err(|e| e.context(context)) });
     let (buffers, part_bytes) = (buffers.clone(), buffers.buffer_bytes());
-    (PartSink { buffer: buffers.take(part_bytes), part_bytes, buffers, pieces }, Upload(upload))
+    (PartSink { buffer: buffers.take(part_bytes), part_bytes, buffers, destination }, Upload(upload))
 }
 
-async fn write_local(path: &Path, mut pieces: mpsc::Receiver<Piece>) -> Result<()> {
-    let mut open = None;
-    while let Some(piece) = pieces.recv().await {
-        let target = std::path::Path::new("/").join(path.as_ref());
-        let written = tokio::task::spawn_blocking(move || {
-            let mut file = open.map_or_else(|| LocalFile::create(target), Ok)?;
-            match piece {
-                Piece::Part(part) => file.write(&part).map(|()| Some(file)),
-                Piece::Last(part) => file.finish(&part).map(|()| None),
-            }
+struct LocalUpload {
+    target: PathBuf,
+    /// From the first part to the last.
+    file: Option<LocalFile>,
+    /// Until the file is durable or has failed.
+    answer: Option<oneshot::Sender<Result<()>>>,
+    runtime: Handle,
+}
+
+impl LocalUpload {
+    /// Says whether the piece was written.
+    fn send(&mut self, piece: Piece) -> bool {
+        let Some(answer) = self.answer.take() else { return false };
+        let file = self.file.take().map_or_else(|| LocalFile::create(self.target.clone()), Ok);
+        let written = file.and_then(|mut file| match piece {
+            Piece::Part(part) => file.write(&part).map(|()| Some(file)),
+            Piece::Last(part) => file.finish(&part).map(|()| None),
         });
-        let written = written.await.map_err(|e| Error::internal(format!("writing a file failed: {e}")))?;
-        // Another worker may have the room, or the right.
-        open = written.map_err(|e| Error::storage(e.to_string()).retryable(true))?;
-        if open.is_none() {
-            return Ok(());
+        let is_written = written.is_ok();
+        match written {
+            Ok(Some(file)) => (self.file, self.answer) = (Some(file), Some(answer)),
+            // Another worker may have the room, or the right.
+            ended => {
+                _ = answer.send(ended.map(drop).map_err(|e| Error::storage(e.to_string()).retryable(true)))
+            }
+        }
+        is_written
+    }
+}
+
+impl Drop for LocalUpload {
+    fn drop(&mut self) {
+        if let Some(unfinished) = self.file.take() {
+            self.runtime.spawn_blocking(move || drop(unfinished));
         }
     }
-    tokio::task::spawn_blocking(move || drop(open));
-    Err(given_up())
 }
 
 async fn upload(store: &dyn ObjectStore, path: &Path, mut pieces: mpsc::Receiver<Piece>) -> Result<()> {
@@ -240,6 +279,20 @@ mod tests {
             let stored = store.get(&path).await.unwrap().bytes().await.unwrap();
             assert!(stored == data, "{size}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_local_file_that_lost_a_part_is_never_completed() {
+        let folder = tempfile::tempdir().unwrap();
+        let in_the_way = folder.path().join("data");
+        std::fs::write(&in_the_way, "").unwrap();
+        let path = Path::from_absolute_path(in_the_way.join("f.parquet")).unwrap();
+        let (mut sink, upload) = start(Arc::new(InMemory::new()), path, true, &part_buffers(true));
+        assert!(sink.write_all(&vec![1; LOCAL_PART_BYTES]).is_err());
+        std::fs::remove_file(&in_the_way).unwrap();
+        assert!(sink.complete().is_err() && !in_the_way.exists());
+        let error = upload.finished().await.unwrap_err();
+        assert!(error.is_retryable() && error.message_with_context().contains("f.parquet"), "{error}");
     }
 
     #[tokio::test]
