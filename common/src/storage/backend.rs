@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 
+use super::CachedRange;
 use crate::error::{Error, Result};
 use crate::file_identity::{FileEntry, FileVersion};
 use crate::secret::Secret;
@@ -83,6 +84,11 @@ pub(crate) trait BackendFile: fmt::Debug + Send + Sync + 'static {
 
     /// The bytes of a range that lies within the file.
     async fn read(&self, range: Range<u64>) -> Result<Bytes>;
+
+    /// Such a range, if the system has it in memory.
+    fn cached(&self, _range: Range<u64>) -> Option<CachedRange> {
+        None
+    }
 
     /// The whole file in one pass.
     async fn stream(&self) -> Result<BoxStream<'static, Result<Bytes>>>;

@@ -3,7 +3,7 @@
 //! Every path is resolved (symbolic links and all) before it is used and must lie below an allowed
 //! root; what was opened is checked once more. A listing skips links that lead out, and goes in the
 //! order of an object store. Files are written under a hidden name, made durable, and renamed.
-//! All system calls run on tokio's blocking threads.
+//! No system call that may block runs on tokio's core threads.
 
 use std::ffi::OsString;
 use std::fs::{File, Metadata, OpenOptions};
@@ -27,6 +27,7 @@ use crate::error::{Error, Result};
 use crate::file_identity::{FileEntry, FileVersion};
 
 use super::backend::{Backend, BackendFile, BackendWriter};
+use super::cached::CachedRange;
 use super::failure::changed;
 use super::list::UNFINISHED;
 
@@ -385,14 +386,14 @@ impl Walk<'_> {
 }
 
 #[derive(Debug, Clone)]
-struct FsFile {
-    file: Arc<File>,
+pub(super) struct FsFile {
+    pub(super) file: Arc<File>,
     path: String,
     version: FileVersion,
 }
 
 impl FsFile {
-    fn read_now(&self, range: Range<u64>) -> Result<Bytes> {
+    pub(super) fn read_now(&self, range: Range<u64>) -> Result<Bytes> {
         let Self { file, path, version } = self;
         let len = usize::try_from(range.end.saturating_sub(range.start))
             .map_err(|_| Error::exhausted(format!("'/{path}': the range is too large")))?;
@@ -420,6 +421,10 @@ impl BackendFile for FsFile {
     async fn read(&self, range: Range<u64>) -> Result<Bytes> {
         let file = self.clone();
         blocking(move || file.read_now(range)).await
+    }
+
+    fn cached(&self, range: Range<u64>) -> Option<CachedRange> {
+        CachedRange::find(self, range)
     }
 
     async fn stream(&self) -> Result<BoxStream<'static, Result<Bytes>>> {

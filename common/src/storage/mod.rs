@@ -8,6 +8,7 @@
 //! jitter, within a budget of seconds.
 
 mod backend;
+mod cached;
 mod data_files;
 pub mod egress;
 mod failure;
@@ -55,6 +56,7 @@ use ipfs::IpfsBackend;
 use object::{ObjectBackend, Signing};
 
 pub use backend::Presigned;
+pub use cached::CachedRange;
 pub use data_files::DataFiles;
 pub use iceberg::file_io;
 pub use list::{ListOptions, StagePattern, UNFINISHED};

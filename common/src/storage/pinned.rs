@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::file_identity::FileVersion;
 
 use super::backend::BackendFile;
+use super::cached::CachedRange;
 use super::egress::backoff;
 use super::failure::changed;
 
@@ -71,6 +72,11 @@ impl PinnedFile {
     /// [`PinnedFile::chunks`] of the whole file and [`PinnedFile::read_all`] work.
     pub fn can_split(&self) -> bool {
         self.file.can_split()
+    }
+
+    /// A range, if it lies within the file and the system has it in memory.
+    pub fn cached(&self, range: Range<u64>) -> Option<CachedRange> {
+        if range.end <= self.version.size { self.file.cached(range) } else { None }
     }
 
     /// The bytes of a range.

@@ -2,7 +2,8 @@
 //!
 //! Column chunks are fetched as ranges of one pinned version, near ones together. How many row groups are
 //! under way is bounded by the threads and by the budget of memory; one that alone would take half of the
-//! budget is read window by window while it is decoded. A store without etags is read whole.
+//! budget is read window by window while it is decoded. A store without etags is read whole. What is in the page cache is not
+//! fetched ahead, but read by the thread that decodes it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use parquet::file::metadata::ParquetMetaData;
 use stevedore_common::file_format::FileFormat;
-use stevedore_common::storage::{PinnedFile, Store};
+use stevedore_common::storage::{CachedRange, PinnedFile, Store};
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{
@@ -67,6 +68,12 @@ impl Ranges {
         }
     }
 
+    /// What a row group needs, if the system has it in memory.
+    fn cached(&self, task: &RowGroupTask) -> Option<CachedRange> {
+        let Self::Pinned(file) = self else { return None };
+        file.cached(task.byte_ranges.first()?.start..task.byte_ranges.last()?.end)
+    }
+
     /// The metadata at the end of a file of `size` bytes.
     async fn footer(&self, size: u64, cpu: &CpuPool) -> Result<Arc<ParquetMetaData>> {
         let mut tail = TAIL_BYTES.min(size);
@@ -74,7 +81,7 @@ impl Ranges {
         for _ in 0..3 {
             let end = size - tail..size;
             let bytes = self.read(std::slice::from_ref(&end)).await?.pop().unwrap_or_default();
-            match cpu.run(move || read_footer(size, &bytes)).await? {
+            match cpu.run_opening(move || read_footer(size, &bytes)).await? {
                 Footer::Ready(metadata) => return Ok(metadata),
                 Footer::Need(bytes) => tail = bytes.min(size),
             }
@@ -125,7 +132,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let ranges = Ranges::of(open(job).await?).await?;
     let metadata = ranges.footer(job.task.size, &cpu).await?;
     let spec = Arc::clone(&job.spec);
-    let file = cpu.run(move || ParquetFile::open(metadata, &spec).map(Arc::new)).await?;
+    let file = cpu.run_opening(move || ParquetFile::open(metadata, &spec).map(Arc::new)).await?;
     let plan = file.plan(part_of(&job.task).map(|(start, end)| start..end));
     let filter = job.filter.clone().filter(|_| file.can_filter());
     let all_rows = filter.is_some().then(|| plan.iter().map(|task| task.rows).sum::<u64>());
@@ -175,10 +182,14 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
             memory: if held { usual.saturating_mul(copies) } else { most },
             batches: if held { batches_of(task.rows, &spec) } else { 1 },
             content: Box::pin(async move {
-                let bytes = if held {
-                    task.fetched(ranges.read(&task.byte_ranges).await?)?
+                let bytes = if !held {
+                    Fetch::Together(
+                        file.in_store(&task, Arc::new(InStore { ranges, runtime: Handle::current() })),
+                    )
+                } else if let Some(cached) = ranges.cached(&task) {
+                    Fetch::WhenNeeded(cached)
                 } else {
-                    file.in_store(&task, Arc::new(InStore { ranges, runtime: Handle::current() }))
+                    Fetch::Together(task.fetched(ranges.read(&task.byte_ranges).await?)?)
                 };
                 let (file, task) = (file, Arc::new(task));
                 if let Some((plan, target)) = stored {
@@ -188,7 +199,8 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
                     }
                     row_by_row.fetch_add(1, Ordering::Relaxed);
                 }
-                cpu.run(move || Ok(Content::Batches(Box::new(file.decode_group(&task, bytes)?)))).await
+                cpu.run(move || Ok(Content::Batches(Box::new(file.decode_group(&task, bytes.of(&task)?)?))))
+                    .await
             }),
         })
     });
@@ -198,6 +210,25 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         (totals.rows, totals.lines) = (rows, rows);
     }
     Ok(totals)
+}
+
+/// How the threads of the CPU pool come by the columns of a row group.
+#[derive(Clone)]
+enum Fetch {
+    Together(GroupBytes),
+    WhenNeeded(CachedRange),
+}
+
+impl Fetch {
+    /// The bytes of the row group, or of a part of it.
+    fn of(&self, task: &RowGroupTask) -> Result<GroupBytes> {
+        match self {
+            Self::Together(bytes) => Ok(bytes.clone()),
+            Self::WhenNeeded(cached) => task.fetched(
+                task.byte_ranges.iter().map(|range| cached.read(range.clone())).collect::<Result<_>>()?,
+            ),
+        }
+    }
 }
 
 /// A file for who has to wait for its ranges: a thread of the CPU pool, or one that writes.
@@ -217,7 +248,7 @@ impl BlockingRanges for InStore {
 async fn stored_group(
     file: &Arc<ParquetFile>,
     task: &Arc<RowGroupTask>,
-    bytes: GroupBytes,
+    bytes: Fetch,
     plan: StoredPlan,
     target: Arc<StoredTarget>,
     cpu: &CpuPool,
@@ -234,6 +265,7 @@ async fn stored_group(
                 let Some(&index) = plan.order().get(next.fetch_add(1, Ordering::Relaxed)) else {
                     return Ok(());
                 };
+                let bytes = bytes.of(&file.column_task(&task, &plan, index))?;
                 match file.stored_column(&task, &bytes, &plan, &target, index) {
                     Some(column) => columns.lock().push((index, column)),
                     // The others need not begin.

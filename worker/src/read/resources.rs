@@ -31,7 +31,9 @@ struct Queue {
 
 #[derive(Default)]
 struct Jobs {
-    /// These go first: their rows are still in the CPU's caches, and they free what decoding would take anew.
+    /// Short ones that others come of. Behind the rest they would find the threads out of work.
+    opening: VecDeque<Job>,
+    /// These go before decoding: their rows are still in the CPU's caches, and they free what decoding would take anew.
     writing: VecDeque<Job>,
     decoding: VecDeque<Job>,
     closed: bool,
@@ -98,8 +100,15 @@ impl CpuPool {
         &self,
         job: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let failed = |reason| Error::bad_data(format!("the decoder cannot read this file: {reason}"));
-        self.run_in(|jobs| &mut jobs.decoding, job, failed).await
+        self.run_in(|jobs| &mut jobs.decoding, job, not_decoded).await
+    }
+
+    /// Runs a job that opens a file, before all others.
+    pub(super) async fn run_opening<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.run_in(|jobs| &mut jobs.opening, job, not_decoded).await
     }
 
     /// Runs a job that writes rows, before those that decode more of them.
@@ -119,7 +128,7 @@ impl CpuPool {
         &self,
         line: fn(&mut Jobs) -> &mut VecDeque<Job>,
         job: impl FnOnce() -> Result<T> + Send + 'static,
-        panicked: fn(String) -> Error,
+        panicked: fn(&str) -> Error,
     ) -> Result<T> {
         let (answer, result) = oneshot::channel();
         let job: Job = Box::new(move || {
@@ -133,7 +142,7 @@ impl CpuPool {
                     .or_else(|| panic.downcast_ref::<String>().cloned())
                     .unwrap_or_default();
                 tracing::error!(reason, "a decoder or an encoder panicked");
-                Err(panicked(reason))
+                Err(panicked(&reason))
             });
             let _ = answer.send(outcome);
         });
@@ -144,6 +153,10 @@ impl CpuPool {
     }
 }
 
+fn not_decoded(reason: &str) -> Error {
+    Error::bad_data(format!("the decoder cannot read this file: {reason}"))
+}
+
 fn work(queue: &Queue) {
     let decoding = metrics::histogram!("stevedore_load_phase_seconds", "phase" => "decoding");
     let writing = metrics::histogram!("stevedore_load_phase_seconds", "phase" => "writing");
@@ -151,6 +164,9 @@ fn work(queue: &Queue) {
         let (job, phase) = {
             let mut state = queue.state.lock();
             loop {
+                if let Some(job) = state.opening.pop_front() {
+                    break (job, &decoding);
+                }
                 if let Some(job) = state.writing.pop_front() {
                     break (job, &writing);
                 }

@@ -21,6 +21,8 @@ use stevedore_decode::spec::{ColumnSource, OutputColumn};
 use super::*;
 use crate::query::test_support::put;
 
+#[cfg(target_os = "linux")]
+mod local_files;
 mod parquet_files;
 mod shared_names;
 

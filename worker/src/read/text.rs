@@ -1,7 +1,7 @@
 //! CSV, TSV, NDJSON and JSON: chunks fetched ahead, one thread that decompresses and cuts, blocks decoded on
 //! all threads and put back in order.
 //!
-//! Small files go another way ([`super::small`]).
+//! A file in the page cache is read by the cutting thread itself. Small files go another way ([`super::small`]).
 
 use std::sync::Arc;
 
@@ -128,7 +128,15 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let _base = job.resources.memory.reserve_base(base, &job.turn).await;
     let file = open(job).await?;
     let wanted_end = part_of(&job.task).map_or(end, |(_, end)| end);
-    let mut totals = large(job, front, decoder, reading.chunks(file, start..end, wanted_end)).await?;
+    let mut totals = match file.cached(start..end) {
+        Some(cached) => {
+            let step = settings.chunk_bytes.max(1);
+            let starts = (start..end).step_by(step as usize);
+            cut_and_decode(job, front, decoder, starts.map(move |at| cached.read(at..end.min(at + step))))
+                .await?
+        }
+        None => fetched_ahead(job, front, decoder, reading.chunks(file, start..end, wanted_end)).await?,
+    };
     totals.bytes = match part_of(&job.task) {
         Some((start, end)) => end.min(job.task.size).saturating_sub(start),
         None => job.task.size,
@@ -156,15 +164,19 @@ enum Feed {
     End,
 }
 
-async fn large(
+async fn fetched_ahead(
     job: &FileJob,
     front: Front,
     decoder: Arc<dyn BlockDecoder>,
     mut chunks: BoxStream<'static, Result<Bytes>>,
 ) -> Result<FileTotals> {
-    let (feed, fed) = mpsc::channel::<Feed>(2);
-    let (cut, blocks) = mpsc::channel::<TextBlock>(1);
-    let cutting = tokio::task::spawn_blocking(move || cut_blocks(front, fed, &cut));
+    let (feed, mut fed) = mpsc::channel::<Feed>(2);
+    let fed = std::iter::from_fn(move || match fed.blocking_recv() {
+        Some(Feed::Chunk(bytes)) => Some(Ok(bytes)),
+        Some(Feed::End) => None,
+        // The feeder failed; its error is the one to tell.
+        None => Some(Err(gone())),
+    });
     let feeding = async move {
         while let Some(chunk) = chunks.try_next().await? {
             if feed.send(Feed::Chunk(chunk)).await.is_err() {
@@ -175,22 +187,42 @@ async fn large(
         let _ = feed.send(Feed::End).await;
         Ok::<(), Error>(())
     };
-    let ((), totals) = tokio::try_join!(feeding, decode_blocks(job, decoder, blocks))?;
+    let ((), totals) = tokio::try_join!(feeding, cut_and_decode(job, front, decoder, fed))?;
+    Ok(totals)
+}
+
+/// `chunks` may block: the cutting thread takes them.
+async fn cut_and_decode(
+    job: &FileJob,
+    front: Front,
+    decoder: Arc<dyn BlockDecoder>,
+    chunks: impl Iterator<Item = Result<Bytes>> + Send + 'static,
+) -> Result<FileTotals> {
+    let (cut, blocks) = mpsc::channel::<TextBlock>(1);
+    let cutting = tokio::task::spawn_blocking(move || cut_blocks(front, chunks, &cut));
+    let totals = decode_blocks(job, decoder, blocks).await?;
     cutting.await.map_err(|e| Error::internal(format!("cutting the file failed: {e}")))??;
     Ok(totals)
 }
 
-fn cut_blocks(mut front: Front, mut fed: mpsc::Receiver<Feed>, cut: &mpsc::Sender<TextBlock>) -> Result<()> {
-    let gone = || Error::cancelled("nobody reads this file any more");
+fn gone() -> Error {
+    Error::cancelled("nobody reads this file any more")
+}
+
+fn cut_blocks(
+    mut front: Front,
+    mut chunks: impl Iterator<Item = Result<Bytes>>,
+    cut: &mpsc::Sender<TextBlock>,
+) -> Result<()> {
     let mut each = |block: TextBlock| cut.blocking_send(block).map_err(|_| gone());
     let guarded = std::panic::AssertUnwindSafe(|| {
-        while !front.is_done() {
-            match fed.blocking_recv() {
-                Some(Feed::Chunk(bytes)) => front.push(&bytes, &mut each)?,
-                Some(Feed::End) => break,
-                // The feeder failed; its error is the one to tell.
-                None => return Err(gone()),
+        while !front.is_done()
+            && let Some(chunk) = chunks.next()
+        {
+            if cut.is_closed() {
+                return Err(gone());
             }
+            front.push(&chunk?, &mut each)?;
         }
         front.finish(&mut each)
     });

@@ -183,6 +183,9 @@ fn timestamps(array: &ArrayRef, env: &Env<'_>, rejects: &mut Vec<Reject>) -> Res
     };
     type Micros = TimestampMicrosecondType;
     let values = match unit {
+        TimeUnit::Microsecond if zone == Zone::Utc => {
+            temporal::within_years(array, rejects).as_primitive::<Micros>().clone()
+        }
         TimeUnit::Second => numeric::map::<TimestampSecondType, Micros>(array.as_primitive(), rejects, |v| {
             instant(v.checked_mul(1_000_000))
         }),

@@ -68,6 +68,15 @@ impl GroupBytes {
         Self { place: self.place.clone(), quirks }
     }
 
+    /// A whole chunk, if it is in memory and can be read as it is.
+    pub(super) fn held(&self, chunk: &ColumnChunkMetaData) -> Option<Bytes> {
+        if matches!(self.place, Place::Store(_)) || self.quirks != PageQuirks::default() {
+            return None;
+        }
+        let (start, length) = chunk.byte_range();
+        self.get_bytes(start, length.try_into().ok()?).ok()
+    }
+
     /// The header of the page that begins there, where it has to be mended.
     fn mended_header(&self, start: u64) -> Option<Bytes> {
         let head = match &self.place {

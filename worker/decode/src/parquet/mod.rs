@@ -17,6 +17,7 @@
 
 mod batch_memory;
 mod bounds;
+mod chunk_pages;
 mod chunks;
 mod columns;
 mod file;

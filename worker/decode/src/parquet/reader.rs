@@ -13,11 +13,11 @@ use ::parquet::basic::Encoding;
 use ::parquet::column::page::{Page, PageIterator, PageMetadata, PageReader};
 use ::parquet::errors::{ParquetError, Result};
 use ::parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
-use ::parquet::file::serialized_reader::SerializedPageReader;
 use ::parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type};
 use arrow::datatypes::Fields;
 
 use super::batch_memory::{BatchMeter, LeafWeight};
+use super::chunk_pages::chunk_pages;
 use super::chunks::GroupBytes;
 use super::file::ParquetFile;
 use super::page_index::{LeafPages, PageIndex};
@@ -130,7 +130,7 @@ impl PageIterator for OneChunk {}
 
 /// The pages of a chunk, each of them checked and weighed.
 struct CheckedPages {
-    pages: SerializedPageReader<GroupBytes>,
+    pages: Box<dyn PageReader>,
     column: ColumnDescPtr,
     located: Option<Located>,
     weight: LeafWeight,
@@ -156,7 +156,7 @@ impl CheckedPages {
         weight: LeafWeight,
     ) -> Result<Self> {
         let locations = located.map(|pages| pages.locations().to_vec());
-        let pages = SerializedPageReader::new(Arc::new(bytes.clone()), chunk, rows, locations)?;
+        let pages = chunk_pages(chunk, bytes, rows, locations)?;
         let located = located.map(|pages| Located {
             dictionary: pages.dictionary(chunk).is_some(),
             pages: Arc::clone(pages),

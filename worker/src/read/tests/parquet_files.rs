@@ -27,7 +27,7 @@ impl RowFilter for AtLeast {
 }
 
 /// `a` counts rows, `b` is noise that rises from row group to row group.
-fn file(rows: i64, group: i64) -> Vec<u8> {
+pub(super) fn file(rows: i64, group: i64) -> Vec<u8> {
     let schema = Arc::new(Schema::new(vec![
         Field::new("a", DataType::Int64, true),
         Field::new("b", DataType::Int64, true),

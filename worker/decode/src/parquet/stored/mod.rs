@@ -48,6 +48,8 @@ const SAMPLE_BYTES: usize = 32 << 20;
 
 /// Columns of fewer bytes are copied without asking what encoding them again would save.
 const LEAST_RECOMPRESSED: u64 = 64 << 10;
+/// So many bytes of values are encoded to find that out: a full page, since shorter ones compress worse.
+const TRIED_BYTES: usize = 256 << 10;
 
 /// How a table stores its columns in Parquet.
 pub struct StoredLayout {
@@ -234,6 +236,16 @@ enum Way {
     Default,
 }
 
+impl Way {
+    /// The column of the file that is read for it.
+    fn column(&self) -> Option<usize> {
+        match self {
+            Self::Copy { column, .. } | Self::Encode { column, .. } => Some(*column),
+            Self::Null { .. } | Self::Default => None,
+        }
+    }
+}
+
 impl ParquetFile {
     /// How a row group may go into a table column by column, as far as metadata tell; `None` where it had
     /// better go row by row: no column can be copied, or it is too small.
@@ -287,11 +299,8 @@ impl ParquetFile {
         }
         let copies = columns.iter().any(|way| matches!(way, Way::Copy { .. }));
         let mut order: Vec<usize> = (0..columns.len()).collect();
-        order.sort_by_cached_key(|place| match columns[*place] {
-            Way::Copy { column, .. } | Way::Encode { column, .. } => {
-                Reverse(self.stored_bytes(row_group, column))
-            }
-            Way::Null { .. } | Way::Default => Reverse(None),
+        order.sort_by_cached_key(|place| {
+            Reverse(columns[*place].column().and_then(|column| self.stored_bytes(row_group, column)))
         });
         copies.then_some(StoredPlan {
             order,
@@ -318,15 +327,19 @@ impl ParquetFile {
                 let values = || self.values(task, bytes, *column, *output);
                 let stored_bytes = self.stored_bytes(task.row_group, *column)?;
                 if plan.recompress && stored_bytes >= LEAST_RECOMPRESSED {
+                    let mut begun = None;
                     if table.bytes_of_1000.load(Ordering::Relaxed) == 0 {
-                        let first = values()?.next()??;
-                        let rows = first.len() as u64;
-                        table.note_size(&encoded(target, index, &mut [Some(first)].into_iter())?, rows);
+                        let mut rest = values()?;
+                        let first = sample(&mut rest, TRIED_BYTES)?;
+                        let rows = first.iter().map(|array| array.len() as u64).sum();
+                        table.note_size(&encoded(target, index, &mut first.iter().cloned().map(Some))?, rows);
+                        begun = Some((first, rest));
                     }
                     let expected =
                         table.bytes_of_1000.load(Ordering::Relaxed).saturating_mul(task.rows) / 1000;
                     if stored_bytes > expected + expected / 3 {
-                        return encoded(target, index, &mut values()?)
+                        let (first, rest) = begun.or_else(|| Some((Vec::new(), values()?)))?;
+                        return encoded(target, index, &mut first.into_iter().map(Some).chain(rest))
                             .inspect(|new| table.note_size(new, task.rows));
                     }
                 }
@@ -355,10 +368,24 @@ impl ParquetFile {
         guarded(what, || Ok(make())).ok().flatten()
     }
 
+    /// The part of a row group that one column of the table is made of.
+    pub fn column_task(&self, task: &RowGroupTask, plan: &StoredPlan, index: usize) -> RowGroupTask {
+        let chunks = plan.columns.get(index).and_then(|way| self.chunks_of(task.row_group, way.column()?));
+        let ranges = chunks.unwrap_or_default().iter().map(ColumnChunkMetaData::byte_range);
+        RowGroupTask { byte_ranges: ranges.map(|(start, length)| start..start + length).collect(), ..*task }
+    }
+
+    fn chunks_of(&self, row_group: usize, column: usize) -> Option<&[ColumnChunkMetaData]> {
+        self.metadata.row_groups().get(row_group)?.columns().get(self.leaves.get(column)?.clone())
+    }
+
     fn stored_bytes(&self, row_group: usize, column: usize) -> Option<u64> {
-        let group = self.metadata.row_groups().get(row_group)?;
-        let chunks = group.columns().get(self.leaves.get(column)?.clone())?;
-        Some(chunks.iter().map(|chunk| chunk.compressed_size().unsigned_abs()).sum())
+        Some(
+            self.chunks_of(row_group, column)?
+                .iter()
+                .map(|chunk| chunk.compressed_size().unsigned_abs())
+                .sum(),
+        )
     }
 
     /// Verifies a column and copies it.
@@ -371,8 +398,7 @@ impl ParquetFile {
         output: usize,
         alike: &Alike,
     ) -> Option<Vec<StoredChunk>> {
-        let group = self.metadata.row_groups().get(task.row_group)?;
-        let chunks = group.columns().get(self.leaves.get(column)?.clone())?;
+        let chunks = self.chunks_of(task.row_group, column)?;
         let seen = match (chunks, table.leaves.as_slice()) {
             ([chunk], [leaf]) if alike.by != Verified::Library => {
                 let largest = self.columns.spec.max_block_bytes;
@@ -442,8 +468,7 @@ impl ParquetFile {
         column: usize,
         output: usize,
     ) -> Option<impl Iterator<Item = Option<ArrayRef>>> {
-        let group = self.metadata.row_groups().get(task.row_group)?;
-        for chunk in group.columns().get(self.leaves.get(column)?.clone())? {
+        for chunk in self.chunks_of(task.row_group, column)? {
             // Of a column alone the library takes what its pages have, whatever number they claim. Beside others it
             // takes that for damage.
             if u64::try_from(chunk.num_values()) != Ok(levels_of(chunk, bytes)?) {
@@ -502,21 +527,27 @@ impl Iterator for Values<'_> {
     }
 }
 
-/// Encodes the values of a column.
-fn encoded(
-    target: &StoredTarget,
-    column: usize,
-    values: &mut dyn Iterator<Item = Option<ArrayRef>>,
-) -> Option<StoredColumn> {
+/// The first batches of a column, up to the one with which they take so much memory.
+fn sample(values: &mut dyn Iterator<Item = Option<ArrayRef>>, most_bytes: usize) -> Option<Vec<ArrayRef>> {
     let (mut sample, mut bytes) = (Vec::new(), 0);
     while sample.len() < SAMPLE_BATCHES
-        && bytes < SAMPLE_BYTES
+        && bytes < most_bytes
         && let Some(array) = values.next()
     {
         let array = array?;
         bytes += array.get_array_memory_size();
         sample.push(array);
     }
+    Some(sample)
+}
+
+/// Encodes the values of a column.
+fn encoded(
+    target: &StoredTarget,
+    column: usize,
+    values: &mut dyn Iterator<Item = Option<ArrayRef>>,
+) -> Option<StoredColumn> {
+    let sample = sample(values, SAMPLE_BYTES)?;
     let mut encoder = target.layout.encoders.begin(column, &sample).ok()?;
     for array in &sample {
         encoder.encode(array).ok()?;

@@ -5,16 +5,14 @@
 //! sound and of the common encodings. Anything else is `None`, never an error: the library decodes such a
 //! chunk then and has the last word.
 
-use std::sync::Arc;
-
 use ::parquet::basic::{ConvertedType, Encoding, LogicalType, Type as PhysicalType};
-use ::parquet::column::page::{Page, PageReader};
+use ::parquet::column::page::Page;
 use ::parquet::file::metadata::ColumnChunkMetaData;
-use ::parquet::file::serialized_reader::SerializedPageReader;
 use ::parquet::schema::types::ColumnDescriptor;
 use bytes::Bytes;
 
 use super::facts::{Extremes, Facts};
+use crate::parquet::chunk_pages::chunk_pages;
 use crate::parquet::chunks::GroupBytes;
 use crate::parquet::runs::{Run, count_greatest, each_run, ones_of};
 
@@ -73,8 +71,7 @@ pub(super) fn look(
         return None;
     }
     bytes.check_pages(chunk, largest_page).ok()?;
-    let mut pages =
-        SerializedPageReader::new(Arc::new(bytes.clone()), chunk, usize::try_from(rows).ok()?, None).ok()?;
+    let mut pages = chunk_pages(chunk, bytes, usize::try_from(rows).ok()?, None).ok()?;
     let mut column = Column { kind, facts: Facts::default(), dictionary: None };
     let mut seen = 0;
     while let Some(page) = pages.get_next_page().ok()? {
