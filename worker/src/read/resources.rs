@@ -31,7 +31,7 @@ struct Queue {
 
 #[derive(Default)]
 struct Jobs {
-    /// Short ones that others come of. Behind the rest they would find the threads out of work.
+    /// Footers go first, so that a file's row groups are queued before the threads run out of work.
     opening: VecDeque<Job>,
     /// These go before decoding: their rows are still in the CPU's caches, and they free what decoding would take anew.
     writing: VecDeque<Job>,

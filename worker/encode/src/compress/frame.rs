@@ -146,6 +146,7 @@ impl Frame {
         let Some((last, others)) = sequences.split_last() else { return 0 };
         let [literals, offsets, lengths] = &mut self.tables;
         let sample = || sequences.iter().step_by(SAMPLE_STEP);
+        // Upper bounds: no value is greater than the bits of all together.
         let (most, farthest) =
             sequences.iter().fold((1, 1), |(a, b), next| (a | next.literals, b | next.offset));
         literals.fit(
@@ -173,6 +174,7 @@ impl Frame {
             lengths.push(sequence.length - SHORTEST_MATCH, &mut out);
             literals.push(count.symbol, &mut out);
             out.push(count.extra, count.bits.into());
+            // The three states may have taken 24 of the 56 bits that fit between two flushes.
             if count.bits + offset.bits > 32 {
                 out.flush();
             }

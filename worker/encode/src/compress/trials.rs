@@ -7,7 +7,7 @@ use super::Content;
 
 /// A trial decides for so many times the bytes of its page.
 pub(super) const PAGES_DECIDED: usize = 31;
-/// The shortcut may give this part more bytes.
+/// The shortcut may write one byte more for every so many of the library's.
 const TOLERATED_PART: usize = 50;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
