@@ -14,6 +14,7 @@ use stevedore_common::ids::{AttemptKey, JobId};
 use stevedore_proto::v1;
 use stevedore_state::jobs::{self, Job, JobPhase};
 use stevedore_state::view::ReadView;
+use stevedore_status::progress::{percent, seconds_left};
 
 use crate::peers::Progress;
 use crate::replica::Replica;
@@ -160,20 +161,14 @@ pub(crate) struct Pace {
 impl Pace {
     pub(crate) fn of(phase: JobPhase, totals: &v1::Progress, elapsed_ms: u64) -> Self {
         let is_reading = phase == JobPhase::Running && elapsed_ms > 0;
-        let left = |done: f64| (elapsed_ms as f64 / 1e3 * (1.0 - done) / done).ceil() as u64;
+        let left = |done| seconds_left(done, Duration::from_millis(elapsed_ms));
         Self {
             percent: if phase.is_committed() { Some(100) } else { totals.fraction.map(percent) },
             rows_per_second: scaled(totals.rows, 1_000, elapsed_ms),
             bytes_per_second: scaled(totals.bytes_done, 1_000, elapsed_ms).filter(|_| totals.bytes_total > 0),
-            seconds_left: totals.fraction.filter(|done| is_reading && percent(*done) > 0).map(left),
+            seconds_left: totals.fraction.filter(|_| is_reading).and_then(left),
         }
     }
-}
-
-/// Rounded down, so that 100 is all.
-pub(crate) fn percent(fraction: f64) -> u64 {
-    // As a double, 100 times 0.29 is just below 29.
-    (100.0 * fraction).next_up() as u64
 }
 
 /// `amount * times / per`; `None` if `per` is 0 or the result does not fit.

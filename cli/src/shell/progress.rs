@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use indicatif::{HumanBytes, HumanCount, HumanDuration, ProgressBar, ProgressStyle};
 use stevedore_common::ErrorKind;
 use stevedore_proto::v1::{Job, JobPhase};
+use stevedore_status::progress::{percent, seconds_left};
 
 use crate::client::{Client, Statement};
 
@@ -33,7 +34,7 @@ impl Bar {
 
     fn show(&self, fraction: Option<f64>, message: String) {
         self.0.set_style(style(if fraction.is_some() { BAR } else { SPINNER }));
-        self.0.set_position((100.0 * fraction.unwrap_or_default()) as u64);
+        self.0.set_position(fraction.map_or(0, percent));
         self.0.set_message(message);
     }
 }
@@ -86,9 +87,8 @@ pub(super) async fn beside<T>(work: impl Future<Output = T>, shown: impl Future<
 
 /// How long the rest of the input takes at the rate so far, as `system.jobs` has it.
 fn time_left(done: f64, elapsed: Duration) -> Option<String> {
-    let left = Duration::try_from_secs_f64((elapsed.as_secs_f64() * (1.0 - done) / done).ceil()).ok()?;
-    // The first percent says nothing of the rate.
-    (done >= 0.01 && !left.is_zero()).then(|| format!("{} left", HumanDuration(left)))
+    let left = seconds_left(done, elapsed).filter(|seconds| *seconds > 0)?;
+    Some(format!("{} left", HumanDuration(Duration::from_secs(left))))
 }
 
 fn style(template: &str) -> ProgressStyle {

@@ -1,9 +1,11 @@
 //! Errors at the border: [`stevedore_common::Error`] to gRPC status and back, the whole of it in the
 //! status' details, so that nothing is lost on the way through several processes. And the cluster's token as calls
-//! show it ([`ShownToken`]). And ports and channels of gRPC that TLS may secure ([`port`], [`dial()`]).
+//! show it ([`ShownToken`]). And ports and channels of gRPC that TLS may secure ([`port`], [`dial()`]). And what
+//! the [`progress`] of a statement means to people.
 
 mod dial;
 pub mod port;
+pub mod progress;
 mod token;
 
 pub use dial::{Dialer, dial};

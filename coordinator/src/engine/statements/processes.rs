@@ -4,6 +4,7 @@
 
 use stevedore_common::ids::JobId;
 use stevedore_common::{Error, Result};
+use stevedore_status::progress::percent;
 
 use crate::engine::columns::answers::PROCESSES;
 use crate::engine::core::{Engine, Execution};
@@ -11,7 +12,6 @@ use crate::engine::jobs::recorded_text;
 use crate::engine::listing::jobs::{seen_job, user_value};
 use crate::engine::listing::like::Like;
 use crate::engine::session::handle::StatementHandle;
-use crate::progress::percent;
 use crate::results::Value;
 
 impl Engine {
