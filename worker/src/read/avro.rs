@@ -12,11 +12,12 @@ use stevedore_common::{Error, Result};
 use stevedore_decode::avro::{
     AvroFile, AvroHeader, BlockCutter, BlockGroup, HEADER_BYTES, file_schema, read_header,
 };
+use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 
 use super::ahead::Sequential;
 use super::open::{open, part_of, version_of};
-use super::pieces::{Content, Piece, batches_of, run_pieces};
+use super::pieces::{Content, Decoder, Piece, batches_of, run_pieces};
 use super::resources::CpuPool;
 use super::{FileJob, FileTotals, WorkerResources};
 
@@ -70,7 +71,10 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let size = job.task.size;
     let reading = Sequential::new(&job.store, &job.resources);
     let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;
-    let mut chunks = reading.chunks(open(job).await?, 0..size, size);
+    let mut chunks = match job.fetched.clone() {
+        Some(whole) => stream::iter([Ok(whole)]).boxed(),
+        None => reading.chunks(open(job).await?, 0..size, size),
+    };
     let cpu = job.resources.cpu.clone();
     let (header, first) = header(&mut chunks, size, &cpu).await?;
     let spec = Arc::clone(&job.spec);
@@ -92,6 +96,15 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         })
     });
     run_pieces(job, pieces.boxed()).await
+}
+
+/// The batches of a file that is in memory; `None` where it cannot be opened or cut. CPU work.
+pub(super) fn decode_whole(whole: &Bytes, spec: &DecodeSpec) -> Option<Decoder> {
+    let header = read_header(whole, true).ok()??;
+    let file = Arc::new(AvroFile::open(&header, spec).ok()?);
+    let (mut cutter, mut groups) = (BlockCutter::new(&header, spec), Vec::new());
+    cutter.push(whole, &mut groups).and_then(|()| cutter.finish(&mut groups)).ok()?;
+    Some(Box::new(groups.into_iter().flat_map(move |group| file.decode(group))))
 }
 
 /// What the cutting of a file is at.

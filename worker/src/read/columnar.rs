@@ -21,12 +21,13 @@ use stevedore_decode::parquet::{
     BlockingRanges, Footer, GroupBytes, ParquetFile, RowGroupTask, StoredColumn, StoredGroup, StoredPlan,
     StoredTarget, TAIL_BYTES, file_schema, read_footer,
 };
+use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 use tokio::runtime::Handle;
 
 use super::filtered::Filtering;
 use super::open::{open, part_of, version_of};
-use super::pieces::{Content, Piece, batches_of, run_pieces};
+use super::pieces::{Content, Decoder, Piece, batches_of, chained, run_pieces};
 use super::resources::CpuPool;
 use super::{FileJob, FileTotals, WorkerResources};
 
@@ -52,19 +53,17 @@ impl Ranges {
         }
     }
 
+    pub(super) async fn of_job(job: &FileJob) -> Result<Self> {
+        match &job.fetched {
+            Some(whole) => Ok(Self::Memory(whole.clone())),
+            None => Self::of(open(job).await?).await,
+        }
+    }
+
     pub(super) async fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         match self {
             Self::Pinned(file) => file.read_ranges(ranges).await,
-            Self::Memory(whole) => ranges
-                .iter()
-                .map(|range| {
-                    let at = |n: u64| usize::try_from(n).unwrap_or(usize::MAX).min(whole.len());
-                    if range.end > whole.len() as u64 {
-                        return Err(Error::bad_data(format!("the file ends before byte {}", range.end)));
-                    }
-                    Ok(whole.slice(at(range.start)..at(range.end)))
-                })
-                .collect(),
+            Self::Memory(whole) => slices(whole, ranges),
         }
     }
 
@@ -88,6 +87,18 @@ impl Ranges {
         }
         Err(Error::bad_data("not a Parquet file: the footer's size cannot be told"))
     }
+}
+
+/// Ranges of a file that is in memory.
+fn slices(whole: &Bytes, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+    let slice = |range: &Range<u64>| {
+        let at = |n: u64| usize::try_from(n).unwrap_or(usize::MAX).min(whole.len());
+        if range.end > whole.len() as u64 {
+            return Err(Error::bad_data(format!("the file ends before byte {}", range.end)));
+        }
+        Ok(whole.slice(at(range.start)..at(range.end)))
+    };
+    ranges.iter().map(slice).collect()
 }
 
 /// The columns of a Parquet file: name, type, whether they may be NULL.
@@ -129,7 +140,7 @@ pub async fn parquet_footer(
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let cpu = job.resources.cpu.clone();
     let _base = job.resources.memory.reserve_base(2 * TAIL_BYTES.min(job.task.size), &job.turn).await;
-    let ranges = Ranges::of(open(job).await?).await?;
+    let ranges = Ranges::of_job(job).await?;
     let metadata = ranges.footer(job.task.size, &cpu).await?;
     let spec = Arc::clone(&job.spec);
     let file = cpu.run_opening(move || ParquetFile::open(metadata, &spec).map(Arc::new)).await?;
@@ -210,6 +221,23 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         (totals.rows, totals.lines) = (rows, rows);
     }
     Ok(totals)
+}
+
+/// The batches of a file that is in memory; `None` where it cannot be opened, or a row group may be copied. CPU work.
+pub(super) fn decode_whole(
+    whole: &Bytes,
+    spec: &DecodeSpec,
+    stored: Option<&StoredTarget>,
+) -> Option<Decoder> {
+    let Footer::Ready(metadata) = read_footer(whole.len() as u64, whole).ok()? else { return None };
+    let (file, whole) = (Arc::new(ParquetFile::open(metadata, spec).ok()?), whole.clone());
+    let plan = file.plan(None);
+    if plan.iter().any(|task| stored.is_some_and(|target| file.stored_plan(task.row_group, target).is_some()))
+    {
+        return None;
+    }
+    let decode = move |task: RowGroupTask| file.decode_row_group(&task, slices(&whole, &task.byte_ranges)?);
+    Some(chained(plan.into_iter().map(decode)))
 }
 
 /// How the threads of the CPU pool come by the columns of a row group.

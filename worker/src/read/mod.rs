@@ -32,6 +32,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt};
 use stevedore_common::file_format::{FileFormat, FormatKind};
 use stevedore_common::storage::Store;
@@ -138,6 +139,8 @@ pub fn is_fault_of_file(error: &Error) -> bool {
 struct FileJob {
     task: FileTask,
     store: Store,
+    /// All bytes of a small file that its group has read but not decoded. Binary formats do not fetch them again.
+    fetched: Option<Bytes>,
     spec: Arc<DecodeSpec>,
     stored: Option<StoredTarget>,
     filter: Option<Arc<dyn RowFilter>>,
@@ -251,6 +254,7 @@ impl Reader {
             let job = |(place, task)| FileJob {
                 task,
                 store: self.store.clone(),
+                fetched: None,
                 spec: Arc::clone(&self.spec),
                 stored: self.consumer.stored_of(place),
                 filter: self.consumer.filter.clone(),
@@ -277,11 +281,12 @@ impl Reader {
 
     /// Adds the small files that follow a small one.
     fn gather_small(&mut self, tasks: &mut Vec<FileTask>) {
-        let Some(first) = tasks.first().filter(|task| small::is_small(task, &self.spec)) else { return };
+        let is_small = |task: &FileTask| small::is_small(task, &self.spec, self.consumer.filter.is_some());
+        let Some(first) = tasks.first().filter(|task| is_small(task)) else { return };
         let mut bytes = first.size;
         while tasks.len() < self.group_files
             && bytes < small::GROUP_BYTES
-            && let Some((_, task)) = self.waiting.next_if(|(_, task)| small::is_small(task, &self.spec))
+            && let Some((_, task)) = self.waiting.next_if(|(_, task)| is_small(task))
         {
             bytes += task.size;
             tasks.push(task);
@@ -328,7 +333,7 @@ impl Reader {
 
 /// Only small files come in groups.
 async fn read_jobs(jobs: Vec<FileJob>) {
-    if jobs.first().is_some_and(|job| small::is_small(&job.task, &job.spec)) {
+    if jobs.first().is_some_and(|job| small::is_small(&job.task, &job.spec, job.filter.is_some())) {
         small::read_group(jobs).await;
         return;
     }

@@ -11,11 +11,12 @@ use stevedore_common::{Error, Result};
 use stevedore_decode::orc::{
     MAGIC, OrcFile, OrcMetadata, StripeDecoder, StripeTask, TAIL_BYTES, Tail, file_schema, read_tail,
 };
+use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
 
 use super::columnar::Ranges;
-use super::open::{open, part_of, version_of};
-use super::pieces::{Content, Piece, batches_of, run_pieces};
+use super::open::{part_of, version_of};
+use super::pieces::{Content, Decoder, Piece, batches_of, chained, run_pieces};
 use super::resources::CpuPool;
 use super::{FileJob, FileTotals, WorkerResources};
 
@@ -53,7 +54,7 @@ pub(super) async fn columns(
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let cpu = job.resources.cpu.clone();
     let _base = job.resources.memory.reserve_base(2 * TAIL_BYTES.min(job.task.size), &job.turn).await;
-    let ranges = Ranges::of(open(job).await?).await?;
+    let ranges = Ranges::of_job(job).await?;
     let metadata = metadata(&ranges, job.task.size, &cpu).await?;
     let spec = Arc::clone(&job.spec);
     let file = cpu.run(move || OrcFile::open(metadata, &spec).map(Arc::new)).await?;
@@ -71,6 +72,15 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         })
     });
     run_pieces(job, stream::iter(pieces).boxed()).await
+}
+
+/// The batches of a file that is in memory; `None` where it cannot be opened. CPU work.
+pub(super) fn decode_whole(whole: &Bytes, spec: &DecodeSpec) -> Option<Decoder> {
+    let size = whole.len() as u64;
+    let Tail::Ready(metadata) = read_tail(size, whole.get(..MAGIC.len()), whole).ok()? else { return None };
+    let (file, whole) = (Arc::new(OrcFile::open(metadata, spec).ok()?), whole.clone());
+    let plan = file.plan(None).into_iter();
+    Some(chained(plan.map(move |task| file.decode_stripe(&task, vec![(0..size, whole.clone())]))))
 }
 
 async fn stripe(

@@ -27,6 +27,19 @@ const BATCHES_AHEAD: u64 = 256;
 /// The batches of a piece; CPU work.
 pub(super) type Decoder = Box<dyn Iterator<Item = Result<DecodedBatch>> + Send>;
 
+/// The batches of several pieces, one after the other. A piece that cannot be begun gives its error.
+pub(super) fn chained<D>(pieces: impl Iterator<Item = Result<D>> + Send + 'static) -> Decoder
+where
+    D: Iterator<Item = Result<DecodedBatch>> + Send + 'static,
+{
+    Box::new(pieces.flat_map(|piece| -> Decoder {
+        match piece {
+            Ok(batches) => Box::new(batches),
+            Err(error) => Box::new(std::iter::once(Err(error))),
+        }
+    }))
+}
+
 /// A part of a file that can be decoded by itself.
 pub(super) struct Piece {
     /// What it takes while it is under way.

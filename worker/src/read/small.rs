@@ -1,4 +1,4 @@
-//! Small text files, many at a time: read together, decoded in one piece of CPU work, given in order.
+//! Small files, many at a time: read together, decoded in one piece of CPU work, given in order.
 //!
 //! Opening, reading and decoding a small file costs less than the hops between threads that each step takes,
 //! so that a group of files shares them. Comes in: the jobs of files that follow each other. Goes out: what
@@ -9,15 +9,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stevedore_common::file_format::FormatKind;
 use stevedore_common::{Error, Result};
 use stevedore_decode::blocks::TextBlock;
+use stevedore_decode::parquet::StoredTarget;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_decode::text::{BlockDecoder, RowNumbering, text_decoder};
 use stevedore_proto::v1::FileTask;
 
 use super::open::{part_of, version_of};
+use super::pieces::Decoder;
 use super::text::{DECODED_FACTOR, Front, note_of};
-use super::{FileJob, FileTotals, Item};
+use super::{FileJob, FileTotals, Item, avro, columnar, orc};
 
 /// The largest file (as stored) that is small.
 const SMALL_BYTES: u64 = 256 << 10;
@@ -27,10 +30,17 @@ pub(super) const GROUP_FILES: usize = 32;
 pub(super) const GROUP_BYTES: u64 = 512 << 10;
 /// Memory that the text and the rows of a group may take; files beyond are read by themselves.
 const GROUP_MEMORY: usize = 16 << 20;
+/// The same for binary formats, which are mostly compressed, in multiples of the group's bytes.
+const BINARY_FACTOR: u64 = 16;
 
-/// Whether a file may be one of a group.
-pub(super) fn is_small(task: &FileTask, spec: &DecodeSpec) -> bool {
-    spec.format.kind.is_text() && task.size > 0 && task.size <= SMALL_BYTES && part_of(task).is_none()
+/// Whether a file may be one of a group. A filter may spare most of a Parquet file, so that is read by itself.
+pub(super) fn is_small(task: &FileTask, spec: &DecodeSpec, is_filtered: bool) -> bool {
+    let is_read_whole = match spec.format.kind {
+        FormatKind::Parquet => !is_filtered,
+        FormatKind::Arrow | FormatKind::ArrowStream => false,
+        _ => true,
+    };
+    is_read_whole && task.size > 0 && task.size <= SMALL_BYTES && part_of(task).is_none()
 }
 
 /// What a file gave.
@@ -43,7 +53,7 @@ struct Decoded {
 /// Reads the files of a group, in order, to their channel.
 pub(super) async fn read_group(jobs: Vec<FileJob>) {
     let mut jobs = jobs.into_iter();
-    if let Some((held, decoded)) = decode_group(jobs.as_slice()).await {
+    if let Some((held, decoded)) = decode_group(jobs.as_mut_slice()).await {
         let held = Arc::new(held);
         for decoded in decoded {
             let Some(job) = jobs.next() else { return };
@@ -73,34 +83,71 @@ async fn give(job: &FileJob, decoded: Decoded, held: &Arc<super::Reservation>) -
 }
 
 /// What the first files of a group gave; the others are to be read by themselves. `None`: all of them.
-async fn decode_group(jobs: &[FileJob]) -> Option<(super::Reservation, Vec<Decoded>)> {
+async fn decode_group(jobs: &mut [FileJob]) -> Option<(super::Reservation, Vec<Decoded>)> {
     let first = jobs.first()?;
-    let decoder: Arc<dyn BlockDecoder> = Arc::from(text_decoder(Arc::clone(&first.spec)).ok()?);
+    let spec = Arc::clone(&first.spec);
+    let text = if spec.format.kind.is_text() { Some(text_decoder(Arc::clone(&spec)).ok()?) } else { None };
     let bytes: u64 = jobs.iter().map(|job| job.task.size).sum();
-    let held = first.resources.memory.reserve(bytes * (1 + DECODED_FACTOR), &first.turn).await;
+    let (decoded_bytes, mut room) = match text {
+        Some(_) => (bytes * DECODED_FACTOR, GROUP_MEMORY),
+        None => (bytes * BINARY_FACTOR, (bytes * BINARY_FACTOR) as usize),
+    };
+    let held = first.resources.memory.reserve(bytes + decoded_bytes, &first.turn).await;
     let files = jobs.iter().map(|job| (job.task.path.clone(), version_of(&job.task))).collect();
-    let texts = first.store.read_small(files).await;
-    let mut inputs = Vec::with_capacity(jobs.len());
-    for (job, text) in jobs.iter().zip(texts) {
-        match (Front::new(job), text) {
-            (Ok(front), Ok(text)) if text.len() as u64 == job.task.size => inputs.push((front, text)),
-            _ => break,
-        }
+    let (contents, cpu) = (first.store.read_small(files).await, first.resources.cpu.clone());
+    for (job, bytes) in jobs.iter_mut().zip(contents) {
+        job.fetched = bytes.ok().filter(|bytes| bytes.len() as u64 == job.task.size);
     }
+    let input = |job: &FileJob| {
+        let front = text.as_ref().map(|_| Front::new(job)).transpose().ok()?;
+        Some((front, job.stored.clone(), job.fetched.clone()?))
+    };
+    let inputs: Vec<_> = jobs.iter().map_while(input).collect();
     let decode = move || {
-        let mut room = GROUP_MEMORY;
-        Ok(inputs
-            .into_iter()
-            .map_while(|(front, bytes)| decode(front, &bytes, &*decoder, &mut room))
-            .collect())
+        let decoded =
+            inputs.into_iter().map_while(|(front, stored, bytes)| match front.zip(text.as_deref()) {
+                Some((front, decoder)) => decode_text(front, &bytes, decoder, &mut room),
+                None => decode_binary(&spec, stored.as_ref(), &bytes, &mut room),
+            });
+        Ok(decoded.collect())
     };
     // A decoder that fails on a file is that file's fault: which one is seen when each is read by itself.
-    let decoded = first.resources.cpu.run(decode).await.ok()?;
+    let decoded = cpu.run(decode).await.ok()?;
     Some((held, decoded))
 }
 
-/// Decodes a whole file; `None` where it becomes larger than what is left of `room`.
-fn decode(mut front: Front, bytes: &Bytes, decoder: &dyn BlockDecoder, room: &mut usize) -> Option<Decoded> {
+/// Decodes a whole file of a binary format; `None` where it becomes larger than what is left of `room`, or has a fault. Read
+/// by itself, the file tells what that is.
+fn decode_binary(
+    spec: &DecodeSpec,
+    stored: Option<&StoredTarget>,
+    bytes: &Bytes,
+    room: &mut usize,
+) -> Option<Decoded> {
+    let decoded: Decoder = match spec.format.kind {
+        FormatKind::Parquet => columnar::decode_whole(bytes, spec, stored),
+        FormatKind::Orc => orc::decode_whole(bytes, spec),
+        FormatKind::Avro => avro::decode_whole(bytes, spec),
+        _ => None,
+    }?;
+    let (mut batches, mut rows) = (Vec::new(), 0);
+    for batch in decoded {
+        let batch = batch.ok()?;
+        *room = room.checked_sub(batch.memory_bytes())?;
+        rows += (batch.batch.num_rows() + batch.errors.len()) as u64;
+        batches.push(batch);
+    }
+    let totals = FileTotals { lines: rows, rows, bytes: bytes.len() as u64, note: String::new() };
+    Some(Decoded { batches, end: Ok(totals) })
+}
+
+/// Decodes a whole file of text; `None` where it becomes larger than what is left of `room`.
+fn decode_text(
+    mut front: Front,
+    bytes: &Bytes,
+    decoder: &dyn BlockDecoder,
+    room: &mut usize,
+) -> Option<Decoded> {
     let (mut batches, mut lines, mut is_too_large) = (Vec::new(), 0, false);
     let (mut numbering, mut note) = (RowNumbering::default(), None);
     let mut each = |block: TextBlock| {

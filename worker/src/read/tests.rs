@@ -10,7 +10,6 @@ use arrow::array::{AsArray, Int64Array, RecordBatch};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use arrow::ipc::writer::{FileWriter, StreamWriter};
 use arrow_avro::writer::AvroWriter;
-use bytes::Bytes;
 use orc_rust::ArrowWriterBuilder;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
@@ -25,6 +24,7 @@ use crate::query::test_support::put;
 mod local_files;
 mod parquet_files;
 mod shared_names;
+mod small_files;
 
 fn spec(kind: FormatKind) -> Arc<DecodeSpec> {
     let source = match kind {

@@ -188,7 +188,8 @@ impl GroupReader {
         let bytes: u64 =
             chunks.map(|chunk| chunk.uncompressed_size().unsigned_abs()).fold(0, u64::saturating_add);
         let fit = BATCH_BYTES / (bytes / all.max(1) as u64).max(1);
-        let most = file.columns.spec.batch_rows.max(1);
+        // The library makes room for a whole batch, however few rows there are.
+        let most = file.columns.spec.batch_rows.min(all).max(1);
         let batch_rows = usize::try_from(fit.max(FIRST_ROWS)).unwrap_or(most).min(most);
         let meter = BatchMeter::new(batch_rows, leaves.len());
         Ok(Self {
