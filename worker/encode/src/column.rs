@@ -17,7 +17,7 @@ use crate::compress::{Trials, ZSTD_LEVEL};
 use crate::flat::FlatWriter;
 use crate::library::leaf_writers;
 use crate::pages::Pages;
-use crate::sample::leaf_encodings;
+use crate::sample::Choices;
 
 /// What the pages under way of all columns hold together, where the bounds of a page allow it.
 const OPEN_PAGES_BYTES: usize = 8 << 20;
@@ -52,6 +52,7 @@ pub struct FileLayout {
     parquet_schema: SchemaDescriptor,
     /// By column.
     leaves: Vec<Vec<ColumnDescPtr>>,
+    choices: Vec<Choices>,
     trials: Vec<Arc<Trials>>,
     compatible: bool,
     compression: Compression,
@@ -71,8 +72,17 @@ impl FileLayout {
             true => Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(unsupported)?),
             false => Compression::UNCOMPRESSED,
         };
+        let choices = leaves.iter().map(|_| Choices::default()).collect();
         let trials = leaves.iter().map(|_| Arc::default()).collect();
-        Ok(Self { schema, parquet_schema, leaves, trials, compatible: options.compatible, compression })
+        Ok(Self {
+            schema,
+            parquet_schema,
+            leaves,
+            choices,
+            trials,
+            compatible: options.compatible,
+            compression,
+        })
     }
 
     /// The types that writers take.
@@ -92,7 +102,8 @@ impl FileLayout {
     pub fn begin(&self, column: usize, sample: &[ArrayRef]) -> Result<ColumnWriter> {
         let missing = || Error::internal(format!("the file has no column {column}"));
         let field = self.schema.fields().get(column).ok_or_else(missing)?.clone();
-        let (leaves, encodings) = (&self.leaves[column], leaf_encodings(sample, self.compatible));
+        let (leaves, encodings) =
+            (&self.leaves[column], self.choices[column].choose(sample, self.compatible));
         let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(LEAST_PAGE_BYTES);
         let flat = leaves.first().zip(encodings.first()).and_then(|(leaf, encoding)| {
             let pages = Pages::new(self.compression, self.trials[column].clone());

@@ -11,12 +11,16 @@ use std::hash::Hash;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use foldhash::fast::RandomState;
+use parking_lot::Mutex;
 
 use crate::bit_packing::GROUP;
 use crate::numbers::{Number, gather};
 
 /// Values looked at.
 const SAMPLE: usize = 4096;
+/// Chunks of no more rows are small; so many of them are encoded by one sample.
+const SMALL_ROWS: usize = 2 * SAMPLE;
+const CHUNKS_A_CHOICE: usize = 16;
 /// At most so many of a hundred values may differ: strings are long, so a dictionary pays earlier (and
 /// Parquet gives it up by itself when it grows large); numbers are as short as its indexes.
 const DISTINCT_STRINGS: usize = 80;
@@ -35,8 +39,39 @@ pub(crate) enum LeafEncoding {
     Delta,
 }
 
-/// For each leaf of a column, in order, what suits it. `compatible`: plain and dictionary encoding only.
-pub(crate) fn leaf_encodings(arrays: &[ArrayRef], compatible: bool) -> Vec<LeafEncoding> {
+/// The last choice for one column, in all files of a writer. A sample of a small chunk costs as much as encoding it, so
+/// small chunks of a similar size share one.
+#[derive(Debug, Default)]
+pub(crate) struct Choices(Mutex<Option<Choice>>);
+
+#[derive(Debug)]
+struct Choice {
+    encodings: Vec<LeafEncoding>,
+    rows: usize,
+    uses_left: usize,
+}
+
+impl Choices {
+    /// For each leaf of the column, in order, what suits it. `compatible`: plain and dictionary encoding only.
+    pub(crate) fn choose(&self, arrays: &[ArrayRef], compatible: bool) -> Vec<LeafEncoding> {
+        let rows: usize = arrays.iter().map(|array| array.len()).sum();
+        if rows > SMALL_ROWS {
+            return leaf_encodings(arrays, compatible);
+        }
+        if let Some(last) = &mut *self.0.lock()
+            && (last.rows.div_ceil(2)..=2 * last.rows).contains(&rows)
+            && last.uses_left > 0
+        {
+            last.uses_left -= 1;
+            return last.encodings.clone();
+        }
+        let encodings = leaf_encodings(arrays, compatible);
+        *self.0.lock() = Some(Choice { encodings: encodings.clone(), rows, uses_left: CHUNKS_A_CHOICE - 1 });
+        encodings
+    }
+}
+
+fn leaf_encodings(arrays: &[ArrayRef], compatible: bool) -> Vec<LeafEncoding> {
     let below = |child: &dyn Fn(&ArrayRef) -> ArrayRef| {
         leaf_encodings(&arrays.iter().map(child).collect::<Vec<_>>(), compatible)
     };
@@ -129,6 +164,22 @@ mod tests {
     use arrow::datatypes::Int32Type;
 
     use super::*;
+
+    #[test]
+    fn small_chunks_of_a_similar_size_share_a_sample_for_a_while() {
+        let column = |rows: i64, distinct: i64| -> [ArrayRef; 1] {
+            [Arc::new(Int64Array::from_iter_values((0..rows).map(|n| n % distinct)))]
+        };
+        let choices = Choices::default();
+        assert_eq!(choices.choose(&column(1000, 3), false), [LeafEncoding::Dictionary]);
+        for _ in 1..CHUNKS_A_CHOICE {
+            assert_eq!(choices.choose(&column(1500, 1500), false), [LeafEncoding::Dictionary]);
+        }
+        assert_eq!(choices.choose(&column(1500, 1500), false), [LeafEncoding::Delta]);
+        // Chunks of another size, and large ones, have a sample of their own.
+        assert_eq!(choices.choose(&column(5000, 3), false), [LeafEncoding::Dictionary]);
+        assert_eq!(choices.choose(&column(9000, 9000), false), [LeafEncoding::Delta]);
+    }
 
     #[test]
     fn every_column_gets_the_encoding_that_its_values_ask_for() {

@@ -90,21 +90,33 @@ impl Dealer<'_> {
 
     fn texts(&self, arrays: &[&dyn Array]) -> Result<Vec<ArrayRef>> {
         let texts = || arrays.iter().map(|array| array.as_string::<i32>());
-        let lengths = self.deal(texts().map(|texts| texts.offsets().lengths()));
-        let mut parts: Vec<Vec<u8>> =
-            lengths.iter().map(|lengths| Vec::with_capacity(lengths.iter().sum())).collect();
+        let mut sizes = vec![0usize; self.rows.len()];
+        for (part_of, texts) in self.part_of.iter().zip(texts()) {
+            part_of
+                .iter()
+                .zip(texts.offsets().lengths())
+                .for_each(|(part, length)| sizes[*part as usize] += length);
+        }
+        let room = |(bytes, rows): (&usize, &usize)| {
+            i32::try_from(*bytes).map_err(|_| Error::exhausted("a batch has 2 GiB of text in one column"))?;
+            let mut offsets = Vec::with_capacity(rows + 1);
+            offsets.push(0);
+            Ok((Vec::with_capacity(*bytes), offsets))
+        };
+        let mut parts: Vec<(Vec<u8>, Vec<i32>)> =
+            sizes.iter().zip(&self.rows).map(room).collect::<Result<_>>()?;
         for (part_of, texts) in self.part_of.iter().zip(texts()) {
             let data = texts.value_data();
             for (part, ends) in part_of.iter().zip(texts.value_offsets().windows(2)) {
-                Padded::new(data, ends[0] as usize..ends[1] as usize).append_to(&mut parts[*part as usize]);
+                let (bytes, offsets) = &mut parts[*part as usize];
+                Padded::new(data, ends[0] as usize..ends[1] as usize).append_to(bytes);
+                offsets.push(bytes.len() as i32);
             }
         }
-        let array = |((bytes, lengths), nulls): ((Vec<u8>, Vec<usize>), _)| {
-            i32::try_from(bytes.len())
-                .map_err(|_| Error::exhausted("a batch has 2 GiB of text in one column"))?;
-            Ok(Arc::new(StringArray::try_new(OffsetBuffer::from_lengths(lengths), bytes.into(), nulls)?)
+        let array = |((bytes, offsets), nulls): ((Vec<u8>, Vec<i32>), _)| {
+            Ok(Arc::new(StringArray::try_new(OffsetBuffer::new(offsets.into()), bytes.into(), nulls)?)
                 as ArrayRef)
         };
-        parts.into_iter().zip(lengths).zip(self.nulls(arrays)).map(array).collect()
+        parts.into_iter().zip(self.nulls(arrays)).map(array).collect()
     }
 }

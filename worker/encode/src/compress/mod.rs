@@ -17,7 +17,7 @@ use self::trials::Way;
 /// Higher levels cost more time than the space is worth.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 /// Smaller pages are not worth a trial.
-const LEAST_TRIED_BYTES: usize = 16 << 10;
+const LEAST_TRIED_BYTES: usize = 1 << 10;
 
 /// What a page holds, which says how matches are best looked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
