@@ -6,7 +6,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from encoded_rows import COLUMNS, ROWS, SELECT
-from stevedore_server import arrow, error_of, run
+from stevedore_server import Server, arrow, error_of, run
 
 
 @pytest.fixture
@@ -92,3 +92,21 @@ def test_columns_that_a_query_passes_on_are_copied_by_their_ids(connection, load
     assert not is_copied("added", "(a BIGINT, b INT)", "SELECT key, later FROM source")
     run(connection, "CREATE TABLE required (name VARCHAR NOT NULL)")
     assert "NULL" in error_of(connection, "INSERT INTO required SELECT name FROM source")
+
+
+def test_a_year_of_days_in_any_order_makes_a_file_a_day_with_little_memory(tmp_path):
+    columns = "n, DATE '2024-01-01' + (n % 365)::INT AS day, repeat(n::VARCHAR, 20) AS text"
+    rows = f"SELECT {columns} FROM range(250000) AS t(n)"
+    folder = (tmp_path / "in").resolve()
+    folder.mkdir()
+    with duckdb.connect() as engine:
+        # 32 MB, twice the memory that writers have.
+        engine.execute(f"COPY ({rows}) TO '{folder}/rows.csv' (HEADER false)")
+        expected = pa.table(engine.sql(rows)).to_pydict()
+    arguments = ["--memory-budget", str(64 << 20)]
+    with Server(tmp_path / "data", allow_fs=[folder], arguments=arguments) as server, server.connect() as connection:
+        run(connection, "CREATE TABLE t (n BIGINT, day DATE, text VARCHAR) PARTITION BY (day)")
+        run(connection, f"COPY INTO t FROM 'fs://{folder}/' FILE_FORMAT = (TYPE = CSV)")
+    paths = list(server.data_dir.glob("warehouse/*/t-*/data/*.parquet"))
+    assert len(paths) == 365
+    assert pq.read_table(paths).sort_by("n").to_pydict() == expected

@@ -11,9 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use arrow::error::ArrowError;
 use parking_lot::Mutex;
-use stevedore_common::Error;
 use stevedore_common::container::{self, number_behind};
+use stevedore_common::{Error, Result};
 
 /// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
@@ -179,6 +180,23 @@ pub(crate) fn unwritable(folder: &Path, error: &IoError) -> Error {
         ))
         .hint("mend the folder, or set data_dir of the worker to another one"),
     }
+}
+
+/// Works with a file of the folder, off the core threads.
+pub(crate) async fn on_disk<T: Send + 'static>(
+    folder: &Path,
+    work: impl FnOnce(&Path) -> Result<T, ArrowError> + Send + 'static,
+) -> Result<T> {
+    let folder = folder.to_owned();
+    let work = move || {
+        work(&folder).map_err(|error| match error {
+            ArrowError::IoError(_, error) => unwritable(&folder, &error),
+            other => Error::from(other).context("spilling rows to disk"),
+        })
+    };
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|e| Error::internal(format!("spilling rows failed: {e}")))?
 }
 
 /// What the machine has left, or the container if that is less.

@@ -125,7 +125,7 @@ fn claimed_files(replica: Replica, job: JobId) -> BoxStream<'static, Result<File
 }
 
 /// The metadata of the table that a job loads into: the current one, or its transaction's.
-async fn metadata_of(context: &Context, job: JobId) -> Result<TableMetadataRef> {
+pub(super) async fn metadata_of(context: &Context, job: JobId) -> Result<TableMetadataRef> {
     let view = context.replica.read().await?;
     let record = jobs::job(&*view, job)?;
     let table = match record.and_then(|job| Some((job.transaction, job.table?))) {

@@ -39,6 +39,10 @@ pub async fn claim(context: &Context, job: JobId, fleet: Fleet) -> Result<()> {
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }
+            let fleet = match claimed.is_empty() {
+                true => fleet,
+                false => fleet.for_table(&*columns::metadata_of(context, job).await?),
+            };
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }
         plan @ (JobPlan::Query(_) | JobPlan::Unload(_) | JobPlan::Mutation(_) | JobPlan::Ingest(_)) => {

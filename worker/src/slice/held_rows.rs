@@ -9,12 +9,11 @@ use std::io::{BufReader, BufWriter, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use arrow::array::RecordBatch;
-use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
-use stevedore_common::{Error, Result};
+use stevedore_common::Result;
 
-use crate::condition::unwritable;
+use crate::condition::on_disk;
 use crate::messages::owned;
 use crate::read::{MemoryBudget, Reservation};
 
@@ -123,23 +122,6 @@ impl Released {
         self.spilled = Some(reader);
         batch
     }
-}
-
-/// Works with a file of the folder, off the core threads.
-async fn on_disk<T: Send + 'static>(
-    folder: &Path,
-    work: impl FnOnce(&Path) -> Result<T, ArrowError> + Send + 'static,
-) -> Result<T> {
-    let folder = folder.to_owned();
-    let work = move || {
-        work(&folder).map_err(|error| match error {
-            ArrowError::IoError(_, error) => unwritable(&folder, &error),
-            other => Error::from(other).context("spilling rows to disk"),
-        })
-    };
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|e| Error::internal(format!("spilling rows failed: {e}")))?
 }
 
 #[cfg(test)]

@@ -312,6 +312,7 @@ impl SliceRunner {
             target_file_bytes: spec.target_file_bytes,
             compatible_encodings: spec.compatible_encodings,
             recompress: spec.recompress,
+            spill_folder: self.folder.path().to_owned(),
         };
         let slice = spec.slice.as_ref().ok_or_else(|| missing("its number"))?;
         TableWriter::new(write, attempt_key(slice)?, self.encoders.clone())

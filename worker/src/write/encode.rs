@@ -21,17 +21,22 @@ use super::column::TableColumn;
 use super::memory::WriteMemory;
 use crate::read::CpuPool;
 
-/// What all writers of this process share: threads and memory. Cheap to clone; share one.
+/// Where all writers together have spilled more, the one that spills next writes its files early.
+const SPILL_BYTES: u64 = 4 << 30;
+
+/// What all writers of this process share: threads, memory and disk space. Cheap to clone; share one.
 #[derive(Debug, Clone)]
 pub struct Encoders {
     cpu: CpuPool,
     memory: WriteMemory,
+    /// The disk space of spilled rows, counted as memory is.
+    pub(super) spill_space: WriteMemory,
 }
 
 impl Encoders {
     /// Files that hold more than `memory_bytes` together end their row groups sooner.
     pub fn new(cpu: CpuPool, memory_bytes: u64) -> Self {
-        Self { cpu, memory: WriteMemory::new(memory_bytes) }
+        Self { cpu, memory: WriteMemory::new(memory_bytes), spill_space: WriteMemory::new(SPILL_BYTES) }
     }
 
     /// Bytes that the files which are being written hold.
@@ -202,17 +207,31 @@ impl RowGroup {
     }
 }
 
+/// All columns of a small row group, on this thread.
+pub(super) fn encode_at_once(batches: &[RecordBatch], layout: &FileLayout) -> Result<Vec<StoredColumn>> {
+    let column = |index| Ok(StoredColumn::Encoded(encode_column(None, batches, index, layout)?.finish()?));
+    (0..layout.schema().fields().len()).map(column).collect()
+}
+
+/// Encodes a column of some batches; these are the first of their row group if it has no encoder yet.
+fn encode_column(
+    encoder: Option<Box<TableColumn>>,
+    batches: &[RecordBatch],
+    index: usize,
+    layout: &FileLayout,
+) -> Result<Box<TableColumn>> {
+    let arrays: Vec<ArrayRef> = batches.iter().map(|batch| batch.column(index).clone()).collect();
+    let mut encoder = encoder.map_or_else(|| TableColumn::begin(layout, index, &arrays), Ok)?;
+    arrays.iter().try_for_each(|array| encoder.encode(array)).map(|()| encoder)
+}
+
 /// Encodes what waits for a column, unless another thread does: that one takes what came meanwhile too.
 fn encode_waiting(column: &Mutex<Column>, index: usize, layout: &FileLayout) {
     let mut next = column.lock().begin();
     while let Some((encoder, chunk)) = next {
         // A panic must not leave those waiting who wait for the chunk.
-        let encoded = catch_unwind(AssertUnwindSafe(|| {
-            let arrays: Vec<ArrayRef> =
-                chunk.batches.iter().map(|batch| batch.column(index).clone()).collect();
-            let mut encoder = encoder.map_or_else(|| TableColumn::begin(layout, index, &arrays), Ok)?;
-            arrays.iter().try_for_each(|array| encoder.encode(array)).map(|()| encoder)
-        }));
+        let encoded =
+            catch_unwind(AssertUnwindSafe(|| encode_column(encoder, &chunk.batches, index, layout)));
         match encoded.unwrap_or_else(|_| Err(Error::internal("encoding a column panicked"))) {
             Ok(encoder) => next = column.lock().go_on(encoder),
             Err(error) => {

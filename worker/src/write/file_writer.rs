@@ -20,19 +20,19 @@ use stevedore_decode::parquet::{StoredColumn, StoredGroup};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::WrittenFile;
-use super::encode::{Encoders, Encoding, RowGroup};
-use super::memory::Account;
+use super::encode::{Encoders, Encoding, RowGroup, encode_at_once};
+use super::memory::{Account, bytes_of};
 use super::stats::{Finished, NanCounts, data_file_json};
-use super::table_writer::WriteContext;
+use super::table_writer::{ChunkSize, WriteContext};
 use super::upload::{self, PartSink, Upload};
 
 /// Batches of fewer rows are put together before they are encoded.
 const FEW_ROWS: usize = 32;
+/// The rows of a file of no more bytes in memory are encoded by one thread: handing columns out would cost more.
+const SMALL_BYTES: usize = 1 << 20;
 /// A row group that has reached this part of its size ends where memory is short.
 const LEAST_PART: usize = 16;
-/// Memory that the libraries do not count: of an array beside its buffers, and of what the
-/// footer will say of a column chunk. It matters where a writer has many files.
-const ARRAY_BYTES: usize = 256;
+/// Memory for what the footer will say of a column chunk. It matters where a writer has many files.
 const FOOTER_BYTES: usize = 1 << 10;
 
 /// A file that is being written. Dropping it gives the file up.
@@ -109,15 +109,15 @@ impl FileWriter {
         self.account.held()
     }
 
-    /// Takes rows. Says whether the file has reached its target size and should be finished.
-    pub(super) async fn write(&mut self, batch: RecordBatch) -> Result<bool> {
+    /// Takes rows, and encodes them once there are enough for a chunk. Says whether the file has reached its target size and
+    /// should be finished.
+    pub(super) async fn write(&mut self, batch: RecordBatch, chunks: ChunkSize) -> Result<bool> {
         self.rows += batch.num_rows() as u64;
         self.chunk_rows += batch.num_rows();
-        self.chunk_bytes += batch.get_array_memory_size() + batch.num_columns() * ARRAY_BYTES;
+        self.chunk_bytes += bytes_of(&batch);
         self.chunk.push(batch);
         self.count_held();
-        let WriteContext { chunk_rows, chunk_bytes, .. } = *self.context;
-        if self.chunk_rows < chunk_rows && self.chunk_bytes < chunk_bytes {
+        if self.chunk_rows < chunks.rows && self.chunk_bytes < chunks.bytes {
             return Ok(false);
         }
         self.encode_chunk().await
@@ -126,6 +126,12 @@ impl FileWriter {
     /// When its first rows were encoded, and its upload began.
     pub(super) fn begun_at(&self) -> Option<Instant> {
         self.open.as_ref().map(|open| open.begun_at)
+    }
+
+    /// Gives up a file that has not begun, and answers its rows.
+    pub(super) fn into_rows(self) -> Vec<RecordBatch> {
+        debug_assert!(self.open.is_none(), "some rows of the file were encoded");
+        self.chunk
     }
 
     /// Whether [`FileWriter::flush`] would free most of its memory.
@@ -222,16 +228,27 @@ impl FileWriter {
 
     /// Ends the file and waits until it is durable. `None`: it had no rows, and there is no file.
     pub(super) async fn finish(mut self) -> Result<Option<WrittenFile>> {
+        let context = self.context.clone();
+        let mut only_group = None;
+        if self.open.is_none() && !self.chunk.is_empty() && self.chunk_bytes <= SMALL_BYTES {
+            let (chunk, layout) = (std::mem::take(&mut self.chunk), context.file_layout.clone());
+            only_group = Some(context.encoders.run(move || encode_at_once(&chunk, &layout)).await?);
+            self.open = Some(self.start()?);
+        }
         self.encode_chunk().await?;
         let Some(mut open) = self.open.take() else {
             return Ok(None);
         };
-        let context = self.context.clone();
         open.end_row_group(&context).await?;
-        let parquet = open.idle_writer().await?;
-        let OpenFile { upload, nans, .. } = open;
+        let mut parquet = open.idle_writer().await?;
+        let (OpenFile { upload, mut nans, .. }, rows) = (open, self.rows);
+        nans.add(&nans_of(only_group.as_deref().unwrap_or_default()));
+        let finish = move || {
+            only_group.map_or(Ok(()), |columns| append_row_group(&mut parquet, columns, rows))?;
+            finish_parquet(parquet)
+        };
         // Not one of the encoders' threads: it waits for the upload.
-        let finished = tokio::task::spawn_blocking(move || finish_parquet(parquet))
+        let finished = tokio::task::spawn_blocking(finish)
             .await
             .map_err(|e| Error::internal(format!("writing a footer failed: {e}")))?;
         let (metadata, bytes) = match finished {
@@ -358,8 +375,16 @@ async fn write_row_group(
     columns: Vec<StoredColumn>,
     rows: u64,
 ) -> Result<(ParquetFile, NanCounts), NotWritten> {
+    let nans = nans_of(&columns);
+    tokio::task::spawn_blocking(move || append_row_group(&mut writer, columns, rows).map(|()| (writer, nans)))
+        .await
+        .map_err(|e| NotWritten::File(Error::internal(format!("writing a row group failed: {e}"))))?
+        .map_err(NotWritten::File)
+}
+
+fn nans_of(columns: &[StoredColumn]) -> NanCounts {
     let mut nans = NanCounts::default();
-    for column in &columns {
+    for column in columns {
         match column {
             StoredColumn::Copied(chunks) => {
                 chunks.iter().for_each(|chunk| nans.add_chunk(chunk.metadata.column_descr(), chunk.nans));
@@ -367,15 +392,15 @@ async fn write_row_group(
             StoredColumn::Encoded(column) => nans.add_counts(&column.nans),
         }
     }
-    tokio::task::spawn_blocking(move || {
-        let mut group = writer.next_row_group()?;
+    nans
+}
+
+fn append_row_group(parquet: &mut ParquetFile, columns: Vec<StoredColumn>, rows: u64) -> Result<()> {
+    let appended = parquet.next_row_group().and_then(|mut group| {
         columns.into_iter().try_for_each(|column| column.append_to(&mut group, rows))?;
-        group.close()?;
-        Ok((writer, nans))
-    })
-    .await
-    .map_err(|e| NotWritten::File(Error::internal(format!("writing a row group failed: {e}"))))?
-    .map_err(|e| NotWritten::File(parquet_failed(&e)))
+        group.close()
+    });
+    appended.map(drop).map_err(|e| parquet_failed(&e))
 }
 
 fn finish_parquet(mut parquet: ParquetFile) -> Result<(ParquetMetaData, u64)> {

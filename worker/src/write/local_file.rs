@@ -12,7 +12,8 @@ const SYNC_BYTES: usize = 2 << 20;
 /// A file that does not have its name yet; removed when it is dropped so.
 pub(super) struct LocalFile {
     file: File,
-    staged: PathBuf,
+    /// Its name until it is finished.
+    staged: Option<PathBuf>,
     target: PathBuf,
     /// Written since the last sync began.
     unsynced: usize,
@@ -21,10 +22,15 @@ pub(super) struct LocalFile {
 
 impl LocalFile {
     pub(super) fn create(target: PathBuf) -> io::Result<Self> {
-        target.parent().map_or(Ok(()), fs::create_dir_all)?;
         // As `object_store` names its unfinished files, which listings leave out.
         let staged = target.with_extension("parquet#1");
-        Ok(Self { file: File::create_new(&staged)?, staged, target, unsynced: 0, syncing: None })
+        let file = File::create_new(&staged).or_else(|error| match target.parent() {
+            Some(folder) if error.kind() == io::ErrorKind::NotFound => {
+                fs::create_dir_all(folder).and_then(|()| File::create_new(&staged))
+            }
+            _ => Err(error),
+        })?;
+        Ok(Self { file, staged: Some(staged), target, unsynced: 0, syncing: None })
     }
 
     pub(super) fn write(&mut self, part: &[u8]) -> io::Result<()> {
@@ -50,7 +56,10 @@ impl LocalFile {
     /// Gives it its last part and its name. Both outlive a power failure, as a commit must.
     pub(super) fn finish(mut self, part: &[u8]) -> io::Result<()> {
         self.file.write_all(part)?;
-        fs::rename(&self.staged, &self.target)?;
+        if let Some(staged) = &self.staged {
+            fs::rename(staged, &self.target)?;
+            self.staged = None;
+        }
         self.file.sync_all()?;
         self.synced()?;
         self.target.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
@@ -59,7 +68,8 @@ impl LocalFile {
 
 impl Drop for LocalFile {
     fn drop(&mut self) {
-        // It is not there once it was finished.
-        let _ = fs::remove_file(&self.staged);
+        if let Some(staged) = &self.staged {
+            let _ = fs::remove_file(staged);
+        }
     }
 }

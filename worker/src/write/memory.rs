@@ -3,10 +3,20 @@
 //! Comes in: what each file holds (rows on their way to the encoders, the row group under way, the parts of its
 //! upload). Goes out: whether that is more than the share of the budget that writing has. Nobody waits for
 //! memory here: a writer that waited would hold what it is to free, and what readers wait for. Instead row groups
-//! end sooner, and files of partitions, which frees most of what is held.
+//! end sooner, and the rows of many partitions are spilled, which frees most of what is held.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use arrow::array::RecordBatch;
+
+/// Memory of an array beside its buffers, which Arrow does not count. It matters where batches are small.
+const ARRAY_BYTES: usize = 256;
+
+/// The memory that a batch takes.
+pub(super) fn bytes_of(batch: &RecordBatch) -> usize {
+    batch.get_array_memory_size() + batch.num_columns() * ARRAY_BYTES
+}
 
 /// The share of writing. Cheap to clone; clones share it.
 #[derive(Debug, Clone)]
@@ -55,6 +65,13 @@ impl Account {
     /// What the file holds.
     pub(super) fn held(&self) -> u64 {
         self.held
+    }
+
+    /// The file holds so many bytes more. Answers what it held before.
+    pub(super) fn add(&mut self, bytes: usize) -> u64 {
+        let before = self.held;
+        self.set(before as usize + bytes);
+        before
     }
 
     /// The file holds so many bytes now.

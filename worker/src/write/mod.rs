@@ -18,6 +18,7 @@ mod local_file;
 mod memory;
 mod partition;
 mod partition_values;
+mod spill;
 mod stats;
 mod storage_arrays;
 mod table_writer;

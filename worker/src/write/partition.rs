@@ -1,22 +1,26 @@
 //! Rows of a partitioned table: each partition has a file of its own.
 //!
 //! Rows wait in memory, by partition, until there are enough to encode. Where memory is short, the partition that holds
-//! most writes them as a row group and goes on with the same file. So input in any order makes few files. A file ends early
-//! only where its upload holds more than its rows, or too many files have begun.
+//! most writes them as a row group and goes on with the same file. If there are more partitions than files may begin, those
+//! that have not begun go to the [`Spill`] instead, and get their files at the end. So input in any order makes few files.
+//! A file ends early only where its upload holds more than its rows, too many files have begun, or the spill is full.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
+use futures::TryStreamExt;
 use iceberg::spec::Struct;
 use stevedore_common::{Error, Result};
 use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::column;
 use super::file_writer::FileWriter;
 use super::memory::Account;
 use super::partition_values::PartitionValues;
+use super::spill::{Drained, Spill};
 use super::table_writer::WriteContext;
 use super::{FileNames, WrittenFile};
 
@@ -26,6 +30,8 @@ const BEGUN_FILES: usize = 64;
 /// partition would get less than a piece.
 const SPLIT_BYTES: u64 = 2 << 20;
 const PIECE_BYTES: u64 = 1 << 10;
+/// Splits that may be under way while the writer takes more rows.
+const SPLITS_AHEAD: usize = 1;
 /// Files that are finished at a time, as long as they have no more than so many columns together.
 const FINISHING_FILES: usize = 16;
 const FINISHING_COLUMNS: usize = 512;
@@ -35,9 +41,19 @@ pub(super) struct PartitionedFiles {
     splitter: Arc<PartitionValues>,
     unsplit: Vec<RecordBatch>,
     unsplit_bytes: Account,
+    /// In the order of their rows.
+    splitting: VecDeque<Split>,
     open: HashMap<Struct, Box<FileWriter>>,
+    /// Has no partition that is open.
+    spill: Spill,
     /// Files that have all their rows.
     finishing: JoinSet<Result<Option<WrittenFile>>>,
+}
+
+/// Rows that are being divided by partition.
+struct Split {
+    parts: AbortOnDropHandle<Result<Vec<(Struct, RecordBatch)>>>,
+    account: Account,
 }
 
 impl PartitionedFiles {
@@ -46,7 +62,9 @@ impl PartitionedFiles {
             splitter: Arc::new(PartitionValues::new(&context.schema, &context.spec)?),
             unsplit: Vec::new(),
             unsplit_bytes: context.encoders.memory().account(),
+            splitting: VecDeque::new(),
             open: HashMap::new(),
+            spill: Spill::new(context.clone()),
             finishing: JoinSet::new(),
             context,
         })
@@ -58,62 +76,156 @@ impl PartitionedFiles {
         names: &mut FileNames,
         written: &mut Vec<WrittenFile>,
     ) -> Result<()> {
-        self.unsplit_bytes.set(self.unsplit_bytes.held() as usize + batch.get_array_memory_size());
+        self.unsplit_bytes.add(batch.get_array_memory_size());
         self.unsplit.push(batch);
-        let pieces = (self.open.len() * self.context.leaves()) as u64;
+        let pieces = (self.partitions() * self.context.leaves()) as u64;
         if self.unsplit_bytes.held()
             < SPLIT_BYTES.max(pieces * PIECE_BYTES).min(self.context.encoders.least_share())
         {
             return Ok(());
         }
-        self.split(names, written).await?;
-        self.free_memory(written).await?;
+        self.begin_split();
+        self.deal_out(SPLITS_AHEAD, names, written).await?;
+        self.free_memory(names, written).await?;
         self.limit_begun(written).await
     }
 
-    /// Hands the rows that wait to the files of their partitions.
-    async fn split(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
+    fn partitions(&self) -> usize {
+        self.open.len() + self.spill.partitions()
+    }
+
+    fn may_all_begin(&self) -> bool {
+        self.partitions() <= BEGUN_FILES
+    }
+
+    /// Begins to divide the rows that wait.
+    fn begin_split(&mut self) {
         let (splitter, schema) = (self.splitter.clone(), self.context.file_layout.schema().clone());
-        let batches = std::mem::take(&mut self.unsplit);
+        let (batches, encoders) = (std::mem::take(&mut self.unsplit), self.context.encoders.clone());
+        let account = std::mem::replace(&mut self.unsplit_bytes, encoders.memory().account());
         let split = move || {
             splitter
                 .split(&batches.iter().map(|batch| as_stored(batch, &schema)).collect::<Result<Vec<_>>>()?)
         };
-        let parts = self.context.encoders.run(split).await?;
-        self.unsplit_bytes.set(0);
-        for (partition, rows) in parts {
-            let file = self.open.entry(partition.clone()).or_insert_with(|| {
-                Box::new(FileWriter::new(self.context.clone(), &names.next_name(), partition.clone()))
-            });
-            if file.write(rows).await? {
-                self.finish_file(&partition, written).await?;
+        let parts = AbortOnDropHandle::new(tokio::spawn(async move { encoders.run(split).await }));
+        self.splitting.push_back(Split { parts, account });
+    }
+
+    /// Hands rows to their partitions until no more than `rest` splits are under way.
+    async fn deal_out(
+        &mut self,
+        rest: usize,
+        names: &mut FileNames,
+        written: &mut Vec<WrittenFile>,
+    ) -> Result<()> {
+        while self.splitting.len() > rest
+            && let Some(Split { parts, account }) = self.splitting.pop_front()
+        {
+            let parts = parts.await.map_err(|e| Error::internal(format!("dividing rows failed: {e}")))??;
+            drop(account);
+            for (partition, rows) in parts {
+                if self.spill.has(&partition) {
+                    self.spill.push(partition, [rows]);
+                } else {
+                    self.write_to_file(&partition, rows, names, written).await?;
+                }
             }
+        }
+        Ok(())
+    }
+
+    async fn write_to_file(
+        &mut self,
+        partition: &Struct,
+        rows: RecordBatch,
+        names: &mut FileNames,
+        written: &mut Vec<WrittenFile>,
+    ) -> Result<()> {
+        let chunks = self.context.chunk_size(!self.may_all_begin());
+        let file = self.open.entry(partition.clone()).or_insert_with(|| {
+            Box::new(FileWriter::new(self.context.clone(), &names.next_name(), partition.clone()))
+        });
+        if file.write(rows, chunks).await? {
+            self.finish_file(partition, written).await?;
         }
         Ok(())
     }
 
     /// Frees what the largest files hold while all files of the process hold too much. This writer keeps its least share:
     /// for the sake of others its files would become ever smaller.
-    async fn free_memory(&mut self, written: &mut Vec<WrittenFile>) -> Result<()> {
+    async fn free_memory(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
         let encoders = self.context.encoders.clone();
         if !encoders.memory().is_exceeded() {
             return Ok(());
         }
-        let mut files: Vec<(u64, Struct)> =
-            self.open.iter().map(|(key, file)| (file.held(), key.clone())).collect();
-        files.sort_unstable_by_key(|(held, _)| *held);
-        let mut held: u64 = files.iter().map(|(held, _)| held).sum();
-        let mut begun = self.open.values().filter(|file| file.begun_at().is_some()).count();
+        let (mut holders, mut to_spill) = (Vec::new(), self.spill.memory_bytes());
+        for (partition, file) in &self.open {
+            if self.may_all_begin() || file.begun_at().is_some() {
+                holders.push((file.held(), Some(partition.clone())));
+            } else {
+                to_spill += file.held();
+            }
+        }
+        // All that can be spilled counts as one holder, which is no partition.
+        holders.push((to_spill, None));
+        holders.sort_unstable_by_key(|(held, _)| *held);
+        let mut held: u64 = holders.iter().map(|(held, _)| held).sum();
         while held > encoders.least_share()
             && encoders.memory().is_exceeded()
-            && let Some((largest, partition)) = files.pop()
-            && let Some(file) = self.open.get_mut(&partition)
+            && let Some((largest, holder)) = holders.pop()
         {
             held -= largest;
-            begun += usize::from(file.begun_at().is_none());
-            let may_go_on = file.begun_at().is_some() || begun <= BEGUN_FILES;
-            if !may_go_on || !file.holds_mostly_rows() || file.flush().await? {
-                self.finish_file(&partition, written).await?;
+            match holder {
+                Some(partition) => self.flush(&partition, written).await?,
+                None => self.spill_unbegun(names, written).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Frees the memory of a partition's file: by a row group where that helps, else by finishing it.
+    async fn flush(&mut self, partition: &Struct, written: &mut Vec<WrittenFile>) -> Result<()> {
+        let Some(file) = self.open.get_mut(partition) else { return Ok(()) };
+        if !file.holds_mostly_rows() || file.flush().await? {
+            self.finish_file(partition, written).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the rows of all partitions whose files have not begun to the disk. Without room there the load goes on, with
+    /// smaller files.
+    async fn spill_unbegun(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
+        for (partition, file) in self.open.extract_if(|_, file| file.begun_at().is_none()) {
+            self.spill.push(partition, file.into_rows());
+        }
+        match self.spill.write_out().await {
+            Ok(()) if !self.context.encoders.spill_space.is_exceeded() => return Ok(()),
+            Ok(()) => {}
+            Err(error) => {
+                tracing::warn!(%error, "rows of partitions cannot be spilled: their files end early")
+            }
+        }
+        self.finish_spilled(names, written).await
+    }
+
+    /// Writes and finishes the files of the spilled partitions, one after the other.
+    async fn finish_spilled(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
+        let mut spilled = self.spill.drain();
+        while let Some(drained) = spilled.try_next().await? {
+            match drained {
+                Drained::Rows(partition, rows) => {
+                    self.write_to_file(&partition, rows, names, written).await?
+                }
+                Drained::Last(partition, batches) => {
+                    for rows in batches {
+                        self.write_to_file(&partition, rows, names, written).await?;
+                    }
+                    self.finish_file(&partition, written).await?;
+                }
+            }
+            // Rows from the disk must not come faster than files give their memory back.
+            while self.context.encoders.memory().is_exceeded() && self.finishing.len() > 1 {
+                self.finished(self.finishing.len() - 1, written).await?;
             }
         }
         Ok(())
@@ -155,16 +267,20 @@ impl PartitionedFiles {
         names: &mut FileNames,
         written: &mut Vec<WrittenFile>,
     ) -> Result<()> {
-        self.split(names, written).await?;
+        self.begin_split();
+        self.deal_out(0, names, written).await?;
         for partition in self.open.keys().cloned().collect::<Vec<_>>() {
             self.finish_file(&partition, written).await?;
         }
+        self.finish_spilled(names, written).await?;
         self.finished(0, written).await
     }
 
     /// Gives the open files up. Those that were being finished come into `written`, to be deleted.
     pub(super) async fn abandon(&mut self, written: &mut Vec<WrittenFile>) {
         self.open.clear();
+        self.spill = Spill::new(self.context.clone());
+        self.splitting.clear();
         self.unsplit.clear();
         self.unsplit_bytes.set(0);
         while let Err(error) = self.finished(0, written).await {

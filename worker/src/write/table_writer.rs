@@ -1,5 +1,6 @@
 //! The files of one slice for one table: opens, fills and finishes them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -31,7 +32,7 @@ const TARGET_FILE_BYTES: usize = 256 << 20;
 /// encoding it.
 const CHUNK_ROWS: usize = 16 << 10;
 const CHUNK_BYTES: usize = 2 << 20;
-/// By how much they are larger for partitions, of whose files only so many may have begun, and for wide tables, whose
+/// By how much they are larger for many partitions, of whose files only so many may have begun, and for wide tables, whose
 /// dictionaries leave the CPU's caches from one chunk to the next.
 const LARGE_CHUNKS: usize = 4;
 const WIDE_COLUMNS: usize = 100;
@@ -57,6 +58,15 @@ pub struct WriteTarget {
     pub compatible_encodings: bool,
     /// Parquet columns that could be copied are encoded again where they would be more than a third larger.
     pub recompress: bool,
+    /// Where rows of partitions wait that the memory does not hold.
+    pub spill_folder: PathBuf,
+}
+
+/// A file's rows are encoded once they reach one of these.
+#[derive(Clone, Copy)]
+pub(super) struct ChunkSize {
+    pub(super) rows: usize,
+    pub(super) bytes: usize,
 }
 
 /// What all files of a writer share.
@@ -73,12 +83,11 @@ pub(super) struct WriteContext {
     pub(super) local: bool,
     pub(super) part_buffers: BufferPool,
     pub(super) folder: Path,
+    pub(super) spill_folder: PathBuf,
     pub(super) encoders: Encoders,
     pub(super) target_file_bytes: usize,
     pub(super) row_group_rows: usize,
     pub(super) row_group_bytes: usize,
-    pub(super) chunk_rows: usize,
-    pub(super) chunk_bytes: usize,
     /// Chunks of a file that are encoded at a time.
     pub(super) chunks_encoded: usize,
 }
@@ -108,7 +117,6 @@ impl WriteContext {
         if local {
             row_group_bytes = row_group_bytes.min(leaves.max(8) * LOCAL_COLUMN_BYTES);
         }
-        let chunks = if partitions || leaves >= WIDE_COLUMNS { LARGE_CHUNKS } else { 1 };
         Ok(Self {
             partition_type: target.spec.partition_type(&schema)?,
             spec: Arc::new(target.spec),
@@ -120,14 +128,18 @@ impl WriteContext {
             data_location: target.data_location.trim_end_matches('/').to_owned(),
             store: target.store,
             folder: target.folder,
+            spill_folder: target.spill_folder,
             encoders,
             target_file_bytes,
             row_group_rows: ROW_GROUP_ROWS,
             row_group_bytes,
-            chunk_rows: chunks * CHUNK_ROWS,
-            chunk_bytes: (chunks * CHUNK_BYTES).min(target_file_bytes),
             chunks_encoded: if partitions { 1 } else { 2 },
         })
+    }
+
+    pub(super) fn chunk_size(&self, has_many_partitions: bool) -> ChunkSize {
+        let times = if has_many_partitions || self.leaves() >= WIDE_COLUMNS { LARGE_CHUNKS } else { 1 };
+        ChunkSize { rows: times * CHUNK_ROWS, bytes: (times * CHUNK_BYTES).min(self.target_file_bytes) }
     }
 
     /// How many column chunks a row group has.
@@ -215,7 +227,11 @@ impl BatchSink for TableWriter {
         }
         match &mut self.files {
             Files::One(file) => {
-                if file.open(&self.context, &mut self.names).write(batch).await? {
+                if file
+                    .open(&self.context, &mut self.names)
+                    .write(batch, self.context.chunk_size(false))
+                    .await?
+                {
                     file.finish_open(&mut self.written).await?;
                 }
                 Ok(())

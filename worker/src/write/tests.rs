@@ -24,6 +24,7 @@ use stevedore_common::types::SqlType;
 
 use super::*;
 
+mod partitions;
 mod stored;
 
 const EVERY_TYPE: &[&str] = &[
@@ -101,6 +102,7 @@ impl Table {
             target_file_bytes,
             compatible_encodings: false,
             recompress: false,
+            spill_folder: std::env::temp_dir(),
         }
     }
 
@@ -417,73 +419,6 @@ async fn a_writer_begins_a_new_file_when_one_is_full() {
         }
     }
     assert!(ids.into_iter().eq(0..400_000));
-}
-
-#[tokio::test]
-async fn rows_go_to_the_file_of_their_partition() {
-    for (ty, transform) in [
-        ("VARCHAR", Transform::Identity),
-        ("TIMESTAMP", Transform::Day),
-        ("BIGINT UNSIGNED", Transform::Bucket(4)),
-        ("TIMESTAMP", Transform::Identity),
-        ("VARCHAR", Transform::Truncate(1)),
-    ] {
-        let table = Table::new(&[ty, "INT"]).partitioned("c0", transform);
-        let mut numbers = Numbers(7);
-        let batches: Vec<RecordBatch> = (0..3).map(|_| table.batch(60, &mut numbers)).collect();
-        let files = table.write(&batches, 0).await;
-        assert_eq!(files.iter().map(|file| file.rows).sum::<u64>(), 180, "{ty} {transform}");
-        let mut read = Vec::new();
-        for file in &files {
-            let data_file = table.data_file(file);
-            assert_eq!(data_file.partition().fields().len(), 1);
-            let rows = table.read(file).await;
-            if transform == Transform::Identity {
-                let values: std::collections::HashSet<String> = texts(&rows, 0).into_iter().collect();
-                assert_eq!(values.len(), 1);
-                assert_eq!(data_file.partition().fields()[0].is_none(), values.contains("NULL"));
-            }
-            read.extend(rows);
-        }
-        let (mut before, mut after) = (texts(&batches, 1), texts(&read, 1));
-        before.sort();
-        after.sort();
-        assert_eq!(before, after, "{ty} {transform}");
-    }
-}
-
-#[tokio::test]
-async fn rows_in_any_order_make_few_files_within_the_memory() {
-    let table = Table::new(&["BIGINT", "BIGINT"]).partitioned("c1", Transform::Identity);
-    // The rows take 3 MB.
-    for (partitions, memory, files) in
-        [(300, 1 << 30, 300..=300), (10, 1 << 20, 10..=10), (100, 1 << 20, 101..=400)]
-    {
-        let encoders = Encoders::new(crate::read::CpuPool::new(2).unwrap(), memory);
-        let mut writer = Table::writer_with(table.target(0), encoders.clone());
-        for first in (0..200_000).step_by(5_000) {
-            let ids = Int64Array::from_iter_values(first..first + 5_000);
-            let keys: Int64Array = ids.unary(|id| id % partitions);
-            let batch = RecordBatch::try_new(table.schema.to_arrow(), vec![Arc::new(ids), Arc::new(keys)]);
-            writer.write(batch.unwrap()).await.unwrap();
-            assert!(partitions > 10 || encoders.memory().held() <= memory + encoders.least_share());
-        }
-        let written = writer.finish().await.unwrap();
-        assert!(files.contains(&written.len()), "{} files of {partitions} partitions", written.len());
-        assert_eq!(encoders.memory().held(), 0);
-        let mut all = Vec::new();
-        for file in &written {
-            let ids: Vec<i64> = whole(&table.read(file).await).into_iter().flatten().collect();
-            let partition = table.data_file(file).partition()[0].clone();
-            assert!(
-                ids.is_sorted()
-                    && ids.iter().all(|id| partition == Some(iceberg::spec::Literal::long(id % partitions)))
-            );
-            all.extend(ids);
-        }
-        all.sort_unstable();
-        assert!(all.into_iter().eq(0..200_000));
-    }
 }
 
 #[tokio::test]

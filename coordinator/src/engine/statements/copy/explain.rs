@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
+use iceberg::spec::TableMetadata;
 use stevedore_common::file_identity::FileEntry;
 use stevedore_common::ids::FileIndex;
 use stevedore_common::schema::{Column, TableSchema};
@@ -171,7 +172,9 @@ impl Engine {
         let found = self.listed(&bound).await;
         let Some(found) = report.check("files", found) else { return report.finish() };
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
-        self.files_section(&mut report, &found, &group).await;
+        let metadata = self.committer.head(&bound.table.metadata_location).await;
+        let Some(metadata) = report.check("table", metadata) else { return report.finish() };
+        self.files_section(&mut report, &found, &group, &metadata).await;
         self.columns_section(&mut report, &bound, copy, schema, &columns, &found.first).await;
         report.finish()
     }
@@ -220,7 +223,13 @@ impl Engine {
         Ok(found)
     }
 
-    async fn files_section(&self, report: &mut Report, found: &Found, group: &WorkerGroup) {
+    async fn files_section(
+        &self,
+        report: &mut Report,
+        found: &Found,
+        group: &WorkerGroup,
+        table: &TableMetadata,
+    ) {
         let (files, bytes) = found.counts.get("new").copied().unwrap_or_default();
         report.fact("files", Some(files), Some("to load".to_owned()));
         report.fact("bytes", Some(bytes), Some("to read".to_owned()));
@@ -231,7 +240,7 @@ impl Engine {
                 (0, 0)
             }
         };
-        let fleet = Fleet { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots };
+        let fleet = Fleet { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots }.for_table(table);
         let slices = pack(&found.packed, pack_rule(&self.scheduling, fleet)).len();
         report.fact("slices", Some(slices as u64), Some("units of work that a worker takes".to_owned()));
         let of_group = if group.is_default() { String::new() } else { format!(", warehouse {group}") };
