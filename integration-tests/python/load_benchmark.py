@@ -4,7 +4,7 @@
     STEVEDORE_BIN=target/release/stevedore python integration-tests/python/load_benchmark.py [SET …]
 
 Run it with the Python of the tests' virtual environment (integration-tests/python/run makes it). The sets
-(those of gigabytes, and `many`, only when named) are made once, in STEVEDORE_BENCHMARK_DIR (default:
+(those of gigabytes, `many` and `year` only when named) are made once, in STEVEDORE_BENCHMARK_DIR (default:
 ~/.cache/stevedore-benchmark), and read once before, so that no engine pays for a cold page cache. Each set is loaded
 three times (--runs says otherwise) into a new table of a new server; printed are the medians
 of the seconds, input megabytes per second and megabytes written, of the seconds that the same COPY takes again (it finds every file
@@ -78,6 +78,12 @@ def write_csv(path, table):
     duckdb.from_arrow(as_text(table)).write_csv(str(path), header=False)
 
 
+def write_year(path, table):
+    """The days of a year, in no order."""
+    days = numpy.random.default_rng(table["id"][0].as_py()).integers(19_723, 19_723 + 365, len(table), dtype=numpy.int32)
+    write_csv(path, table.set_column(9, "day", pa.array(days, pa.date32())))
+
+
 def write_big_csv(path, table):
     """The rows over and over, under new ids: 2 GB."""
     piece = path.with_suffix(".piece")
@@ -138,6 +144,7 @@ SETS = {
     "ndjson": (4, ROWS, write_ndjson, "(TYPE = NDJSON)"),
     "parquet": (8, ROWS, write_parquet, "(TYPE = PARQUET)"),
     "small": (1_000, 100, write_csv, "(TYPE = CSV)"),
+    "small-parquet": (1_000, 100, write_parquet, "(TYPE = PARQUET)"),
     "csv-gzip": (8, ROWS, gzipped(write_csv), "(TYPE = CSV)"),
     "ndjson-gzip": (4, ROWS, gzipped(write_ndjson), "(TYPE = NDJSON)"),
     "snappy": (8, ROWS, lambda path, table: pyarrow.parquet.write_table(table, path), "(TYPE = PARQUET)"),
@@ -145,6 +152,7 @@ SETS = {
     "sparse": (6, ROWS, shaped("sparse"), "(TYPE = CSV)"),
     "long-text": (4, 16_000, shaped("long-text"), "(TYPE = CSV)"),
     "nested": (6, ROWS, shaped("nested"), "(TYPE = NDJSON)"),
+    "year": (8, ROWS, write_year, "(TYPE = CSV)"),
     "big": (1, BIG, write_big_csv, "(TYPE = CSV)"),
     "many": (20_000, 1, write_csv, "(TYPE = CSV)"),
     "huge-csv": (
@@ -164,10 +172,12 @@ SETS = {
 # name: (set, partition column, WHERE). With a WHERE it is an INSERT … SELECT from a table that has the set.
 VARIANTS = {
     "partitioned": ("csv", "sensor", None),
+    "by-day": ("year", "day", None),
+    "parquet-parts": ("parquet", "sensor", None),
     "insert": ("parquet", None, "true"),
     "insert-where": ("parquet", None, "speed > 60"),
 }
-DEFAULT = [name for name in [*SETS, *VARIANTS] if not name.startswith(("big", "many", "huge"))]
+DEFAULT = [name for name in [*SETS, *VARIANTS] if not name.startswith(("big", "many", "huge", "year"))]
 
 
 def columns_of(name):
@@ -259,7 +269,7 @@ def main():
     chosen = arguments.sets or DEFAULT
     if unknown := set(chosen) - {*SETS, *VARIANTS}:
         parser.error(f"unknown sets: {', '.join(sorted(unknown))}")
-    print(f"{'set':<12} {'engine':<9} {'seconds':>8} {'MB/s':>7} {'MB out':>7} {'again s':>8} {'peak MB':>8}")
+    print(f"{'set':<13} {'engine':<9} {'seconds':>8} {'MB/s':>7} {'MB out':>7} {'again s':>8} {'peak MB':>8}")
     for name in chosen:
         task = VARIANTS.get(name, (name, None, None))
         folder = prepare(CACHE, task[0])
@@ -275,7 +285,7 @@ def main():
         def line(engine, results, rest=""):
             seconds = statistics.median(result[0] for result in results)
             figures = f"{seconds:>8.3f} {megabytes / seconds:>7.1f} {results[0][2] / 1e6:>7.1f}"
-            print(f"{name:<12} {engine:<9} {figures}{rest}", flush=True)
+            print(f"{name:<13} {engine:<9} {figures}{rest}", flush=True)
 
         again, peak = statistics.median(run[4] for run in runs), max(run[3] for run in runs) / 1e6
         line("stevedore", runs, f" {again:>8.2f} {peak:>8.0f}")

@@ -53,7 +53,7 @@ def chdb(folder, extension, target, columns, partition, where):
     engine.query(f"CREATE TABLE d.t ({columns}) ENGINE = MergeTree {parts} ORDER BY tuple()")
     started = time.monotonic()
     engine.query(f"""INSERT INTO d.t SELECT * FROM file('{folder}/*', '{format}', '{columns.replace("'", "")}')
-        WHERE {where} SETTINGS date_time_input_format = 'best_effort'""")
+        WHERE {where} SETTINGS date_time_input_format = 'best_effort', max_partitions_per_insert_block = 0""")
     elapsed = time.monotonic() - started
     return elapsed, int(str(engine.query("SELECT count() FROM d.t")).strip())
 

@@ -57,6 +57,7 @@ SERIES = {
     "files": {n: Load("small", files=n) for n in (100, 1_000, 10_000)},
     "columns": {n: Load(columns=n) for n in (8, 200, 1_000)},
     "partitions": {n: Load(partitions=n) for n in (10, 100, 1_000)},
+    "wide_parts": {n: Load(columns=200, partitions=n) for n in (10, 1_000)},
     "ledger": {n: Load("small", files=1_000, ledger=n) for n in (1_000, 50_000)},
     "delay_ms": {n: Load(files=32, delay_ms=n) for n in (0, 30)},
 }
@@ -152,7 +153,8 @@ def measure(load: Load, folder: Path, runs: int) -> Iterator[tuple[float, int, i
             home = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
             address, workers = start_cluster(stack, home, load)
             connection = stack.enter_context(connect(address))
-            run(connection, create_table("t", columns, f"bucket({load.partitions}, id)" if load.partitions else None))
+            buckets = f"bucket({load.partitions}, {next(iter(columns))})"
+            run(connection, create_table("t", columns, buckets if load.partitions else None))
             if load.ledger:
                 run(connection, f"COPY INTO t FROM 'fs://{old}/' FILE_FORMAT = (TYPE = CSV)")
                 # Its entries in the ledger are written after its commit.

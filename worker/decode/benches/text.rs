@@ -1,15 +1,18 @@
 //! Decoding speed of CSV, NDJSON and JSON on one core, in MB of text a second: the whole of cutting and
-//! decoding, and cutting by itself.
+//! decoding, and cutting by itself, which includes decompressing.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use std::fmt::Write as _;
 use std::hint::black_box;
+use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use flate2::write::GzEncoder;
+use stevedore_common::Result;
 use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_common::types::SqlType;
 use stevedore_decode::blocks::TextBlock;
@@ -102,64 +105,113 @@ fn json() -> Vec<u8> {
     format!("[{}]\n", lines.trim_end().replace('\n', ",\n")).into_bytes()
 }
 
-fn input(format: &FileFormat) -> TextInput {
-    TextInput::new(format, Compression::None, DecompressLimits::default(), TextLimits::default()).unwrap()
+/// The lines with their first field at the end in every other one, so that none has the shape of the line before.
+fn ndjson_in_changing_order() -> Vec<u8> {
+    let mut out = String::new();
+    for (number, line) in String::from_utf8(ndjson()).unwrap().lines().enumerate() {
+        let (first, rest) = line[1..line.len() - 1].split_once(',').unwrap();
+        let (front, back) = if number % 2 == 0 { (first, rest) } else { (rest, first) };
+        writeln!(out, "{{{front},{back}}}").unwrap();
+    }
+    out.into_bytes()
 }
 
-/// Cuts and drops, as a pipeline that keeps up does.
-fn cut(format: &FileFormat, data: &Bytes) -> usize {
-    let mut cutter = input(format);
-    let mut bytes = 0;
-    let mut each = |block: TextBlock| {
-        bytes += black_box(&block.bytes).len();
-        Ok(())
-    };
-    cutter.push(data, &mut each).unwrap();
-    cutter.finish(&mut each).unwrap();
-    bytes
+/// Each line as the value of one field.
+fn nested() -> Vec<u8> {
+    let lines = String::from_utf8(ndjson()).unwrap();
+    lines.lines().flat_map(|line| [r#"{"event":"#, line, "}\n"]).collect::<String>().into_bytes()
+}
+
+/// A file, and the columns that are read of it.
+struct Case {
+    name: &'static str,
+    format: FileFormat,
+    compression: Compression,
+    columns: &'static [(&'static str, &'static str)],
+    text_bytes: usize,
+    stored: Bytes,
+}
+
+impl Case {
+    fn new(name: &'static str, kind: FormatKind, text: Vec<u8>) -> Self {
+        Self {
+            name,
+            format: FileFormat::defaults(kind),
+            compression: Compression::None,
+            columns: &COLUMNS,
+            text_bytes: text.len(),
+            stored: text.into(),
+        }
+    }
+
+    fn gzipped(self) -> Self {
+        let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::default());
+        gzip.write_all(&self.stored).unwrap();
+        Self { compression: Compression::Gzip, stored: gzip.finish().unwrap().into(), ..self }
+    }
+
+    fn spec(&self) -> DecodeSpec {
+        let columns = self.columns.iter().enumerate().map(|(i, (name, ty))| OutputColumn {
+            name: (*name).to_owned(),
+            ty: Some(SqlType::parse(ty).unwrap()),
+            source: match self.format.kind {
+                FormatKind::Csv => ColumnSource::Position(i),
+                _ => ColumnSource::Name((*name).to_owned()),
+            },
+            nullable: true,
+            has_default: false,
+        });
+        let mut spec = DecodeSpec::new(self.format.clone(), columns.collect());
+        spec.record_fields = Some(self.columns.len());
+        spec
+    }
+
+    /// Each block is dropped before the next is cut, as in a pipeline that keeps up.
+    fn cut(&self, each: &mut dyn FnMut(TextBlock) -> Result<()>) {
+        let (decompress, text) = (DecompressLimits::default(), TextLimits::default());
+        let mut input = TextInput::new(&self.format, self.compression, decompress, text).unwrap();
+        input.push(&self.stored, each).unwrap();
+        input.finish(each).unwrap();
+    }
 }
 
 fn bench(c: &mut Criterion) {
-    for (kind, data) in [(FormatKind::Csv, csv()), (FormatKind::Ndjson, ndjson()), (FormatKind::Json, json())]
-    {
-        let data = Bytes::from(data);
-        let format = FileFormat::defaults(kind);
-        let columns = COLUMNS
-            .iter()
-            .enumerate()
-            .map(|(i, (name, ty))| OutputColumn {
-                name: (*name).to_owned(),
-                ty: Some(SqlType::parse(ty).unwrap()),
-                source: match kind {
-                    FormatKind::Csv => ColumnSource::Position(i),
-                    _ => ColumnSource::Name((*name).to_owned()),
-                },
-                nullable: true,
-                has_default: false,
-            })
-            .collect();
-        let mut spec = DecodeSpec::new(format.clone(), columns);
-        spec.record_fields = Some(COLUMNS.len());
-        let decoder = text_decoder(Arc::new(spec)).unwrap();
-
-        let mut group = c.benchmark_group(kind.as_str());
-        group.throughput(Throughput::BytesDecimal(data.len() as u64));
+    for case in [
+        Case::new("CSV", FormatKind::Csv, csv()),
+        Case::new("CSV with gzip", FormatKind::Csv, csv()).gzipped(),
+        Case::new("NDJSON", FormatKind::Ndjson, ndjson()),
+        Case::new("NDJSON in changing order", FormatKind::Ndjson, ndjson_in_changing_order()),
+        Case {
+            columns: &[("event", "VARIANT")],
+            ..Case::new("NDJSON to VARIANT", FormatKind::Ndjson, nested())
+        },
+        Case::new("JSON", FormatKind::Json, json()),
+    ] {
+        let decoder = text_decoder(Arc::new(case.spec())).unwrap();
+        let mut group = c.benchmark_group(case.name);
+        group.throughput(Throughput::BytesDecimal(case.text_bytes as u64));
         group.sample_size(10).warm_up_time(Duration::from_secs(1)).measurement_time(Duration::from_secs(4));
-        group.bench_function("cut", |b| b.iter(|| assert!(cut(&format, &data).abs_diff(data.len()) < 10)));
+        group.bench_function("cut", |b| {
+            b.iter(|| {
+                let mut bytes = 0;
+                case.cut(&mut |block| {
+                    bytes += black_box(&block.bytes).len();
+                    Ok(())
+                });
+                assert!(bytes.abs_diff(case.text_bytes) < 10);
+            });
+        });
         group.bench_function("cut and decode", |b| {
             b.iter(|| {
-                let mut cutter = input(&format);
                 let mut rows = 0;
-                let mut each = |block: TextBlock| {
+                case.cut(&mut |block| {
                     decoder.decode_each(block, &mut |batch| {
                         assert!(batch.errors.is_empty());
                         rows += batch.batch.num_rows();
                         Ok(ControlFlow::Continue(()))
                     })?;
                     Ok(())
-                };
-                cutter.push(&data, &mut each).unwrap();
-                cutter.finish(&mut each).unwrap();
+                });
                 assert_eq!(rows as u64, ROWS);
             });
         });

@@ -1,9 +1,11 @@
 //! A column of each common kind, written by our writer and by the Parquet library's, and dealt out to partitions.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+use std::hint::black_box;
 use std::sync::Arc;
+use std::time::Duration;
 
-use arrow::array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray};
+use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int64Array, RecordBatch, StringArray};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
@@ -16,7 +18,8 @@ const ROWS: usize = 256 << 10;
 
 fn chunks(criterion: &mut Criterion) {
     let numbers = || StdRng::seed_from_u64(1).random_iter::<u32>().take(ROWS).map(i64::from);
-    let columns: [(&str, ArrayRef); 6] = [
+    let columns: [(&str, ArrayRef); 7] = [
+        ("booleans", Arc::new(numbers().map(|n| Some(n % 2 == 0)).collect::<BooleanArray>())),
         ("integers", Arc::new(numbers().collect::<Int64Array>())),
         ("mostly_null", Arc::new(numbers().map(|n| (n % 20 == 0).then_some(n)).collect::<Int64Array>())),
         ("doubles", Arc::new(numbers().map(|n| n as f64 / 1e6).collect::<Float64Array>())),
@@ -30,6 +33,10 @@ fn chunks(criterion: &mut Criterion) {
             FileLayout::new(batch.schema(), PageOptions { compatible: false, compressed: true }).unwrap();
         let mut group = criterion.benchmark_group(name);
         group.throughput(Throughput::Elements(ROWS as u64));
+        group
+            .sample_size(20)
+            .warm_up_time(Duration::from_millis(300))
+            .measurement_time(Duration::from_secs(1));
         group.bench_function("ours", |bencher| {
             bencher.iter(|| {
                 let mut writer = layout.begin(0, batch.columns()).unwrap();
@@ -37,9 +44,28 @@ fn chunks(criterion: &mut Criterion) {
                 writer.finish().unwrap()
             });
         });
-        let part_of = [numbers().map(|n| n as u32 % 30).collect()];
-        group.bench_function("scatter", |bencher| {
-            bencher.iter(|| scatter(std::slice::from_ref(&batch), &part_of, 30).unwrap());
+        // As many rows at a time as a writer of ten columns gathers for so many partitions.
+        for (parts, at_a_time) in [(30, 16 << 10), (1000, 64 << 10)] {
+            let part_of = [numbers().take(at_a_time).map(|n| n as u32 % parts).collect()];
+            group.bench_function(format!("scatter to {parts}"), |bencher| {
+                bencher.iter(|| {
+                    for first in (0..ROWS).step_by(at_a_time) {
+                        black_box(
+                            scatter(&[batch.slice(first, at_a_time)], &part_of, parts as usize).unwrap(),
+                        );
+                    }
+                });
+            });
+        }
+        group.bench_function("ours, in files of 2,048 rows", |bencher| {
+            bencher.iter(|| {
+                for first in (0..ROWS).step_by(2048) {
+                    let rows = [batch.column(0).slice(first, 2048)];
+                    let mut writer = layout.begin(0, &rows).unwrap();
+                    writer.write(&rows[0]).unwrap();
+                    black_box(writer.finish().unwrap());
+                }
+            });
         });
         group.bench_function("library", |bencher| {
             bencher.iter(|| {
