@@ -3,6 +3,7 @@
 //! The library decompresses a zstd page into one buffer and copies it to another. So where such a chunk is in memory, the library
 //! is told that it is not compressed: it finds the pages, and they are decompressed here.
 
+use std::cell::RefCell;
 use std::io::Cursor;
 use std::sync::Arc;
 
@@ -18,6 +19,11 @@ use zstd::bulk::Decompressor;
 use super::chunks::GroupBytes;
 use super::page_headers::{PageHeader, PageKind};
 
+thread_local! {
+    /// Making one asks the CPU for its features, which in a virtual machine takes longer than a small page does.
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+}
+
 /// The sizes that the pages claim must have been checked. With `locations` they are found by these.
 pub(super) fn chunk_pages(
     chunk: &ColumnChunkMetaData,
@@ -32,14 +38,13 @@ pub(super) fn chunk_pages(
     };
     let as_stored = chunk.clone().into_builder().set_compression(Compression::UNCOMPRESSED).build()?;
     let stored = SerializedPageReader::new(source, &as_stored, rows, None)?;
-    Ok(Box::new(ZstdPages { stored, rest, decompressor: Decompressor::new()? }))
+    Ok(Box::new(ZstdPages { stored, rest }))
 }
 
 struct ZstdPages {
     stored: SerializedPageReader<GroupBytes>,
     /// The chunk from the next page on, whose header says what the library keeps to itself: how large it becomes.
     rest: Bytes,
-    decompressor: Decompressor<'static>,
 }
 
 fn damaged() -> ParquetError {
@@ -63,7 +68,7 @@ impl ZstdPages {
         }
     }
 
-    fn decompress(&mut self, header: &PageHeader, stored: &[u8]) -> Result<Bytes> {
+    fn decompress(header: &PageHeader, stored: &[u8]) -> Result<Bytes> {
         let size = usize::try_from(header.uncompressed)?;
         let (levels, values) = stored.split_at_checked(header.levels.try_into()?).ok_or_else(damaged)?;
         let mut page = Vec::with_capacity(size);
@@ -72,7 +77,7 @@ impl ZstdPages {
         if size > levels.len() {
             let mut behind = Cursor::new(&mut page);
             behind.set_position(levels.len() as u64);
-            self.decompressor.decompress_to_buffer(values, &mut behind)?;
+            DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress_to_buffer(values, &mut behind))?;
         }
         if page.len() != size {
             return Err(ParquetError::General(format!(
@@ -98,7 +103,7 @@ impl PageReader for ZstdPages {
         let (Page::DataPage { buf, .. } | Page::DataPageV2 { buf, .. } | Page::DictionaryPage { buf, .. }) =
             &mut page;
         if header.is_compressed {
-            *buf = self.decompress(&header, buf)?;
+            *buf = Self::decompress(&header, buf)?;
         }
         Ok(Some(page))
     }
