@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use arbitrary::Unstructured;
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, BooleanArray, RecordBatch};
 use bytes::Bytes;
 use stevedore_common::file_format::{FileFormat, FormatKind};
 use stevedore_common::types::SqlType;
@@ -13,8 +13,8 @@ use stevedore_decode::arrow_ipc::{self, ArrowFile, Dictionaries, StreamCutter};
 use stevedore_decode::avro::{self, AvroFile, BlockCutter, HEADER_BYTES, read_header};
 use stevedore_decode::orc::{self, OrcFile, Tail, read_tail};
 use stevedore_decode::parquet::{
-    self, ColumnDefaults, ColumnEncoder, ColumnEncoders, Footer, ParquetFile, StoredLayout, StoredTarget,
-    read_footer,
+    self, ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, PartBounds,
+    RowFilter, StoredLayout, StoredTarget, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
 
@@ -108,7 +108,9 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
     for task in file.plan(None).into_iter().take(50) {
         let fetched: Vec<Bytes> =
             task.byte_ranges.iter().map(|range| slice(bytes, range)).collect::<Result<_>>()?;
-        if let Some(plan) = file.stored_plan(task.row_group, &target) {
+        let passed = (task.rows <= MOST_ROWS).then(|| file.passing_rows(&task, &fetched, &TwoOfThree, None));
+        let filtered = passed.and_then(|passed| file.filtered_plan(task.row_group, &target, &passed.ok()?));
+        for plan in file.stored_plan(task.row_group, &target).into_iter().chain(filtered) {
             let bytes = task.fetched(fetched.clone())?;
             for index in 0..plan.len() {
                 let _ = file.stored_column(&task, &bytes, &plan, &target, index);
@@ -138,7 +140,25 @@ fn as_it_is(metadata: &::parquet::file::metadata::ParquetMetaData, spec: &Decode
     }
 }
 
-/// Encodes nothing, and has no defaults.
+/// With a filter, every column is decoded, also one that is not compressed.
+#[derive(Debug)]
+struct TwoOfThree;
+
+impl RowFilter for TwoOfThree {
+    fn columns(&self) -> &[usize] {
+        &[0]
+    }
+
+    fn passes(&self, batch: &RecordBatch) -> Result<BooleanArray> {
+        Ok((0..batch.num_rows()).map(|row| Some(row % 3 != 1)).collect())
+    }
+
+    fn may_pass(&self, bounds: &dyn PartBounds) -> Vec<bool> {
+        vec![true; bounds.len()]
+    }
+}
+
+/// Drops what it is to encode, and has no defaults.
 struct CopyOnly;
 
 impl ColumnEncoders for CopyOnly {
@@ -155,7 +175,18 @@ impl ColumnEncoders for CopyOnly {
     }
 
     fn begin(&self, _: usize, _: &[ArrayRef]) -> Result<Box<dyn ColumnEncoder>> {
-        Err(Error::not_supported("encoding"))
+        Ok(Box::new(Self))
+    }
+}
+
+impl ColumnEncoder for CopyOnly {
+    fn encode(&mut self, values: &ArrayRef) -> Result<()> {
+        assert!(values.to_data().validate_full().is_ok());
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>) -> Result<EncodedColumn> {
+        Ok(EncodedColumn { chunks: Vec::new(), nans: Default::default() })
     }
 }
 

@@ -86,12 +86,27 @@ def test_columns_that_a_query_passes_on_are_copied_by_their_ids(connection, load
     assert run(connection, told) == [{"least": -1, "greatest": ROWS - 1, "names": ROWS * 4 // 5 + 1}]
     assert is_copied("turned", "(c VARCHAR, a BIGINT, b BIGINT)", "SELECT name, id, s.id AS again FROM source AS s")
     assert not is_copied("filtered", "(a BIGINT)", "SELECT key FROM source WHERE key > 5")
+    # The file has another column under this name.
+    assert not is_copied("renamed", "(a BIGINT)", "SELECT id FROM source WHERE id > 1000000")
     assert not is_copied("computed", "(a BIGINT)", "SELECT key + 1 FROM source")
     assert not is_copied("narrower", "(a INT)", "SELECT key FROM source")
     run(connection, "ALTER TABLE source ADD COLUMN later INT")
     assert not is_copied("added", "(a BIGINT, b INT)", "SELECT key, later FROM source")
     run(connection, "CREATE TABLE required (name VARCHAR NOT NULL)")
     assert "NULL" in error_of(connection, "INSERT INTO required SELECT name FROM source")
+
+
+def test_a_row_group_of_which_all_rows_pass_a_where_is_copied(connection, files, load_snappy, data_files):
+    load_snappy("source", "RECOMPRESS = FALSE")
+    for number, (where, codec) in enumerate([("id >= 0", "SNAPPY"), ("id >= 1", "ZSTD")]):
+        for table in (f"inserted{number}", f"loaded{number}"):
+            run(connection, f"CREATE TABLE {table} (noise BIGINT, name VARCHAR) RECOMPRESS = FALSE")
+        run(connection, f"INSERT INTO inserted{number} SELECT noise, name FROM source WHERE {where}")
+        select = f"SELECT noise, name FROM @{files.stage} WHERE {where}"
+        run(connection, f"COPY INTO loaded{number} FROM ({select}) FILE_FORMAT = (TYPE = PARQUET)")
+        for table in (f"inserted{number}", f"loaded{number}"):
+            assert codecs(data_files(table)) == {("noise", codec), ("name", codec)}, table
+            assert run(connection, f"SELECT count(*) AS n FROM {table}") == [{"n": ROWS - number}]
 
 
 def test_a_year_of_days_in_any_order_makes_a_file_a_day_with_little_memory(tmp_path):

@@ -1,5 +1,5 @@
-//! A row group like those of the load benchmark (10 columns, 200,000 rows, zstd): decoded, and verified to be
-//! copied. `cargo bench -p stevedore-decode --bench parquet`
+//! A row group like those of the load benchmark (10 columns, 200,000 rows, zstd): decoded, verified to be
+//! copied, and decoded column by column under a filter. `cargo bench -p stevedore-decode --bench parquet`
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
@@ -10,6 +10,7 @@ use arrow::array::{
     ArrayRef, BooleanArray, Date32Array, Float64Array, Int32Array, Int64Array, RecordBatch, StringArray,
     TimestampMicrosecondArray,
 };
+use arrow::compute::kernels::cmp::gt;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
@@ -19,8 +20,8 @@ use stevedore_common::error::{Error, Result};
 use stevedore_common::file_format::{FileFormat, FormatKind};
 use stevedore_common::types::SqlType;
 use stevedore_decode::parquet::{
-    ColumnDefaults, ColumnEncoder, ColumnEncoders, Footer, ParquetFile, StoredLayout, StoredTarget,
-    read_footer,
+    ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, PartBounds, RowFilter,
+    StoredLayout, StoredTarget, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 
@@ -29,7 +30,7 @@ const WORDS: [&str; 12] = [
     "lane", "change", "slow", "truck", "wet", "road", "left", "merge", "night", "tunnel", "crossing", "stop",
 ];
 
-/// Nothing is encoded here.
+/// Drops what it is to encode.
 struct Nothing;
 
 impl ColumnEncoders for Nothing {
@@ -45,8 +46,37 @@ impl ColumnEncoders for Nothing {
         true
     }
 
-    fn begin(&self, column: usize, _: &[ArrayRef]) -> Result<Box<dyn ColumnEncoder>> {
-        Err(Error::internal(format!("column {column} is not copied")))
+    fn begin(&self, _: usize, _: &[ArrayRef]) -> Result<Box<dyn ColumnEncoder>> {
+        Ok(Box::new(Self))
+    }
+}
+
+impl ColumnEncoder for Nothing {
+    fn encode(&mut self, values: &ArrayRef) -> Result<()> {
+        black_box(values);
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>) -> Result<EncodedColumn> {
+        Ok(EncodedColumn { chunks: Vec::new(), nans: Default::default() })
+    }
+}
+
+/// `speed > 60`, which 56 % of the rows pass.
+#[derive(Debug)]
+struct Fast;
+
+impl RowFilter for Fast {
+    fn columns(&self) -> &[usize] {
+        &[6]
+    }
+
+    fn passes(&self, batch: &RecordBatch) -> Result<BooleanArray> {
+        Ok(gt(batch.column(0), &Int32Array::new_scalar(60))?)
+    }
+
+    fn may_pass(&self, bounds: &dyn PartBounds) -> Vec<bool> {
+        vec![true; bounds.len()]
     }
 }
 
@@ -131,13 +161,17 @@ fn benches(criterion: &mut Criterion) {
         bencher.iter(|| parquet.decode_row_group(&task, fetched.clone()).unwrap().count());
     });
     let bytes = task.fetched(fetched.clone()).unwrap();
-    group.bench_function("verify", |bencher| {
-        bencher.iter(|| {
-            for index in 0..plan.len() {
-                black_box(parquet.stored_column(&task, &bytes, &plan, &target, index).unwrap());
-            }
+    let passed = parquet.passing_rows(&task, &fetched, &Fast, None).unwrap();
+    let filtered = parquet.filtered_plan(0, &target, &passed).unwrap();
+    for (name, plan) in [("verify", &plan), ("decode what passes", &filtered)] {
+        group.bench_function(name, |bencher| {
+            bencher.iter(|| {
+                for index in 0..plan.len() {
+                    black_box(parquet.stored_column(&task, &bytes, plan, &target, index).unwrap());
+                }
+            });
         });
-    });
+    }
     for (index, field) in fields.fields().iter().enumerate() {
         group.bench_function(format!("verify {}", field.name()), |bencher| {
             bencher.iter(|| parquet.stored_column(&task, &bytes, &plan, &target, index).unwrap());

@@ -16,6 +16,10 @@ pub(crate) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
     out.push(value as u8);
 }
 
+pub(crate) fn write_zigzag(value: i64, out: &mut Vec<u8>) {
+    write_varint((value << 1 ^ value >> 63).cast_unsigned(), out);
+}
+
 /// Writes values that have no more than `width` bits, the first one in the lowest.
 pub(crate) fn pack<T: Copy + Into<u64>>(values: &[T; GROUP], width: u32, out: &mut Vec<u8>) {
     let mut words = [0; GROUP];

@@ -1,10 +1,12 @@
 //! The values of BYTE_ARRAY pages: text and binary.
 
 use std::hash::{BuildHasher, Hasher};
+use std::hint::black_box;
 use std::ops::Range;
+use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, GenericByteArray};
-use arrow::datatypes::{ArrowNativeType, ByteArrayType, DataType};
+use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, GenericByteArray};
+use arrow::datatypes::{ArrowNativeType, ByteArrayType, DataType, UInt32Type};
 use foldhash::fast::RandomState;
 use parquet::basic::Encoding;
 use stevedore_decode::Padded;
@@ -31,6 +33,9 @@ pub(crate) struct ByteArrays {
     /// Of the whole chunk.
     values: usize,
     value_bytes: usize,
+    /// The entries of the last array that had a dictionary, and their places in ours; [`FREE`] until a row has them.
+    source: Option<ArrayRef>,
+    source_places: Vec<u32>,
 }
 
 impl ByteArrays {
@@ -43,6 +48,8 @@ impl ByteArrays {
             known_bytes: 0,
             values: 0,
             value_bytes: 0,
+            source: None,
+            source_places: Vec::new(),
         }
     }
 
@@ -64,6 +71,7 @@ impl ByteArrays {
         let value = |row: usize| Padded::new(data, offsets[row].as_usize()..offsets[row + 1].as_usize());
         let (mut extremes, mut values, mut bytes) = (Extremes::default(), 0, 0);
         if self.indexed {
+            self.dictionary.table.warm_for(taken);
             each_valid(
                 array,
                 rows,
@@ -93,6 +101,50 @@ impl ByteArrays {
         self.value_bytes += bytes;
         taken
     }
+
+    /// The same of text in a dictionary: each of its entries is looked up once.
+    fn take_entries(
+        &mut self,
+        array: &DictionaryArray<UInt32Type>,
+        rows: Range<usize>,
+        room: usize,
+        facts: &mut Facts,
+    ) -> usize {
+        /// Rows between two looks at the room.
+        const STEP: usize = 256;
+        let entries = array.values().as_string::<i32>();
+        if !self.source.as_ref().is_some_and(|source| Arc::ptr_eq(source, array.values())) {
+            (self.source, self.source_places) = (Some(array.values().clone()), vec![FREE; entries.len()]);
+        }
+        let (keys, data, offsets) = (array.keys().values(), entries.value_data(), entries.value_offsets());
+        let (limit, mut end, mut extremes) = (self.page_bytes() + room, rows.start, Extremes::default());
+        while end < rows.end && self.page_bytes() < limit {
+            let step = end..rows.end.min(end + STEP);
+            end = step.end;
+            each_valid(
+                array,
+                step,
+                #[inline(always)]
+                |row| {
+                    let key = keys[row] as usize;
+                    let value = Padded::new(data, offsets[key].as_usize()..offsets[key + 1].as_usize());
+                    (self.values, self.value_bytes) =
+                        (self.values + 1, self.value_bytes + value.bytes().len());
+                    if !self.indexed {
+                        extremes.include(value.bytes());
+                        return write_plain(value, &mut self.plain);
+                    }
+                    let place = &mut self.source_places[key];
+                    if *place == FREE {
+                        *place = self.dictionary.place(value, &mut extremes);
+                    }
+                    self.indexes.push(*place);
+                },
+            );
+        }
+        facts.bytes(extremes.range());
+        end - rows.start
+    }
 }
 
 #[inline(always)]
@@ -105,6 +157,7 @@ impl Values for ByteArrays {
     fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, facts: &mut Facts) -> usize {
         match array.data_type() {
             DataType::Utf8 => self.take_of(array.as_string::<i32>(), rows, room, facts),
+            DataType::Dictionary(..) => self.take_entries(array.as_dictionary(), rows, room, facts),
             DataType::Binary => self.take_of(array.as_binary::<i32>(), rows, room, facts),
             _ => self.take_of(array.as_binary::<i64>(), rows, room, facts),
         }
@@ -178,6 +231,17 @@ impl Default for Table {
 }
 
 impl Table {
+    /// Reads it from front to back, if so many lookups would meet all of it. Since the column's last rows it has left the CPU's
+    /// caches, and each lookup would wait for its own line.
+    fn warm_for(&self, lookups: usize) {
+        const LINE_BYTES: usize = 64;
+        if size_of_val(self.slots.as_slice()) <= lookups * LINE_BYTES {
+            let slots = self.slots.iter().step_by(LINE_BYTES / size_of::<u32>());
+            let entries = self.entries.iter().step_by(LINE_BYTES / size_of::<Entry>());
+            black_box(slots.chain(entries.map(|entry| &entry.bytes.start)).fold(0, |all, next| all ^ next));
+        }
+    }
+
     /// The first slot for a hash that is free, or whose entry is the wanted one.
     #[inline(always)]
     fn slot(&self, hash: u64, is_wanted: impl Fn(&Entry) -> bool) -> usize {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
-use arrow::datatypes::{FieldRef, SchemaRef};
+use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
 use parquet::basic::{Compression, Encoding, ZstdLevel};
@@ -43,6 +43,11 @@ pub fn is_compatible(encoding: Encoding) -> bool {
             encoding,
             Encoding::PLAIN | Encoding::RLE | Encoding::PLAIN_DICTIONARY | Encoding::RLE_DICTIONARY
         )
+}
+
+/// Whether values of a type are text for a column, in a dictionary that writers take as it is.
+pub fn is_text_in_dictionary(values: &DataType, column: &DataType) -> bool {
+    matches!((values, column), (DataType::Dictionary(keys, entries), DataType::Utf8) if **keys == DataType::UInt32 && **entries == *column)
 }
 
 /// The columns of files, and how they are written.
@@ -139,13 +144,14 @@ impl fmt::Debug for ColumnWriter {
 }
 
 impl ColumnWriter {
-    /// Takes the next values.
+    /// Takes the next values: of the column's type, or [`is_text_in_dictionary`].
     ///
     /// # Errors
     /// Internal, for values that are not of the column.
     pub fn write(&mut self, array: &ArrayRef) -> Result<()> {
+        let (values, column) = (array.data_type(), self.field.data_type());
         let written = match &mut self.leaves {
-            Leaves::Flat(_) if array.data_type() != self.field.data_type() => {
+            Leaves::Flat(_) if values != column && !is_text_in_dictionary(values, column) => {
                 Err(ParquetError::General(format!("its values came as {}", array.data_type())))
             }
             Leaves::Flat(flat) => flat.write(array.as_ref()),

@@ -2,7 +2,7 @@
 
 use arrow::array::ArrowNativeTypeOp;
 
-use crate::bit_packing::{GROUP, pack, write_varint};
+use crate::bit_packing::{GROUP, pack, write_varint, write_zigzag};
 
 const MINIBLOCKS: usize = 4;
 const BLOCK: usize = MINIBLOCKS * GROUP;
@@ -33,8 +33,4 @@ pub(crate) fn write_deltas<T: ArrowNativeTypeOp + Into<i64>>(values: &[T], out: 
             }
         }
     }
-}
-
-fn write_zigzag(value: i64, out: &mut Vec<u8>) {
-    write_varint((value << 1 ^ value >> 63).cast_unsigned(), out);
 }

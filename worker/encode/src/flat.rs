@@ -174,7 +174,6 @@ impl FlatWriter {
         if let Some((body, entries)) = self.values.dictionary() {
             Workspace::lend(|workspace| self.pages.add_dictionary(body, entries, &mut workspace.compressor))?;
         }
-        let statistics = self.facts.statistics(&self.column);
-        self.pages.finish(self.column, statistics, self.values.byte_array_bytes())
+        self.pages.finish(self.column, self.facts, self.values.byte_array_bytes())
     }
 }

@@ -21,7 +21,7 @@ mod sample;
 mod scatter;
 mod workspace;
 
-pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible};
+pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible, is_text_in_dictionary};
 pub use scatter::scatter;
 
 #[cfg(test)]

@@ -4,15 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parquet::basic::{Compression, Encoding};
-use parquet::column::page::{CompressedPage, Page, PageWriter};
+use parquet::basic::{Compression, Encoding, PageType};
 use parquet::errors::Result;
 use parquet::file::metadata::{ColumnChunkMetaData, PageEncodingStats};
-use parquet::file::statistics::Statistics;
-use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
-use stevedore_decode::parquet::EncodedChunk;
+use stevedore_decode::parquet::{EncodedChunk, Facts};
 
+use crate::bit_packing::write_zigzag;
 use crate::compress::{Compressor, Content, Trials};
 
 /// More than the header of a page without statistics takes.
@@ -56,15 +54,9 @@ impl Pages {
         (encoding, content): (Encoding, Content),
         compressor: &mut Compressor,
     ) -> Result<()> {
-        let page = Page::DataPage {
-            buf: self.compressed(body, content, compressor)?,
-            num_values: rows.try_into()?,
-            encoding,
-            def_level_encoding: Encoding::RLE,
-            rep_level_encoding: Encoding::RLE,
-            statistics: None,
-        };
-        let page = self.with_header(page, body.len())?;
+        let fields = [rows.try_into()?, encoding as i32, Encoding::RLE as i32, Encoding::RLE as i32];
+        let page = self.with_header(PageType::DATA_PAGE, &fields, body, content, compressor)?;
+        self.count(PageType::DATA_PAGE, encoding);
         self.pages.push_back(page);
         self.rows += rows;
         Ok(())
@@ -76,45 +68,64 @@ impl Pages {
         entries: usize,
         compressor: &mut Compressor,
     ) -> Result<()> {
-        let page = Page::DictionaryPage {
-            buf: self.compressed(body, Content::Numbers, compressor)?,
-            num_values: entries.try_into()?,
-            encoding: Encoding::PLAIN,
-            is_sorted: false,
-        };
-        let page = self.with_header(page, body.len())?;
+        let fields = [entries.try_into()?, Encoding::PLAIN as i32];
+        let page =
+            self.with_header(PageType::DICTIONARY_PAGE, &fields, body, Content::Numbers, compressor)?;
+        self.count(PageType::DICTIONARY_PAGE, Encoding::PLAIN);
         self.dictionary_bytes = Some(page.len());
         self.pages.push_front(page);
         Ok(())
     }
 
-    fn compressed(&self, body: &[u8], content: Content, compressor: &mut Compressor) -> Result<Bytes> {
-        Ok(Bytes::copy_from_slice(match self.compression {
+    /// A page, compressed, behind its header in Thrift's compact protocol. `fields` are those of the header for its type.
+    fn with_header(
+        &mut self,
+        page_type: PageType,
+        fields: &[i32],
+        body: &[u8],
+        content: Content,
+        compressor: &mut Compressor,
+    ) -> Result<Bytes> {
+        /// A field begins with a byte for how far its id is from the one before, and for its type.
+        const NEXT_INTEGER: u8 = 0x15;
+        const STRUCT_5_AFTER_3: u8 = 0x2C;
+        const STRUCT_7_AFTER_3: u8 = 0x4C;
+        const END_OF_STRUCT: u8 = 0;
+        let stored = match self.compression {
             Compression::UNCOMPRESSED => body,
             _ => compressor.compress(body, content, &self.trials)?,
-        }))
+        };
+        let write_integers = |integers: &[i32], page: &mut Vec<u8>| {
+            for integer in integers {
+                page.push(NEXT_INTEGER);
+                write_zigzag((*integer).into(), page);
+            }
+        };
+        let mut page = Vec::with_capacity(HEADER_BYTES + stored.len());
+        write_integers(&[page_type as i32, body.len().try_into()?, stored.len().try_into()?], &mut page);
+        page.push(if page_type == PageType::DICTIONARY_PAGE { STRUCT_7_AFTER_3 } else { STRUCT_5_AFTER_3 });
+        write_integers(fields, &mut page);
+        page.extend([END_OF_STRUCT; 2]);
+        self.uncompressed_bytes += page.len() + body.len();
+        page.extend_from_slice(stored);
+        self.bytes += page.len();
+        Ok(page.into())
     }
 
-    fn with_header(&mut self, page: Page, uncompressed_bytes: usize) -> Result<Bytes> {
-        let (page_type, encoding) = (page.page_type(), page.encoding());
+    fn count(&mut self, page_type: PageType, encoding: Encoding) {
         match self.counts.iter_mut().find(|seen| (seen.page_type, seen.encoding) == (page_type, encoding)) {
             Some(seen) => seen.count += 1,
             None => self.counts.push(PageEncodingStats { page_type, encoding, count: 1 }),
         }
-        let mut bytes = TrackedWrite::new(Vec::with_capacity(HEADER_BYTES + page.buffer().len()));
-        let written = SerializedPageWriter::new(&mut bytes)
-            .write_page(CompressedPage::new(page, uncompressed_bytes))?;
-        self.bytes += written.compressed_size;
-        self.uncompressed_bytes += written.uncompressed_size;
-        Ok(bytes.into_inner()?.into())
     }
 
     pub(crate) fn finish(
         self,
         column: ColumnDescPtr,
-        statistics: Option<Statistics>,
+        facts: Facts,
         byte_array_bytes: Option<usize>,
     ) -> Result<EncodedChunk> {
+        let (nans, statistics) = (facts.nans(), facts.statistics(&column));
         let mut metadata = ColumnChunkMetaData::builder(column)
             .set_compression(self.compression)
             .set_encodings(self.counts.iter().map(|seen| seen.encoding).chain([Encoding::RLE]).collect())
@@ -128,6 +139,6 @@ impl Pages {
         if let Some(statistics) = statistics {
             metadata = metadata.set_statistics(statistics);
         }
-        Ok(EncodedChunk::Pages(Box::new(metadata.build()?), self.pages.into()))
+        Ok(EncodedChunk::Pages { metadata: Box::new(metadata.build()?), pages: self.pages.into(), nans })
     }
 }

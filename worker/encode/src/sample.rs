@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use std::hash::Hash;
 
 use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::compute::cast;
 use arrow::datatypes::DataType;
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
@@ -106,8 +107,16 @@ fn leaf_encoding(ty: &DataType, sample: &[ArrayRef], compatible: bool) -> LeafEn
         |values: Vec<&[u8]>| if repeat(values.iter(), DISTINCT_STRINGS) { Dictionary } else { Plain };
     let arrays = sample.iter();
     match ty {
-        DataType::Utf8 => {
-            of_bytes(arrays.flat_map(|array| array.as_string::<i32>()).flatten().map(str::as_bytes).collect())
+        DataType::Utf8 | DataType::Dictionary(..) => {
+            let texts: Vec<ArrayRef> = arrays.filter_map(|array| cast(array, &DataType::Utf8).ok()).collect();
+            of_bytes(
+                texts
+                    .iter()
+                    .flat_map(|array| array.as_string::<i32>())
+                    .flatten()
+                    .map(str::as_bytes)
+                    .collect(),
+            )
         }
         DataType::Binary => of_bytes(arrays.flat_map(|array| array.as_binary::<i32>()).flatten().collect()),
         DataType::LargeBinary => {

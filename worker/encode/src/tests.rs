@@ -7,8 +7,8 @@ use arrow::array::{
     ArrayRef, BooleanArray, Date32Array, Decimal128Array, Float32Array, Float64Array, Int32Array, Int64Array,
     LargeBinaryArray, ListArray, RecordBatch, StringArray, TimestampMicrosecondArray,
 };
-use arrow::compute::{concat_batches, filter_record_batch, nullif};
-use arrow::datatypes::Int64Type;
+use arrow::compute::{cast, concat_batches, filter_record_batch, nullif};
+use arrow::datatypes::{DataType, Int64Type};
 use bytes::Bytes;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -30,8 +30,24 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
     let mut group = file.next_row_group().unwrap();
     for (place, column) in batch.columns().iter().enumerate() {
         let starts = (0..column.len()).step_by(step);
-        let arrays: Vec<ArrayRef> =
-            starts.map(|row| column.slice(row, step.min(column.len() - row))).collect();
+        // Text comes as it is, in a dictionary of the whole column, and in one of its own.
+        let in_dictionary = |texts: &ArrayRef| match texts.data_type() {
+            DataType::Utf8 => {
+                cast(texts, &DataType::Dictionary(Box::new(DataType::UInt32), Box::new(DataType::Utf8)))
+                    .unwrap()
+            }
+            _ => texts.clone(),
+        };
+        let whole = in_dictionary(column);
+        let array = |row: usize| {
+            let rows = step.min(column.len() - row);
+            match (row / step + step) % 4 {
+                0 => column.slice(row, rows),
+                1 | 2 => whole.slice(row, rows),
+                _ => in_dictionary(&column.slice(row, rows)),
+            }
+        };
+        let arrays: Vec<ArrayRef> = starts.map(array).collect();
         let mut writer = layout.begin(place, &arrays[..1]).unwrap();
         arrays.iter().for_each(|array| writer.write(array).unwrap());
         writer.finish().unwrap().into_iter().for_each(|chunk| chunk.append_to(&mut group).unwrap());
@@ -130,7 +146,8 @@ fn each_part_gets_its_rows_in_their_order() {
     let rows_of =
         |part| filter_record_batch(&batch, &part_of.iter().map(|of| Some(*of == part)).collect()).unwrap();
     let expected: Vec<RecordBatch> = (0..7).map(rows_of).collect();
-    assert_eq!(scatter(&batches, &cuts.map(|rows| part_of[rows].to_vec()), 7).unwrap(), expected);
+    let part_of = cuts.map(|rows| part_of[rows].to_vec());
+    assert_eq!(scatter(&batches, &part_of, 7).unwrap(), expected);
 }
 
 #[test]

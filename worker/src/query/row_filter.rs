@@ -36,15 +36,8 @@ pub(crate) fn row_filter(
     if !cannot_fail(condition, input) {
         return None;
     }
-    let wanted = |column: &PhysicalColumn| decoded.get(column.index()).copied().flatten();
-    let parts: Vec<Arc<dyn PhysicalExpr>> = split_conjunction(condition)
-        .into_iter()
-        .filter(|part| {
-            let columns = collect_columns(part);
-            !columns.is_empty() && columns.iter().all(|column| wanted(column).is_some())
-        })
-        .cloned()
-        .collect();
+    let parts: Vec<Arc<dyn PhysicalExpr>> =
+        split_conjunction(condition).into_iter().filter(|part| is_decoded(part, decoded)).cloned().collect();
     if parts.is_empty() {
         return None;
     }
@@ -57,6 +50,23 @@ pub(crate) fn row_filter(
     let condition = reassign_expr_columns(condition, &schema).ok()?;
     let pruning = PruningPredicate::try_new(Arc::clone(&condition), Arc::clone(&schema)).ok();
     Some(Arc::new(Condition { condition, schema, columns, pruning: pruning.map(Arc::new) }))
+}
+
+/// The same, where it lets no row pass that the condition does not.
+pub(crate) fn exact_row_filter(
+    condition: &Arc<dyn PhysicalExpr>,
+    input: &SchemaRef,
+    decoded: &[Option<usize>],
+) -> Option<Arc<dyn RowFilter>> {
+    let is_whole = split_conjunction(condition).into_iter().all(|part| is_decoded(part, decoded));
+    is_whole.then(|| row_filter(condition, input, decoded))?
+}
+
+/// Whether a part of a condition looks at columns, and at decoded ones alone.
+fn is_decoded(part: &Arc<dyn PhysicalExpr>, decoded: &[Option<usize>]) -> bool {
+    let columns = collect_columns(part);
+    !columns.is_empty()
+        && columns.iter().all(|column| decoded.get(column.index()).is_some_and(Option::is_some))
 }
 
 /// A condition over decoded columns.

@@ -29,8 +29,10 @@ use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::execution::{FunctionRegistry, SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::planner::ExprPlanner;
-use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{AggregateUDF, Expr, LogicalPlan, ScalarUDF};
 use datafusion::logical_expr::{Sort, SortExpr};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::optimizer::{Analyzer, AnalyzerRule};
 use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::SessionConfig;
@@ -41,6 +43,7 @@ use futures::{FutureExt, Stream, StreamExt};
 use object_store::memory::InMemory;
 use parking_lot::Mutex;
 use stevedore_common::storage::Stores;
+use stevedore_common::table_file::TableFile;
 use stevedore_common::{Error, Result};
 use stevedore_decode::parse::datetime::Zone;
 use stevedore_proto::v1::{QuerySpec, TableScan};
@@ -56,7 +59,7 @@ use super::manifests::MetadataReader;
 use super::names::{self, Relations};
 use super::normalize::{natural_batch, natural_schema};
 use super::origins::Origins;
-use super::plain_scan::{self, PlainScan};
+use super::plain_scan::{self, PlainScan, ScanFilter};
 use super::progress::ScanProgress;
 use super::readers::{Reader, Readers};
 use super::relations::{Mentions, Sources, read_ipc};
@@ -152,6 +155,11 @@ impl PlannedQuery {
     /// What it reads, if it only passes columns of a table on.
     pub(crate) fn plain_scan(&self) -> Option<PlainScan> {
         PlainScan::of(&self.plan)
+    }
+
+    /// The WHERE of such a query over some files of its table, if a decoder can evaluate all of it.
+    pub(crate) fn scan_filter(&self, scan: &PlainScan, files: Vec<TableFile>) -> Option<ScanFilter> {
+        scan.filter(&self.state, files)
     }
 
     /// Such a query over other files of its table.
@@ -469,6 +477,24 @@ pub fn function_names() -> Result<Vec<String>> {
     let base = SessionStateBuilder::new().with_default_features().build();
     let state = session_state(base, &HashMap::new())?;
     Ok(functions::list::of(&state).into_keys().collect())
+}
+
+/// An expression with its types coerced and its constants computed.
+pub(crate) fn simplified(
+    state: &SessionState,
+    expr: Expr,
+    schema: &DFSchema,
+    now: DateTime<Utc>,
+) -> Result<Expr> {
+    let context = SimplifyContext::default()
+        .with_schema(Arc::new(schema.clone()))
+        .with_config_options(Arc::clone(state.config_options()))
+        .with_query_execution_start_time(Some(now));
+    let simplifier = ExprSimplifier::new(context);
+    simplifier
+        .coerce(expr, schema)
+        .and_then(|expr| simplifier.simplify(expr))
+        .map_err(|e| from_datafusion(&e))
 }
 
 /// The session with these relations.

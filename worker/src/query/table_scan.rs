@@ -209,7 +209,12 @@ impl IcebergTable {
     }
 
     /// The files that the filters may match.
-    fn prune(&self, state: &dyn Session, filters: &[Expr], files: Vec<TableFile>) -> Vec<TableFile> {
+    pub(super) fn prune(
+        &self,
+        state: &dyn Session,
+        filters: &[Expr],
+        files: Vec<TableFile>,
+    ) -> Vec<TableFile> {
         let keep = self.may_match(state, filters, &files);
         files.into_iter().zip(keep).filter_map(|(file, keep)| keep.then_some(file)).collect()
     }
@@ -233,9 +238,13 @@ impl IcebergTable {
         }
     }
 
-    /// Its columns, unless only a share of its files is read.
-    pub(super) fn columns_of_whole(&self) -> Option<&[stevedore_common::schema::Column]> {
-        self.part.is_none().then_some(&self.columns.columns)
+    /// Whether all of its files are read, and not a share of them.
+    pub(super) fn is_whole(&self) -> bool {
+        self.part.is_none()
+    }
+
+    pub(super) fn columns(&self) -> &[stevedore_common::schema::Column] {
+        &self.columns.columns
     }
 
     pub(crate) fn open_file(&self, file: &DataFile) -> Result<TableFileReader> {

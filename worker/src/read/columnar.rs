@@ -11,15 +11,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
-use parking_lot::Mutex;
 use parquet::file::metadata::ParquetMetaData;
 use stevedore_common::file_format::FileFormat;
 use stevedore_common::storage::{CachedRange, PinnedFile, Store};
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{
-    BlockingRanges, Footer, GroupBytes, ParquetFile, RowGroupTask, StoredColumn, StoredGroup, StoredPlan,
-    StoredTarget, TAIL_BYTES, file_schema, read_footer,
+    BlockingRanges, Footer, ParquetFile, RowGroupTask, StoredTarget, TAIL_BYTES, file_schema, read_footer,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
@@ -29,6 +27,7 @@ use super::filtered::Filtering;
 use super::open::{open, part_of, version_of};
 use super::pieces::{Content, Decoder, Piece, batches_of, chained, run_pieces};
 use super::resources::CpuPool;
+use super::stored::{Fetch, stored_group};
 use super::{FileJob, FileTotals, WorkerResources};
 
 /// The largest file that is held in memory because its store cannot pin ranges.
@@ -68,7 +67,7 @@ impl Ranges {
     }
 
     /// What a row group needs, if the system has it in memory.
-    fn cached(&self, task: &RowGroupTask) -> Option<CachedRange> {
+    pub(super) fn cached(&self, task: &RowGroupTask) -> Option<CachedRange> {
         let Self::Pinned(file) = self else { return None };
         file.cached(task.byte_ranges.first()?.start..task.byte_ranges.last()?.end)
     }
@@ -154,11 +153,14 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
         }
         None => plan,
     };
-    let filtering = filter.map(|filter| Arc::new(Filtering::new(filter, job.task.size)));
+    let target = job.stored.clone().map(Arc::new);
+    let filtering = filter.map(|filter| Arc::new(Filtering::new(filter, target.clone(), job.task.size)));
+    // Where there is a filter, only rows that passed it are stored.
+    let target = target.filter(|_| job.filter.is_none());
     let row_by_row = Arc::new(AtomicUsize::new(0));
     // A row group that would take more is read as it is decoded.
     let most = job.resources.memory.bytes() / 2;
-    let (spec, target) = (Arc::clone(&job.spec), job.stored.clone().map(Arc::new));
+    let spec = Arc::clone(&job.spec);
     let pieces = plan.into_iter().map(move |task| {
         let (file, ranges, cpu) = (Arc::clone(&file), ranges.clone(), cpu.clone());
         let all = memory_of(&file, &task);
@@ -166,9 +168,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
             return Ok(Piece {
                 memory: all,
                 batches: batches_of(task.rows, &spec),
-                content: Box::pin(async move {
-                    Ok(Content::Batches(filtering.read(&file, &task, &ranges, &cpu).await?))
-                }),
+                content: Box::pin(async move { filtering.read(&file, &task, &ranges, &cpu).await }),
             });
         }
         let row_by_row = Arc::clone(&row_by_row);
@@ -240,25 +240,6 @@ pub(super) fn decode_whole(
     Some(chained(plan.into_iter().map(decode)))
 }
 
-/// How the threads of the CPU pool come by the columns of a row group.
-#[derive(Clone)]
-enum Fetch {
-    Together(GroupBytes),
-    WhenNeeded(CachedRange),
-}
-
-impl Fetch {
-    /// The bytes of the row group, or of a part of it.
-    fn of(&self, task: &RowGroupTask) -> Result<GroupBytes> {
-        match self {
-            Self::Together(bytes) => Ok(bytes.clone()),
-            Self::WhenNeeded(cached) => task.fetched(
-                task.byte_ranges.iter().map(|range| cached.read(range.clone())).collect::<Result<_>>()?,
-            ),
-        }
-    }
-}
-
 /// A file for who has to wait for its ranges: a thread of the CPU pool, or one that writes.
 struct InStore {
     ranges: Ranges,
@@ -270,46 +251,6 @@ impl BlockingRanges for InStore {
         let mut bytes = self.runtime.block_on(self.ranges.read(std::slice::from_ref(&range)))?;
         bytes.pop().ok_or_else(|| Error::internal("a range was not read"))
     }
-}
-
-/// Makes the columns of a row group for the table, several at a time; `None` where it has to go row by row.
-async fn stored_group(
-    file: &Arc<ParquetFile>,
-    task: &Arc<RowGroupTask>,
-    bytes: Fetch,
-    plan: StoredPlan,
-    target: Arc<StoredTarget>,
-    cpu: &CpuPool,
-) -> Result<Option<StoredGroup>> {
-    let (plan, next) = (Arc::new(plan), Arc::new(AtomicUsize::new(0)));
-    let columns: Arc<Mutex<Vec<(usize, StoredColumn)>>> = Arc::default();
-    let jobs = (0..cpu.threads().min(plan.len())).map(|_| {
-        let (file, task, bytes, target) =
-            (Arc::clone(file), Arc::clone(task), bytes.clone(), Arc::clone(&target));
-        let (plan, next, columns) = (Arc::clone(&plan), Arc::clone(&next), Arc::clone(&columns));
-        // Each takes the next column that nobody has, so that a long one does not hold up the others.
-        cpu.run(move || {
-            loop {
-                let Some(&index) = plan.order().get(next.fetch_add(1, Ordering::Relaxed)) else {
-                    return Ok(());
-                };
-                let bytes = bytes.of(&file.column_task(&task, &plan, index))?;
-                match file.stored_column(&task, &bytes, &plan, &target, index) {
-                    Some(column) => columns.lock().push((index, column)),
-                    // The others need not begin.
-                    None => next.store(plan.len(), Ordering::Relaxed),
-                }
-            }
-        })
-    });
-    futures::future::try_join_all(jobs).await?;
-    let mut columns = std::mem::take(&mut *columns.lock());
-    if columns.len() != plan.len() {
-        return Ok(None);
-    }
-    columns.sort_by_key(|(index, _)| *index);
-    let columns = columns.into_iter().map(|(_, column)| column).collect();
-    Ok(Some(StoredGroup { rows: task.rows, columns, input_bytes: task.input_bytes() }))
 }
 
 /// What a row group takes while it is under way: its bytes, and they decoded.

@@ -3,17 +3,22 @@
 //!
 //! Comes in: a filter, and one row group after the other. Goes out: the rows of each that may pass. What does not
 //! help (an index that rules nothing out, a filter that most rows pass) is not tried for ever. An index that does
-//! not fit its row group is left aside, and the row group read without it.
+//! not fit its row group is left aside, and the row group read without it. Where the rows are for a table and enough of
+//! them pass, they go out as a row group of that table.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use stevedore_common::{ErrorKind, Result};
-use stevedore_decode::parquet::{ParquetFile, PrunedPages, RowFilter, RowGroupTask};
+use stevedore_decode::parquet::{
+    GroupBytes, ParquetFile, PrunedPages, RowFilter, RowGroupTask, StoredPlan, StoredTarget,
+};
 
 use super::columnar::Ranges;
-use super::pieces::Decoder;
+use super::pieces::Content;
 use super::resources::CpuPool;
+use super::stored::{Fetch, stored_group};
 
 /// Row groups smaller than this are fetched whole: a request for their index costs as much.
 const INDEX_PAYS: u64 = 256 * 1024;
@@ -23,6 +28,7 @@ const INDEXES_IN_VAIN: usize = 4;
 /// How the row groups of a file are filtered.
 pub(super) struct Filtering {
     filter: Arc<dyn RowFilter>,
+    target: Option<Arc<StoredTarget>>,
     file_size: u64,
     /// Whether fewer than half of the rows passed, where it was looked.
     selective: AtomicBool,
@@ -31,8 +37,8 @@ pub(super) struct Filtering {
 }
 
 impl Filtering {
-    pub(super) fn new(filter: Arc<dyn RowFilter>, file_size: u64) -> Self {
-        Self { filter, file_size, selective: AtomicBool::new(true), in_vain: AtomicUsize::new(0) }
+    pub(super) fn new(filter: Arc<dyn RowFilter>, target: Option<Arc<StoredTarget>>, file_size: u64) -> Self {
+        Self { filter, target, file_size, selective: AtomicBool::new(true), in_vain: AtomicUsize::new(0) }
     }
 
     /// Whether anything is left to try.
@@ -51,11 +57,11 @@ impl Filtering {
         task: &RowGroupTask,
         ranges: &Ranges,
         cpu: &CpuPool,
-    ) -> Result<Decoder> {
+    ) -> Result<Content> {
         let group = Group { file, task, ranges, cpu };
         let Some(pages) = self.pages(&group).await? else { return self.rows(&group, None).await };
         if pages.count == 0 {
-            return Ok(Box::new(std::iter::empty()));
+            return Ok(no_rows());
         }
         match self.rows(&group, Some(Arc::new(pages))).await {
             Err(error) if error.kind() == ErrorKind::BadData => {
@@ -86,7 +92,7 @@ impl Filtering {
         Ok(pages)
     }
 
-    async fn rows(&self, group: &Group<'_>, pages: Option<Arc<PrunedPages>>) -> Result<Decoder> {
+    async fn rows(&self, group: &Group<'_>, pages: Option<Arc<PrunedPages>>) -> Result<Content> {
         let Group { file, task, ranges, cpu } = *group;
         let selective = self.selective.load(Ordering::Relaxed);
         let first =
@@ -102,30 +108,78 @@ impl Filtering {
             let file = Arc::clone(file);
             return cpu
                 .run(move || {
-                    Ok(Box::new(file.decode_parts(vec![(task, fetched)], pages.as_deref(), None)?) as Decoder)
+                    Ok(Content::Batches(Box::new(file.decode_parts(
+                        vec![(task, fetched)],
+                        pages.as_deref(),
+                        None,
+                    )?)))
                 })
                 .await;
         };
         let looked_at = ranges.read(&first.byte_ranges).await?;
-        let selected = {
+        let passed = {
             let (file, filter, pages) = (Arc::clone(file), Arc::clone(&self.filter), pages.clone());
             let (first, looked_at) = (first.clone(), looked_at.clone());
-            cpu.run(move || file.select_rows(&first, &looked_at, filter.as_ref(), pages.as_deref())).await?
+            cpu.run(move || file.passing_rows(&first, &looked_at, filter.as_ref(), pages.as_deref())).await?
         };
-        if selected.count == 0 {
-            return Ok(Box::new(std::iter::empty()));
+        if passed.count == 0 {
+            return Ok(no_rows());
+        }
+        if let Some(target) = &self.target
+            && let Some(plan) = file.filtered_plan(task.row_group, target, &passed)
+        {
+            return self.stored(group, (first, looked_at), plan, Arc::clone(target)).await;
         }
         let looked_through = pages.as_ref().map_or(task.rows, |pages| pages.count);
-        let selected = (selected.count <= looked_through / 2).then_some(selected);
-        if selected.is_none() {
+        let selected = if passed.count <= looked_through / 2 {
+            let pages = pages.clone();
+            Some(cpu.run(move || Ok(passed.selected(pages.as_deref()))).await?)
+        } else {
             self.selective.store(false, Ordering::Relaxed);
-        }
+            None
+        };
         let rest = file.rest_part(task, self.filter.as_ref(), pages.as_deref(), selected.as_ref());
         let others = ranges.read(&rest.byte_ranges).await?;
         let file = Arc::clone(file);
         let parts = vec![(first, looked_at), (rest, others)];
-        cpu.run(move || Ok(Box::new(file.decode_parts(parts, pages.as_deref(), selected)?) as Decoder)).await
+        cpu.run(move || {
+            Ok(Content::Batches(Box::new(file.decode_parts(parts, pages.as_deref(), selected)?)))
+        })
+        .await
     }
+
+    /// The rows that passed as a row group of the table; all rows in batches where one is bad. The filter's columns were fetched.
+    async fn stored(
+        &self,
+        group: &Group<'_>,
+        (first, looked_at): (RowGroupTask, Vec<Bytes>),
+        plan: StoredPlan,
+        target: Arc<StoredTarget>,
+    ) -> Result<Content> {
+        let Group { file, task, ranges, cpu } = *group;
+        let bytes = match ranges.cached(task) {
+            Some(cached) => Fetch::WhenNeeded(cached),
+            None => {
+                let rest = file.rest_part(task, self.filter.as_ref(), None, None).byte_ranges;
+                let fetched = looked_at.into_iter().chain(ranges.read(&rest).await?);
+                Fetch::Together(GroupBytes::fetched(
+                    first.byte_ranges.into_iter().chain(rest).zip(fetched).collect(),
+                ))
+            }
+        };
+        let (file, task) = (Arc::clone(file), Arc::new(task.clone()));
+        match stored_group(&file, &task, bytes.clone(), plan, target, cpu).await? {
+            Some(group) => Ok(Content::Stored(Box::new(group))),
+            None => {
+                cpu.run(move || Ok(Content::Batches(Box::new(file.decode_group(&task, bytes.of(&task)?)?))))
+                    .await
+            }
+        }
+    }
+}
+
+fn no_rows() -> Content {
+    Content::Batches(Box::new(std::iter::empty()))
 }
 
 /// A row group of a file, and what reads it.

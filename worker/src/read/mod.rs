@@ -21,6 +21,7 @@ mod pieces;
 mod resources;
 mod shared_names;
 mod small;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -356,7 +357,8 @@ pub fn read_files(
 /// What the consumer of files has to say of them.
 #[derive(Debug, Clone, Default)]
 pub struct Consumer {
-    /// How its table stores rows: some may come as [`FileEvent::Stored`] then.
+    /// How its table stores rows: some may come as [`FileEvent::Stored`] then. These have passed `filter`, which must be
+    /// all that it asks of them.
     pub stored: Option<StoredTarget>,
     /// What rows have for the columns that their file lacks, where that differs from file to file.
     pub defaults: Option<FileDefaults>,

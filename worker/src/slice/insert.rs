@@ -38,7 +38,7 @@ impl SliceRunner {
             Insert::compile(&self.engine, &query.settings, target, table, planned.schema(), rows_of)?;
         let insert = Arc::new(insert);
         if let Some(sources) = insert.sources() {
-            planned = self.pass_through(planned, &sources, table, sink, counters).await?;
+            planned = self.pass_through(query, planned, &sources, table, sink, counters).await?;
         }
         let mut first = 0;
         let rows = self.engine.execute(planned).await?.map_ok(|batch| self.cast(&insert, batch, &mut first));

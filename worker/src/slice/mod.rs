@@ -13,6 +13,7 @@ mod advice;
 mod check;
 mod copy;
 mod errors;
+mod filtered_files;
 mod held_rows;
 mod ingest;
 mod insert;

@@ -2,22 +2,29 @@
 //!
 //! Only files that workers wrote are taken so, since their statistics are believed and their values fit their types. Their row
 //! groups must be worth keeping, and their columns stored as the target stores its own. All other files are left to the query.
+//! With a WHERE, [`super::filtered_files`] reads them.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::DataFile;
 use parquet::arrow::async_reader::AsyncFileReader;
-use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
 use stevedore_common::schema::{Column, TableSchema};
+use stevedore_common::storage::Store;
+use stevedore_common::table_file::TableFile;
 use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{
     GroupBytes, LEAST_ROWS, StoredChunk, StoredColumn, StoredGroup, StoredLayout,
 };
+use stevedore_proto::v1::{QuerySpec, Relation, relation};
 
+use super::filtered_files::FilteredRead;
 use super::{SliceCounters, SliceRunner};
 use crate::query::PlannedQuery;
 use crate::query::plain_scan::PlainScan;
+use crate::storage_access::storage_spec;
 use crate::write::{BatchSink, is_written_by_worker};
 
 /// Row groups that are read at a time; one more is being written.
@@ -37,40 +44,83 @@ impl Group {
     }
 }
 
+/// A data file of which all row groups can be copied.
+pub(super) struct Copyable {
+    pub(super) footer: Arc<ParquetMetaData>,
+    groups: Vec<Group>,
+}
+
 impl SliceRunner {
-    /// Copies what can be copied of a query's rows, and answers the query for the others. `sources` has the column of the
-    /// result for each of the table.
+    /// Takes what it can of a query's rows straight from data files, and answers the query for the others. `sources` has the column
+    /// of the result for each of the table.
     pub(super) async fn pass_through(
         &self,
+        query: &QuerySpec,
         planned: PlannedQuery,
         sources: &[usize],
         table: &TableSchema,
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
     ) -> Result<PlannedQuery> {
-        let (Some(layout), Some(scan)) = (sink.stored_layout(), planned.plain_scan()) else {
+        let scan = planned.plain_scan().and_then(|scan| scan.project(sources));
+        let (Some(layout), Some(scan)) = (sink.stored_layout(), scan) else {
             return Ok(planned);
         };
-        let columns: Vec<&Column> = sources.iter().map(|source| &scan.columns[*source]).collect();
         // The rows of a small table keep their order.
-        if scan.table.is_small() || columns.iter().zip(&table.columns).any(|(from, to)| from.ty != to.ty) {
+        if scan.table.is_small()
+            || scan.columns().iter().zip(&table.columns).any(|(from, to)| from.ty != to.ty)
+        {
             return Ok(planned);
         }
-        let mut left = scan.table.live_files().await?;
-        if !left.deletes.is_empty() {
+        let (source, mut files) = (scan.table.clone(), scan.table.live_files().await?);
+        if !files.deletes.is_empty() {
             return Ok(planned);
         }
-        left.data.iter().for_each(|file| counters.scanned.plan(file.entry.file_size_in_bytes()));
-        for file in std::mem::take(&mut left.data) {
+        files.data = if scan.has_where() {
+            let (Some(mut filter), Some(store)) =
+                (planned.scan_filter(&scan, files.data), self.warehouse_of(query)?)
+            else {
+                return Ok(planned);
+            };
+            let files = std::mem::take(&mut filter.files);
+            self.insert_filtered(FilteredRead::new(scan, filter, store, layout, table), files, sink, counters)
+                .await?
+        } else {
+            self.copy_chunks(&scan, &layout, files.data, sink, counters).await?
+        };
+        planned.reading(source.with_files(files))
+    }
+
+    /// The store of the one table that a query reads.
+    fn warehouse_of(&self, query: &QuerySpec) -> Result<Option<Store>> {
+        let [Relation { relation: Some(relation::Relation::Table(table)), .. }] = query.relations.as_slice()
+        else {
+            return Ok(None);
+        };
+        table.warehouse.as_ref().map(|access| self.stores.get(&storage_spec(access)?)).transpose()
+    }
+
+    /// Gives the sink the row groups of files, and answers the files that are left to the query.
+    async fn copy_chunks(
+        &self,
+        scan: &PlainScan,
+        layout: &StoredLayout,
+        files: Vec<TableFile>,
+        sink: &mut dyn BatchSink,
+        counters: &SliceCounters,
+    ) -> Result<Vec<TableFile>> {
+        let (columns, mut left) = (scan.columns(), Vec::new());
+        files.iter().for_each(|file| counters.scanned.plan(file.entry.file_size_in_bytes()));
+        for file in files {
             let data_file = file.entry.data_file();
-            let groups = groups_of(&scan, data_file, &columns, &layout).await?;
+            let groups = copyable(scan, data_file, &columns, layout).await?.map(|file| file.groups);
             let largest = groups.iter().flatten().map(Group::bytes).max().unwrap_or_default();
             let held = self.resources.memory.try_reserve(largest * (GROUPS_AHEAD as u64 + 1));
             let (Some(groups), Some(_held)) = (groups, held) else {
-                left.data.push(file);
+                left.push(file);
                 continue;
             };
-            let reads: Vec<_> = groups.into_iter().map(|group| read(&scan, data_file, group)).collect();
+            let reads: Vec<_> = groups.into_iter().map(|group| read(scan, data_file, group)).collect();
             let mut groups = futures::stream::iter(reads).buffered(GROUPS_AHEAD);
             let mut cursor = counters.scanned.begin(0..data_file.file_size_in_bytes());
             while let Some(group) = groups.try_next().await? {
@@ -79,20 +129,20 @@ impl SliceRunner {
                 sink.write_stored(group).await?;
             }
         }
-        left.data.iter().for_each(|file| counters.scanned.unplan(file.entry.file_size_in_bytes()));
-        planned.reading(scan.table.with_files(left))
+        left.iter().for_each(|file| counters.scanned.unplan(file.entry.file_size_in_bytes()));
+        Ok(left)
     }
 }
 
-/// The row groups of a file, if all of them can be copied.
-async fn groups_of(
+/// `columns` has the source's column for each of the target.
+pub(super) async fn copyable(
     scan: &PlainScan,
     file: &DataFile,
-    columns: &[&Column],
+    columns: &[Column],
     layout: &StoredLayout,
-) -> Result<Option<Vec<Group>>> {
+) -> Result<Option<Copyable>> {
     // A manifest counts the NaNs of a file, whose row groups may go to several.
-    let has_nans = |column: &&Column| {
+    let has_nans = |column: &Column| {
         column.ty.to_arrow().is_floating() && file.nan_value_counts().get(&column.id) != Some(&0)
     };
     let large_groups = (file.record_count() / LEAST_ROWS).max(file.file_size_in_bytes() / LEAST_BYTES);
@@ -106,7 +156,8 @@ async fn groups_of(
     };
     // The last one may be small.
     let are_large = footer.num_row_groups() as u64 <= large_groups + 1;
-    Ok(footer.row_groups().iter().map(to_copy).collect::<Option<_>>().filter(|_| are_large))
+    let groups = footer.row_groups().iter().map(to_copy).collect::<Option<_>>().filter(|_| are_large);
+    Ok(groups.map(|groups| Copyable { footer, groups }))
 }
 
 async fn read(scan: &PlainScan, file: &DataFile, group: Group) -> Result<StoredGroup> {

@@ -19,10 +19,9 @@ use datafusion::common::{Column as DfColumn, DFSchema};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::Statement;
@@ -41,8 +40,8 @@ use crate::query::folder_columns::{FolderColumn, is_same_name};
 use crate::query::from_datafusion;
 use crate::query::functions::{self, CAST};
 use crate::query::names::{self, RelationColumns, Relations};
-use crate::query::row_filter::row_filter;
-use crate::query::session::{QueryEngine, parse, with_tables};
+use crate::query::row_filter::{exact_row_filter, row_filter};
+use crate::query::session::{QueryEngine, parse, simplified, with_tables};
 use crate::query::spelling::planned_names;
 use crate::query::stage_scan::{WHOLE_ROW, is_positional, position};
 use crate::query::text_coercion::of_text_file;
@@ -97,8 +96,13 @@ impl Transform {
             .map(|column| (column < compiled.spec.columns.len()).then_some(column))
             .collect();
         let filter = compiled.filter.as_ref();
-        let row_filter = filter.and_then(|filter| row_filter(filter, &compiled.input, &decoded));
+        let exact = filter.and_then(|filter| exact_row_filter(filter, &compiled.input, &decoded));
+        let is_filtered_by_decoder = exact.is_some();
+        let row_filter = exact.or_else(|| row_filter(filter?, &compiled.input, &decoded));
         Ok(Self {
+            decoded_columns: decoded_columns(&outputs, &compiled.spec)
+                .filter(|_| compiled.file_columns.is_empty()),
+            is_filtered_by_decoder,
             row_filter,
             spec: compiled.spec,
             file_columns: compiled.file_columns,
@@ -112,6 +116,19 @@ impl Transform {
             scan_start_us: now.timestamp_micros(),
         })
     }
+}
+
+/// For each column of the table the decoded one that it is, or none for its default; unless something is computed.
+fn decoded_columns(outputs: &[Output], spec: &DecodeSpec) -> Option<Vec<Option<usize>>> {
+    let columns = outputs.iter().map(|output| match &output.source {
+        OutputSource::Default => Some(None),
+        OutputSource::Expression { expr, .. } => {
+            let column = expr.as_any().downcast_ref::<PhysicalColumn>()?.index();
+            let decoded = spec.columns.get(column)?.ty.as_ref()?;
+            (*decoded == output.column.ty).then_some(Some(column))
+        }
+    });
+    columns.collect()
 }
 
 /// What the two ways of compiling have in common.
@@ -665,13 +682,7 @@ pub(super) fn physical(
     now: DateTime<Utc>,
 ) -> Result<(Arc<dyn PhysicalExpr>, Field)> {
     let error = |e| from_datafusion(&e);
-    let context = SimplifyContext::default()
-        .with_schema(Arc::new(schema.clone()))
-        .with_config_options(Arc::clone(state.config_options()))
-        .with_query_execution_start_time(Some(now));
-    let simplifier = ExprSimplifier::new(context);
-    let expr = simplifier.coerce(expr, schema).map_err(error)?;
-    let expr = simplifier.simplify(expr).map_err(error)?;
+    let expr = simplified(state, expr, schema, now)?;
     let expr = state.create_physical_expr(expr, schema).map_err(error)?;
     let field = expr.return_field(schema.as_arrow()).map_err(error)?;
     Ok((expr, field.as_ref().clone()))

@@ -17,7 +17,6 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use stevedore_common::file_format::FileFormat;
 use stevedore_common::schema::{Column, TableSchema};
 use stevedore_common::types::SqlType;
@@ -103,6 +102,10 @@ pub struct Transform {
     filter: Option<Arc<dyn PhysicalExpr>>,
     /// What the decoder can do of the filter.
     row_filter: Option<Arc<dyn RowFilter>>,
+    /// Whether that is all of it.
+    is_filtered_by_decoder: bool,
+    /// For each column of the table the decoded one that it is, or none for its default; unless something is computed.
+    decoded_columns: Option<Vec<Option<usize>>>,
     /// One for each column of the table.
     outputs: Vec<Output>,
     schema: SchemaRef,
@@ -180,38 +183,28 @@ impl Transform {
         self.row_filter.as_ref()
     }
 
-    /// Where each column of the table is a decoded column of its type or a default, and no row is dropped:
+    /// Where each column of the table is a decoded column of its type or a default, and only the decoder drops rows:
     /// which is which, so that row groups may be taken column by column.
     pub fn stored_target(transform: &Arc<Self>, layout: Arc<StoredLayout>) -> Option<StoredTarget> {
-        let columns = transform.decoded_columns()?;
-        let defaults = Arc::clone(transform) as Arc<dyn ColumnDefaults>;
-        Some(StoredTarget { layout, columns, defaults, least_rows: LEAST_ROWS })
-    }
-
-    /// For each column of the table the decoded one that it is, or none for its default; unless something is computed.
-    fn decoded_columns(&self) -> Option<Vec<Option<usize>>> {
-        if self.filter.is_some() || !self.file_columns.is_empty() {
+        if transform.filter.is_some() && !transform.is_filtered_by_decoder {
             return None;
         }
-        let columns = self.outputs.iter().map(|output| match &output.source {
-            OutputSource::Default => Some(None),
-            OutputSource::Expression { expr, .. } => {
-                let column = expr.as_any().downcast_ref::<PhysicalColumn>()?.index();
-                let decoded = self.spec.columns.get(column)?.ty.as_ref()?;
-                (*decoded == output.column.ty).then_some(Some(column))
-            }
-        });
-        columns.collect()
+        let columns = transform.decoded_columns.clone()?;
+        let defaults = Arc::clone(transform) as Arc<dyn ColumnDefaults>;
+        Some(StoredTarget { layout, columns, defaults, least_rows: LEAST_ROWS })
     }
 
     /// The same as [`Transform::apply`] for rows that are good as they were decoded. Looks at no value.
     pub(crate) fn as_decoded(&self, decoded: &DecodedBatch) -> Option<LoadedBatch> {
         let is_good = decoded.errors.is_empty() && decoded.defaulted.iter().all(Option::is_none);
-        if !is_good || self.foreign_types.iter().any(Option::is_some) {
+        if !is_good || self.filter.is_some() || self.foreign_types.iter().any(Option::is_some) {
             return None;
         }
-        let columns =
-            self.decoded_columns()?.into_iter().map(|column| decoded.batch.columns().get(column?).cloned());
+        let columns = self
+            .decoded_columns
+            .as_ref()?
+            .iter()
+            .map(|column| decoded.batch.columns().get((*column)?).cloned());
         // This refuses NULL in a column that is NOT NULL.
         let batch = RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Option<_>>()?).ok()?;
         Some(LoadedBatch { batch, errors: Vec::new(), input_bytes: decoded.input_bytes })

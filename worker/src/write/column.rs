@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef};
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::compute::take;
 use arrow::datatypes::FieldRef;
 use parquet::basic::Encoding;
 use stevedore_common::{Error, Result};
-use stevedore_decode::parquet::{ColumnEncoder, ColumnEncoders, EncodedColumn};
-use stevedore_encode::{ColumnWriter, FileLayout, is_compatible};
+use stevedore_decode::parquet::{ColumnEncoder, ColumnEncoders, EncodedChunk, EncodedColumn};
+use stevedore_encode::{ColumnWriter, FileLayout, is_compatible, is_text_in_dictionary};
 
 use super::stats::{NanCounts, count_nans};
 use super::storage_arrays::to_storage;
@@ -33,9 +34,14 @@ impl TableColumn {
     }
 }
 
-/// The values of a column in the type that files have for it.
+/// The values of a column in the type that files have for it, or as the column writer takes them for that.
 pub(super) fn as_stored(array: &ArrayRef, field: &FieldRef) -> Result<ArrayRef> {
-    to_storage(array, field.data_type()).map_err(|e| e.context(format!("column '{}'", field.name())))
+    let stored = match array.as_any_dictionary_opt() {
+        Some(_) if is_text_in_dictionary(array.data_type(), field.data_type()) => Ok(array.clone()),
+        Some(entries) => to_storage(&take(entries.values(), entries.keys(), None)?, field.data_type()),
+        None => to_storage(array, field.data_type()),
+    };
+    stored.map_err(|e| e.context(format!("column '{}'", field.name())))
 }
 
 impl ColumnEncoder for TableColumn {
@@ -47,12 +53,22 @@ impl ColumnEncoder for TableColumn {
                 self.field.name()
             )));
         }
-        count_nans(&self.field, &array, &mut self.nans);
+        // The chunk of a flat column says its own.
+        if self.field.data_type().is_nested() {
+            count_nans(&self.field, &array, None, &mut self.nans);
+        }
         self.writer.write(&array)
     }
 
     fn finish(self: Box<Self>) -> Result<EncodedColumn> {
-        Ok(EncodedColumn { chunks: self.writer.finish()?, nans: self.nans.into_counts() })
+        let Self { writer, mut nans, .. } = *self;
+        let chunks = writer.finish()?;
+        for chunk in &chunks {
+            if let EncodedChunk::Pages { metadata, nans: count, .. } = chunk {
+                nans.add_chunk(metadata.column_descr(), *count);
+            }
+        }
+        Ok(EncodedColumn { chunks, nans: nans.into_counts() })
     }
 }
 

@@ -3,7 +3,8 @@
 
 use std::collections::HashMap;
 
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 use iceberg::spec::{
     DataContentType, DataFile, DataFileBuilder, DataFileFormat, Datum, PrimitiveType, Schema, Struct,
@@ -39,7 +40,7 @@ impl NanCounts {
         }
     }
 
-    /// Adds those of a chunk as it was stored; below lists they are not counted.
+    /// Adds those of a chunk; below lists they are not counted.
     pub(super) fn add_chunk(&mut self, column: &ColumnDescriptor, nans: u64) {
         let floats = matches!(column.physical_type(), PhysicalType::FLOAT | PhysicalType::DOUBLE);
         let info = column.self_type().get_basic_info();
@@ -69,31 +70,37 @@ fn field_id(field: &FieldRef) -> Option<i32> {
     field.metadata().get(FIELD_ID).and_then(|id| id.parse().ok())
 }
 
-/// Counts the NaNs of a column, and of the fields of a tuple; lists and maps have no statistics.
-pub(super) fn count_nans(field: &FieldRef, array: &ArrayRef, counts: &mut NanCounts) {
-    let nans = match array.data_type() {
-        // Without a look at each row's validity, which takes longer than the rest.
-        DataType::Float32 if array.null_count() == 0 => {
-            array.as_primitive::<Float32Type>().values().iter().filter(|v| v.is_nan()).count()
-        }
-        DataType::Float64 if array.null_count() == 0 => {
-            array.as_primitive::<Float64Type>().values().iter().filter(|v| v.is_nan()).count()
-        }
+/// Counts the NaNs in the fields of a tuple; lists and maps have no statistics. `above` says where a tuple around it is NULL.
+pub(super) fn count_nans(
+    field: &FieldRef,
+    array: &ArrayRef,
+    above: Option<&NullBuffer>,
+    counts: &mut NanCounts,
+) {
+    let nulls = NullBuffer::union(above, array.nulls());
+    match array.data_type() {
         DataType::Float32 => {
-            array.as_primitive::<Float32Type>().iter().flatten().filter(|v| v.is_nan()).count()
+            counts.add_to(field, nans_of(array.as_primitive::<Float32Type>(), f32::is_nan, nulls))
         }
         DataType::Float64 => {
-            array.as_primitive::<Float64Type>().iter().flatten().filter(|v| v.is_nan()).count()
+            counts.add_to(field, nans_of(array.as_primitive::<Float64Type>(), f64::is_nan, nulls))
         }
         DataType::Struct(fields) => {
             for (field, column) in fields.iter().zip(array.as_struct().columns()) {
-                count_nans(field, column, counts);
+                count_nans(field, column, nulls.as_ref(), counts);
             }
-            return;
         }
-        _ => return,
-    };
-    counts.add_to(field, nans as u64);
+        _ => {}
+    }
+}
+
+fn nans_of<T: ArrowPrimitiveType>(
+    array: &PrimitiveArray<T>,
+    is_nan: impl Fn(T::Native) -> bool,
+    nulls: Option<NullBuffer>,
+) -> u64 {
+    let nans = BooleanBuffer::collect_bool(array.len(), |row| is_nan(array.value(row)));
+    nulls.map_or(nans.count_set_bits(), |nulls| (&nans & nulls.inner()).count_set_bits()) as u64
 }
 
 /// What is known of a file that was written.

@@ -123,6 +123,16 @@ impl ColumnPlan {
         Ok((array, field))
     }
 
+    /// Whether text of a column is good for an output, and the same there, whatever it says.
+    pub(crate) fn takes_as_it_is(&self, texts: &ArrayRef, column: usize, output: usize) -> bool {
+        let (column, output) = (&self.columns[column], &self.outputs[output]);
+        let is_settled =
+            column.physical.is_none() && column.raw.is_none() && self.spec.format.null_if.is_empty();
+        let is_text = output.ty == SqlType::String
+            && cast::natural_type(&column.source).is_ok_and(|ty| ty == output.ty);
+        is_settled && is_text && (output.column.nullable || texts.null_count() == 0)
+    }
+
     /// The values of an output for those of its column in the file; `None` where a row of them is bad.
     ///
     /// # Errors

@@ -20,7 +20,7 @@ use super::chunks::GroupBytes;
 use super::page_headers::{PageHeader, PageKind};
 
 thread_local! {
-    /// Making one asks the CPU for its features, which in a virtual machine takes longer than a small page does.
+    /// One a thread, and not one a chunk: small files have many small chunks.
     static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
 }
 

@@ -7,7 +7,7 @@
 //! ([`ParquetFile::can_filter`]), since a bad row counts whether or not the filter drops it.
 //!
 //! ```text
-//! without_hopeless ──▶ index_ranges, fetched ──▶ pruned_pages ──▶ first_part, fetched ──▶ select_rows
+//! without_hopeless ──▶ index_ranges, fetched ──▶ pruned_pages ──▶ first_part, fetched ──▶ passing_rows
 //!                                                                                            │
 //! RowGroupDecoder ◀── decode_parts ◀──────────────────────────── rest_part, fetched ◀────────┘
 //! ```
@@ -70,7 +70,15 @@ pub struct PrunedPages {
     pub count: u64,
 }
 
-/// The rows of a row group that pass.
+/// Which rows pass, of those that were looked at.
+#[derive(Debug, Clone)]
+pub struct PassedRows {
+    pub(super) bits: BooleanBuffer,
+    /// How many they are.
+    pub count: u64,
+}
+
+/// The rows of a row group that pass, as the library takes them.
 #[derive(Debug, Clone)]
 pub struct SelectedRows {
     selection: RowSelection,
@@ -289,13 +297,13 @@ impl ParquetFile {
     ///
     /// # Errors
     /// Where the row group is damaged, or the index of its pages is wrong.
-    pub fn select_rows(
+    pub fn passing_rows(
         &self,
         first: &RowGroupTask,
         fetched: &[Bytes],
         filter: &dyn RowFilter,
         pages: Option<&PrunedPages>,
-    ) -> Result<SelectedRows> {
+    ) -> Result<PassedRows> {
         let part = || format!("row group {} of the Parquet file", first.row_group + 1);
         let damaged = |error: &dyn fmt::Display| Error::bad_data(format!("{} is damaged: {error}", part()));
         let columns = self.filter_columns(filter).unwrap_or_default();
@@ -308,8 +316,7 @@ impl ParquetFile {
                 index: pages.map(|pages| &pages.index),
             };
             let mut reader = GroupReader::new(self, &reading, &columns).map_err(|error| damaged(&error))?;
-            let mut selectors: Vec<RowSelector> = Vec::new();
-            let (mut seen, mut count) = (0, 0);
+            let mut bits = BooleanBufferBuilder::new(0);
             while let Some(batch) = reader.next(self) {
                 let batch = batch.map_err(|error| damaged(&error))?;
                 let passed = filter.passes(&self.filter_batch(&batch, &columns, filter)?)?;
@@ -317,19 +324,14 @@ impl ParquetFile {
                     Some(nulls) => passed.values() & nulls.inner(),
                     None => passed.values().clone(),
                 };
-                seen += passed.len() as u64;
-                count += passed.count_set_bits() as u64;
-                push_selectors(&passed, &mut selectors);
+                bits.append_buffer(&passed);
             }
-            let wanted = pages.map_or(first.rows, |pages| pages.count);
+            let bits = bits.finish();
+            let (seen, wanted) = (bits.len() as u64, pages.map_or(first.rows, |pages| pages.count));
             if seen != wanted {
                 return Err(damaged(&format!("it has {seen} rows, its footer claims {wanted}")));
             }
-            let selection = RowSelection::from(selectors);
-            Ok(match pages {
-                None => SelectedRows { selection, read: None, count },
-                Some(pages) => SelectedRows::read_through(pages.rows.and_then(&selection), count),
-            })
+            Ok(PassedRows { count: bits.count_set_bits() as u64, bits })
         })
     }
 
@@ -386,6 +388,17 @@ impl PrunedPages {
     /// Whether any rows of a row group are ruled out.
     pub fn skips(&self, task: &RowGroupTask) -> bool {
         self.count < task.rows
+    }
+}
+
+impl PassedRows {
+    /// The same rows; `pages` are those that were looked at. CPU work.
+    pub fn selected(&self, pages: Option<&PrunedPages>) -> SelectedRows {
+        let selection = RowSelection::from_filters(&[BooleanArray::new(self.bits.clone(), None)]);
+        match pages {
+            None => SelectedRows { selection, read: None, count: self.count },
+            Some(pages) => SelectedRows::read_through(pages.rows.and_then(&selection), self.count),
+        }
     }
 }
 
@@ -453,22 +466,6 @@ fn index_range(offset: Option<i64>, length: Option<i32>) -> Option<Range<u64>> {
     let start = u64::try_from(offset?).ok()?;
     let length = u64::try_from(length?).ok().filter(|length| *length > 0)?;
     Some(start..start.checked_add(length)?)
-}
-
-/// Adds the runs of rows that pass, and of those that do not.
-fn push_selectors(passed: &BooleanBuffer, selectors: &mut Vec<RowSelector>) {
-    let mut push = |skip: bool, rows: usize| match selectors.last_mut() {
-        _ if rows == 0 => {}
-        Some(last) if last.skip == skip => last.row_count += rows,
-        _ => selectors.push(RowSelector { row_count: rows, skip }),
-    };
-    let mut at = 0;
-    for (start, end) in passed.set_slices() {
-        push(true, start - at);
-        push(false, end - start);
-        at = end;
-    }
-    push(true, passed.len() - at);
 }
 
 /// Whether a cast from a field to a type takes every value.

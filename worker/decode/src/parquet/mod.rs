@@ -16,12 +16,15 @@
 //! [`DecodedBatch`]: crate::spec::DecodedBatch
 
 mod batch_memory;
+mod bit_packing;
 mod bounds;
 mod chunk_pages;
 mod chunks;
 mod columns;
+mod deltas;
 mod file;
 mod filter;
+mod flat;
 mod footer;
 mod footer_shape;
 mod page_headers;
@@ -39,7 +42,7 @@ pub use bounds::{ColumnBounds, PartBounds};
 pub use chunks::{BlockingRanges, ChunkRead, GroupBytes};
 pub use columns::file_schema;
 pub use file::{ParquetFile, RowGroupTask};
-pub use filter::{PrunedPages, RowFilter, SelectedRows};
+pub use filter::{PassedRows, PrunedPages, RowFilter, SelectedRows};
 pub use footer::{Footer, TAIL_BYTES, read_footer};
 pub use row_group::RowGroupDecoder;
 pub use stored::{

@@ -3,6 +3,11 @@
 //! Comes in: bytes of a page. Goes out: each run, as one value that repeats or as packed values. Anything
 //! odd is `None`: the caller then leaves the judgement to the library.
 
+use arrow::array::BooleanBufferBuilder;
+use arrow::buffer::BooleanBuffer;
+
+use super::bit_packing::{GROUP, unpack};
+
 /// Values that follow each other.
 pub(super) enum Run<'a> {
     /// The same value, so many times.
@@ -11,7 +16,7 @@ pub(super) enum Run<'a> {
     Packed(Packed<'a>, usize),
 }
 
-/// Values of `width` bits each, the lowest bits first.
+/// Values of `width` bits each, the lowest bits first, and whatever follows them.
 #[derive(Clone, Copy)]
 pub(super) struct Packed<'a> {
     bytes: &'a [u8],
@@ -19,28 +24,23 @@ pub(super) struct Packed<'a> {
 }
 
 impl Packed<'_> {
-    /// Gives the first `count` values.
-    pub(super) fn each(self, count: usize, mut take: impl FnMut(u32) -> Option<()>) -> Option<()> {
-        let width = self.width as usize;
-        let mask = (1u64 << self.width) - 1;
-        let mut bit = 0;
-        for _ in 0..count {
-            let start = bit / 8;
-            let word = match self.bytes.get(start..).and_then(|rest| rest.first_chunk::<8>()) {
-                Some(word) => u64::from_le_bytes(*word),
-                None => {
-                    let rest = self.bytes.get(start..)?;
-                    let mut word = [0; 8];
-                    word[..rest.len()].copy_from_slice(rest);
-                    u64::from_le_bytes(word)
-                }
-            };
-            // At most 7 bits of the word belong to the value before: 57 are enough for 32.
-            take(((word >> (bit % 8)) & mask) as u32)?;
-            bit += width;
+    /// Gives the first `count` values, some at a time.
+    pub(super) fn each(self, count: usize, mut take: impl FnMut(&[u32]) -> Option<()>) -> Option<()> {
+        const STEP: usize = 128;
+        let mut groups = [[0; GROUP]; STEP / GROUP];
+        for first in (0..count).step_by(STEP) {
+            let length = STEP.min(count - first);
+            let bytes = self.bytes.get(first / GROUP * self.width as usize..)?;
+            unpack_narrow(bytes, self.width, &mut groups[..length.div_ceil(GROUP)]);
+            take(&groups.as_flattened()[..length])?;
         }
         Some(())
     }
+}
+
+#[inline(never)]
+fn unpack_narrow(bytes: &[u8], width: u32, groups: &mut [[u32; GROUP]]) {
+    unpack(bytes, width.min(u32::BITS), groups, |value| value as u32);
 }
 
 /// How many of the first `count` bits are 1, the lowest bit of a byte first.
@@ -66,7 +66,8 @@ pub(super) fn each_run<'a>(
     }
     let mut left = count;
     while left > 0 {
-        let header = varint(&mut bytes)?;
+        // The library takes a header of 0 for the end.
+        let header = varint(&mut bytes).filter(|header| *header != 0)?;
         let length = (header >> 1) as usize;
         if header & 1 == 0 {
             let size = width.div_ceil(8) as usize;
@@ -78,14 +79,44 @@ pub(super) fn each_run<'a>(
             take(Run::Same(u32::from_le_bytes(whole), length))?;
             left -= length;
         } else {
-            let (packed, rest) = bytes.split_at_checked(length.checked_mul(width as usize)?)?;
-            bytes = rest;
+            let packed = Packed { bytes, width };
+            bytes = bytes.get(length.checked_mul(width as usize)?..)?;
             let length = length.saturating_mul(8).min(left);
-            take(Run::Packed(Packed { bytes: packed, width }, length))?;
+            take(Run::Packed(packed, length))?;
             left -= length;
         }
     }
     Some(())
+}
+
+/// So many values of `width` bits.
+pub(super) fn read_runs(bytes: &[u8], width: u32, count: usize) -> Option<Vec<u32>> {
+    let mut values = Vec::with_capacity(count);
+    each_run(bytes, width, count, |run| {
+        match run {
+            Run::Same(value, length) => values.extend(std::iter::repeat_n(value, length)),
+            Run::Packed(packed, length) => packed.each(length, |next| {
+                values.extend_from_slice(next);
+                Some(())
+            })?,
+        }
+        Some(())
+    })?;
+    Some(values)
+}
+
+/// So many values of one bit.
+pub(super) fn read_bits(bytes: &[u8], count: usize) -> Option<BooleanBuffer> {
+    let mut bits = BooleanBufferBuilder::new(count);
+    each_run(bytes, 1, count, |run| {
+        match run {
+            Run::Same(bit @ (0 | 1), length) => bits.append_n(length, bit == 1),
+            Run::Same(..) => return None,
+            Run::Packed(packed, length) => bits.append_packed_range(0..length, packed.bytes),
+        }
+        Some(())
+    })?;
+    Some(bits.finish())
 }
 
 /// How many of `count` levels are the greatest, `max`: values that are there.
@@ -98,9 +129,9 @@ pub(super) fn count_greatest(bytes: &[u8], max: u32, count: usize) -> Option<usi
             Run::Same(level, _) if level > max => return None,
             Run::Same(..) => {}
             Run::Packed(packed, length) if max == 1 => greatest += ones_of(packed.bytes, length)?,
-            Run::Packed(packed, length) => packed.each(length, |level| {
-                greatest += usize::from(level == max);
-                (level <= max).then_some(())
+            Run::Packed(packed, length) => packed.each(length, |levels| {
+                greatest += levels.iter().filter(|level| **level == max).count();
+                levels.iter().all(|level| *level <= max).then_some(())
             })?,
         }
         Some(())
@@ -115,8 +146,8 @@ pub(super) fn count_zeros(bytes: &[u8], width: u32, count: usize) -> Option<usiz
         match run {
             Run::Same(0, length) => zeros += length,
             Run::Same(..) => {}
-            Run::Packed(packed, length) => packed.each(length, |value| {
-                zeros += usize::from(value == 0);
+            Run::Packed(packed, length) => packed.each(length, |values| {
+                zeros += values.iter().filter(|value| **value == 0).count();
                 Some(())
             })?,
         }
@@ -144,34 +175,19 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
 
-    fn values(bytes: &[u8], width: u32, count: usize) -> Option<Vec<u32>> {
-        let mut values = Vec::new();
-        each_run(bytes, width, count, |run| {
-            match run {
-                Run::Same(value, length) => values.extend(std::iter::repeat_n(value, length)),
-                Run::Packed(packed, length) => packed.each(length, |value| {
-                    values.push(value);
-                    Some(())
-                })?,
-            }
-            Some(())
-        })?;
-        Some(values)
-    }
-
     #[test]
     fn runs_repeat_or_are_packed() {
         // 0 to 7 in three bits, as in the format's own example; then 5 four times.
         let bytes = [0x03, 0b1000_1000, 0b1100_0110, 0b1111_1010, 0x08, 5];
-        assert_eq!(values(&bytes, 3, 12).unwrap(), [0, 1, 2, 3, 4, 5, 6, 7, 5, 5, 5, 5]);
-        assert_eq!(values(&bytes, 3, 5).unwrap(), [0, 1, 2, 3, 4]);
-        assert_eq!(values(&bytes, 3, 13), None);
-        assert_eq!(values(&bytes[..3], 3, 3), None);
+        assert_eq!(read_runs(&bytes, 3, 12).unwrap(), [0, 1, 2, 3, 4, 5, 6, 7, 5, 5, 5, 5]);
+        assert_eq!(read_runs(&bytes, 3, 5).unwrap(), [0, 1, 2, 3, 4]);
+        assert_eq!(read_runs(&bytes, 3, 13), None);
+        assert_eq!(read_runs(&bytes[..3], 3, 3), None);
         // A width of no bits: all of them are 0.
-        assert_eq!(values(&[0x03], 0, 8).unwrap(), [0; 8]);
-        assert_eq!(values(&[0x02, 1, 2, 3, 4], 32, 1).unwrap(), [0x0403_0201]);
-        assert_eq!(values(&[0x80, 0x80, 0x80, 0x80, 0x7F, 1], 8, 1), None);
-        assert_eq!(values(&[], 33, 0), None);
+        assert_eq!(read_runs(&[0x03], 0, 8).unwrap(), [0; 8]);
+        assert_eq!(read_runs(&[0x02, 1, 2, 3, 4], 32, 1).unwrap(), [0x0403_0201]);
+        assert_eq!(read_runs(&[0x80, 0x80, 0x80, 0x80, 0x7F, 1], 8, 1), None);
+        assert_eq!(read_runs(&[], 33, 0), None);
     }
 
     #[test]
@@ -181,24 +197,6 @@ mod tests {
         assert_eq!(count_zeros(&bytes, 3, 15).unwrap(), 4);
         assert_eq!(count_zeros(&bytes, 3, 12).unwrap(), 1);
         assert_eq!(count_zeros(&bytes, 3, 16), None);
-    }
-
-    #[test]
-    fn wide_values_cross_words() {
-        for width in 1..=32u32 {
-            let expected: Vec<u32> =
-                (0..64u64).map(|n| ((n * 0x9E37_79B9) & ((1 << width) - 1)) as u32).collect();
-            let mut bits = vec![0u8; 8 * width as usize];
-            for (n, value) in expected.iter().enumerate() {
-                for bit in 0..width as usize {
-                    let at = n * width as usize + bit;
-                    bits[at / 8] |= ((value >> bit & 1) as u8) << (at % 8);
-                }
-            }
-            let mut bytes = vec![8 << 1 | 1];
-            bytes.extend(bits);
-            assert_eq!(values(&bytes, width, 64).unwrap(), expected, "{width}");
-        }
     }
 
     #[test]

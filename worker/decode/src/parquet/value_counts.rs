@@ -8,7 +8,8 @@ use ::parquet::basic::Encoding;
 use ::parquet::column::page::Page;
 use ::parquet::schema::types::ColumnDescriptor;
 
-use super::footer_shape::{Walk, Walked};
+use super::deltas::Deltas;
+use super::footer_shape::Walk;
 
 /// Pages may claim this many values, whatever they are: 4 MiB of lengths.
 const FEW: u64 = 1 << 20;
@@ -30,7 +31,7 @@ pub(super) fn check(page: &Page, column: &ColumnDescriptor) -> Result<(), String
     let mut walk = Walk::new(values);
     let bytes = page.buffer().len() as u64;
     for list in 1..=lists {
-        let Ok(header) = Lengths::read(&mut walk) else { return Ok(()) };
+        let Ok(header) = Deltas::read(&mut walk) else { return Ok(()) };
         let values = u64::from(page.num_values());
         if header.count > values || (header.count > FEW && header.count / VALUES_PER_BYTE > bytes) {
             let count = header.count;
@@ -102,78 +103,8 @@ pub(super) fn split_levels<'a>(
 /// cannot be read.
 pub(super) fn delta_lengths(values: &[u8]) -> Option<u64> {
     let mut walk = Walk::new(values);
-    let shared = Lengths::read(&mut walk).ok()?.longest(&mut walk)?;
-    let own = Lengths::read(&mut walk).ok()?.longest(&mut walk)?;
-    Some(shared.saturating_add(own))
-}
-
-/// The header of a list in the delta encoding.
-struct Lengths {
-    per_block: u64,
-    mini_blocks: u64,
-    count: u64,
-    first: i64,
-}
-
-impl Lengths {
-    fn read(walk: &mut Walk<'_>) -> Walked<Self> {
-        let (per_block, mini_blocks, count) = (walk.varint()?, walk.varint()?, walk.varint()?);
-        Ok(Self { per_block, mini_blocks, count, first: walk.zigzag()? })
-    }
-
-    /// Passes over the list, as the library does: blocks of mini-blocks, each as wide as its byte says.
-    fn skip(&self, walk: &mut Walk<'_>) -> Option<()> {
-        self.blocks(walk, &mut |_, _, _, _| {})
-    }
-
-    /// The longest length. Passes over the list.
-    fn longest(&self, walk: &mut Walk<'_>) -> Option<u64> {
-        let (mut length, mut longest) = (self.first, self.first);
-        self.blocks(walk, &mut |least, width, bytes, count| {
-            let (mut held, mut bits) = (0u128, 0);
-            let mut bytes = bytes.iter();
-            for _ in 0..count {
-                while bits < width {
-                    held |= u128::from(bytes.next().copied().unwrap_or_default()) << bits;
-                    bits += 8;
-                }
-                let step = (held & ((1 << width) - 1)) as i64;
-                (held, bits) = (held >> width, bits - width);
-                length = length.wrapping_add(least).wrapping_add(step);
-                longest = longest.max(length);
-            }
-        })?;
-        u64::try_from(longest).ok()
-    }
-
-    /// Passes over the list; of each mini-block is told the least step, its width, its bytes, and how many steps it has.
-    fn blocks(&self, walk: &mut Walk<'_>, each: &mut impl FnMut(i64, u32, &[u8], u64)) -> Option<()> {
-        let per_mini_block = self.per_block.checked_div(self.mini_blocks).filter(|values| *values > 0)?;
-        let mini_blocks = usize::try_from(self.mini_blocks).ok()?;
-        // The first value stands in the header.
-        let mut left = self.count.saturating_sub(1);
-        while left > 0 {
-            let least = walk.zigzag().ok()?;
-            let widths = walk.rest().get(..mini_blocks)?;
-            walk.skip(self.mini_blocks).ok()?;
-            for width in widths {
-                // Mini-blocks behind the last value are not there, whatever they say.
-                if left == 0 {
-                    break;
-                }
-                let size = u64::from(*width).checked_mul(per_mini_block)? / 8;
-                // The last one may be cut off behind its last value.
-                let bytes = walk.rest();
-                let bytes = bytes.get(..usize::try_from(size).ok()?).unwrap_or(bytes);
-                if *width <= 64 {
-                    each(least, u32::from(*width), bytes, left.min(per_mini_block));
-                }
-                left = left.saturating_sub(per_mini_block);
-                walk.skip(size).ok()?;
-            }
-        }
-        Some(())
-    }
+    let mut longest = || u64::try_from(Deltas::read(&mut walk).ok()?.greatest(&mut walk)?).ok();
+    Some(longest()?.saturating_add(longest()?))
 }
 
 #[cfg(test)]

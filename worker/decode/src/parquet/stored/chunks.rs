@@ -84,8 +84,15 @@ pub struct EncodedColumn {
 /// The chunk of a leaf that was encoded.
 #[derive(Debug)]
 pub enum EncodedChunk {
-    /// Of a flat column: its pages with their headers. Offsets count from the first.
-    Pages(Box<ColumnChunkMetaData>, Vec<Bytes>),
+    /// Of a flat column.
+    Pages {
+        /// Offsets count from the first page.
+        metadata: Box<ColumnChunkMetaData>,
+        /// With their headers.
+        pages: Vec<Bytes>,
+        /// NaNs among its values.
+        nans: u64,
+    },
     /// Written by the Parquet library.
     Library(Box<ArrowColumnChunk>),
 }
@@ -93,7 +100,7 @@ pub enum EncodedChunk {
 impl EncodedChunk {
     fn metadata(&self) -> &ColumnChunkMetaData {
         match self {
-            Self::Pages(metadata, _) => metadata,
+            Self::Pages { metadata, .. } => metadata,
             Self::Library(chunk) => &chunk.close().metadata,
         }
     }
@@ -104,7 +111,7 @@ impl EncodedChunk {
     /// Those of the file.
     pub fn append_to<W: Write + Send>(self, group: &mut SerializedRowGroupWriter<'_, W>) -> Result<()> {
         match self {
-            Self::Pages(metadata, mut pages) => {
+            Self::Pages { metadata, mut pages, .. } => {
                 let rows = metadata.num_values().unsigned_abs();
                 pages.reverse();
                 group.append_column(&PagesLeft(pages), closed(*metadata, rows))

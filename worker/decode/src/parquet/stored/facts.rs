@@ -41,6 +41,11 @@ impl Facts {
         self.nulls += nulls as u64;
     }
 
+    /// How many values were NaN.
+    pub fn nans(&self) -> u64 {
+        self.nans
+    }
+
     /// Adds the values of an array.
     ///
     /// # Errors

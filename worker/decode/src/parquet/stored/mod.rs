@@ -12,6 +12,7 @@ mod chunks;
 mod facts;
 mod levels;
 mod pages;
+mod values;
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -19,22 +20,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::parquet::basic::Encoding;
-use ::parquet::column::page::PageReader;
 use ::parquet::file::metadata::{ColumnChunkMetaData, ColumnChunkMetaDataBuilder, RowGroupMetaData};
-use ::parquet::file::serialized_reader::SerializedPageReader;
 use ::parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, TypePtr};
 use arrow::array::{Array, ArrayRef, AsArray, make_array, new_null_array};
-use arrow::buffer::NullBuffer;
+use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::DataType;
 use stevedore_common::error::Result;
 
 use self::alike::{Alike, Described, Verified, alike, is_laid_out_alike};
 pub use self::chunks::{EncodedChunk, EncodedColumn, StoredChunk, StoredColumn, StoredGroup};
 pub use self::facts::{Extremes, Facts};
-use super::batch_memory::GroupReader;
+use self::values::{encoded, sample};
 use super::chunks::GroupBytes;
 use super::file::{ParquetFile, RowGroupTask};
-use super::reader::Reading;
+use super::filter::PassedRows;
 use super::writer::PageQuirks;
 use crate::columnar::{Source, guarded};
 
@@ -42,9 +41,6 @@ use crate::columnar::{Source, guarded};
 /// for each, and this many are what the common writers make on purpose (DuckDB 122,880, Polars 250,000).
 pub const LEAST_ROWS: u64 = 64 * 1024;
 const LEAST_BYTES: u64 = 8 << 20;
-/// Batches that an encoder sees before it chooses its encodings; fewer where they take this much memory.
-const SAMPLE_BATCHES: usize = 8;
-const SAMPLE_BYTES: usize = 32 << 20;
 
 /// Columns of fewer bytes are copied without asking what encoding them again would save.
 const LEAST_RECOMPRESSED: u64 = 64 << 10;
@@ -136,7 +132,7 @@ pub trait ColumnEncoders: Send + Sync {
 
 /// Encodes the values of one column of one row group. CPU work.
 pub trait ColumnEncoder: Send {
-    /// Takes the next values, of the column's type in SQL.
+    /// Takes the next values, of the column's type in SQL. Text may be in a dictionary with keys of 32 bits.
     ///
     /// # Errors
     /// Where a value cannot be stored.
@@ -187,6 +183,9 @@ pub struct StoredPlan {
     /// where they are given levels.
     encoded_bytes: u64,
     recompress: bool,
+    /// The rows that go into the table, unless all do, and how many these are.
+    wanted: Option<BooleanBuffer>,
+    rows: u64,
 }
 
 impl StoredPlan {
@@ -199,6 +198,11 @@ impl StoredPlan {
     /// The places of the columns, in the order in which threads should take them so as to end together.
     pub fn order(&self) -> &[usize] {
         &self.order
+    }
+
+    /// How many rows go into the table.
+    pub fn rows(&self) -> u64 {
+        self.rows
     }
 
     /// How many columns the table has.
@@ -250,12 +254,40 @@ impl ParquetFile {
     /// How a row group may go into a table column by column, as far as metadata tell; `None` where it had
     /// better go row by row: no column can be copied, or it is too small.
     pub fn stored_plan(&self, row_group: usize, target: &StoredTarget) -> Option<StoredPlan> {
+        self.plan_for(row_group, target, None)
+    }
+
+    /// The same for the rows of it that passed a filter. Unless all did, every column is encoded again, and half of
+    /// [`StoredTarget::least_rows`] is enough.
+    pub fn filtered_plan(
+        &self,
+        row_group: usize,
+        target: &StoredTarget,
+        passed: &PassedRows,
+    ) -> Option<StoredPlan> {
+        let rows = self.metadata.row_groups().get(row_group)?.num_rows().unsigned_abs();
+        if passed.bits.len() as u64 != rows {
+            return None;
+        }
+        self.plan_for(row_group, target, Some(passed).filter(|passed| passed.count < rows))
+    }
+
+    fn plan_for(
+        &self,
+        row_group: usize,
+        target: &StoredTarget,
+        passed: Option<&PassedRows>,
+    ) -> Option<StoredPlan> {
         let group = self.metadata.row_groups().get(row_group)?;
-        let rows = group.num_rows().unsigned_abs();
+        let all = group.num_rows().unsigned_abs();
+        let (rows, is_large) = match passed {
+            Some(passed) => (passed.count, passed.count > target.least_rows / 2),
+            None => (all, all >= target.least_rows || group.compressed_size().unsigned_abs() >= LEAST_BYTES),
+        };
         // Other readers need not know how these are read.
         if self.quirks != PageQuirks::default()
             || target.columns.len() != target.layout.columns.len()
-            || (rows < target.least_rows && group.compressed_size().unsigned_abs() < LEAST_BYTES)
+            || !is_large
         {
             return None;
         }
@@ -280,7 +312,8 @@ impl ParquetFile {
                     };
                     let chunks = group.columns().get(described.leaves.clone()).unwrap_or_default();
                     let mut encodings = chunks.iter().flat_map(ColumnChunkMetaData::encodings);
-                    let allowed = encodings.all(|encoding| target.layout.encoders.allow(encoding));
+                    let allowed =
+                        passed.is_none() && encodings.all(|encoding| target.layout.encoders.allow(encoding));
                     match alike(&described, group, table, &wanted.ty, &self.columns.spec) {
                         Some(alike) if allowed && !alike.adds_levels => Way::Copy { column, output, alike },
                         Some(alike) if allowed && target.layout.encoders.allow_version_2() => {
@@ -302,7 +335,9 @@ impl ParquetFile {
         order.sort_by_cached_key(|place| {
             Reverse(columns[*place].column().and_then(|column| self.stored_bytes(row_group, column)))
         });
-        copies.then_some(StoredPlan {
+        (copies || passed.is_some()).then_some(StoredPlan {
+            wanted: passed.map(|passed| passed.bits.clone()),
+            rows,
             order,
             columns,
             encoded_bytes,
@@ -324,7 +359,7 @@ impl ParquetFile {
         let make = || match plan.columns.get(index) {
             Some(Way::Copy { column, output, alike }) => {
                 let table = target.layout.columns.get(index)?;
-                let values = || self.values(task, bytes, *column, *output);
+                let values = || self.values(task, bytes, *column, *output, None);
                 let stored_bytes = self.stored_bytes(task.row_group, *column)?;
                 if plan.recompress && stored_bytes >= LEAST_RECOMPRESSED {
                     let mut begun = None;
@@ -350,18 +385,18 @@ impl ParquetFile {
                 }
             }
             Some(Way::Encode { column, output }) => {
-                let mut values = self.values(task, bytes, *column, *output)?;
+                let mut values = self.values(task, bytes, *column, *output, plan.wanted.as_ref())?;
                 encoded(target, index, &mut values)
             }
             Some(Way::Null { output }) => {
                 let output = self.columns.outputs.get(*output).filter(|output| output.may_be_null())?;
                 let ty = output.ty.to_arrow();
-                let mut values = self.pieces(task.rows).map(|rows| Some(new_null_array(&ty, rows)));
+                let mut values = self.pieces(plan.rows).map(|rows| Some(new_null_array(&ty, rows)));
                 encoded(target, index, &mut values)
             }
             Some(Way::Default) => {
                 let values = |rows| target.defaults.values(index, rows).ok();
-                encoded(target, index, &mut self.pieces(task.rows).map(values))
+                encoded(target, index, &mut self.pieces(plan.rows).map(values))
             }
             None => None,
         };
@@ -450,7 +485,7 @@ impl ParquetFile {
         leaves: usize,
     ) -> Option<Vec<Option<Facts>>> {
         let mut facts: Vec<Option<Facts>> = (0..leaves).map(|_| Some(Facts::default())).collect();
-        for values in self.values(task, bytes, column, output)? {
+        for values in self.values(task, bytes, column, output, None)? {
             let mut rest = facts.as_mut_slice();
             add_leaves(&values?, None, &mut rest)?;
             if !rest.is_empty() {
@@ -458,26 +493,6 @@ impl ParquetFile {
             }
         }
         Some(facts)
-    }
-
-    /// The values of an output, batch by batch; `None` for a batch with a bad row, or where damage shows.
-    fn values(
-        &self,
-        task: &RowGroupTask,
-        bytes: &GroupBytes,
-        column: usize,
-        output: usize,
-    ) -> Option<impl Iterator<Item = Option<ArrayRef>>> {
-        for chunk in self.chunks_of(task.row_group, column)? {
-            // Of a column alone the library takes what its pages have, whatever number they claim. Beside others it
-            // takes that for damage.
-            if u64::try_from(chunk.num_values()) != Ok(levels_of(chunk, bytes)?) {
-                return None;
-            }
-        }
-        let reading = Reading { row_group: task.row_group, bytes, rows: None, index: None };
-        let reader = GroupReader::new(self, &reading, &[column]).ok()?;
-        Some(Values { file: self, reader, output, column, left: task.rows })
     }
 
     /// Rows in pieces of a batch.
@@ -497,66 +512,6 @@ fn as_chunk_of(leaf: &ColumnDescPtr, chunk: &ColumnChunkMetaData) -> ColumnChunk
         .set_total_uncompressed_size(chunk.uncompressed_size())
         .set_data_page_offset(chunk.data_page_offset())
         .set_dictionary_page_offset(chunk.dictionary_page_offset())
-}
-
-/// The values of a column, cast.
-struct Values<'a> {
-    file: &'a ParquetFile,
-    reader: GroupReader,
-    column: usize,
-    output: usize,
-    left: u64,
-}
-
-impl Iterator for Values<'_> {
-    type Item = Option<ArrayRef>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let batch = match self.reader.next(self.file) {
-            // A row group that ends early is damaged.
-            None => return (self.left > 0).then_some(None),
-            Some(Ok(batch)) => batch,
-            Some(Err(_)) => return Some(None),
-        };
-        let Some(left) = self.left.checked_sub(batch.num_rows() as u64) else { return Some(None) };
-        self.left = left;
-        Some(match batch.columns() {
-            [array] => self.file.columns.good_values(array, self.column, self.output).ok().flatten(),
-            _ => None,
-        })
-    }
-}
-
-/// The first batches of a column, up to the one with which they take so much memory.
-fn sample(values: &mut dyn Iterator<Item = Option<ArrayRef>>, most_bytes: usize) -> Option<Vec<ArrayRef>> {
-    let (mut sample, mut bytes) = (Vec::new(), 0);
-    while sample.len() < SAMPLE_BATCHES
-        && bytes < most_bytes
-        && let Some(array) = values.next()
-    {
-        let array = array?;
-        bytes += array.get_array_memory_size();
-        sample.push(array);
-    }
-    Some(sample)
-}
-
-/// Encodes the values of a column.
-fn encoded(
-    target: &StoredTarget,
-    column: usize,
-    values: &mut dyn Iterator<Item = Option<ArrayRef>>,
-) -> Option<StoredColumn> {
-    let sample = sample(values, SAMPLE_BYTES)?;
-    let mut encoder = target.layout.encoders.begin(column, &sample).ok()?;
-    for array in &sample {
-        encoder.encode(array).ok()?;
-    }
-    drop(sample);
-    for array in values {
-        encoder.encode(&array?).ok()?;
-    }
-    encoder.finish().ok().map(StoredColumn::Encoded)
 }
 
 /// Adds the values of an array to the facts of its leaves, which it takes off `facts`. Leaves below lists
@@ -595,17 +550,4 @@ fn leaves_below(data_type: &DataType) -> usize {
         }
         _ => 1,
     }
-}
-
-/// How many levels the pages of a chunk hold.
-fn levels_of(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Option<u64> {
-    let mut pages = SerializedPageReader::new(Arc::new(bytes.clone()), chunk, 0, None).ok()?;
-    let mut levels = 0;
-    while let Some(page) = pages.peek_next_page().ok()? {
-        if !page.is_dict {
-            levels += page.num_levels? as u64;
-        }
-        pages.skip_next_page().ok()?;
-    }
-    Some(levels)
 }

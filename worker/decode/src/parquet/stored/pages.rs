@@ -6,14 +6,13 @@
 //! chunk then and has the last word.
 
 use ::parquet::basic::{ConvertedType, Encoding, LogicalType, Type as PhysicalType};
-use ::parquet::column::page::Page;
 use ::parquet::file::metadata::ColumnChunkMetaData;
 use ::parquet::schema::types::ColumnDescriptor;
 use bytes::Bytes;
 
 use super::facts::{Extremes, Facts};
-use crate::parquet::chunk_pages::chunk_pages;
 use crate::parquet::chunks::GroupBytes;
+use crate::parquet::flat::{DictionaryPage, FlatPages, prefixed};
 use crate::parquet::runs::{Run, count_greatest, each_run, ones_of};
 
 /// The values of a column, as they are stored.
@@ -66,70 +65,21 @@ pub(super) fn look(
     largest_page: usize,
 ) -> Option<Facts> {
     let kind = Kind::of(target)?;
-    let greatest_level = u32::try_from(chunk.column_descr().max_def_level()).ok()?;
-    if target.max_rep_level() != 0 || u64::try_from(chunk.num_values()) != Ok(rows) {
-        return None;
-    }
-    bytes.check_pages(chunk, largest_page).ok()?;
-    let mut pages = chunk_pages(chunk, bytes, usize::try_from(rows).ok()?, None).ok()?;
+    let (pages, dictionary) = FlatPages::open(chunk, bytes, rows, largest_page)?;
     let mut column = Column { kind, facts: Facts::default(), dictionary: None };
-    let mut seen = 0;
-    while let Some(page) = pages.get_next_page().ok()? {
-        match page {
-            Page::DictionaryPage { buf, num_values, encoding, .. } => {
-                let plain = matches!(encoding, Encoding::PLAIN | Encoding::PLAIN_DICTIONARY);
-                if !plain || column.dictionary.is_some() || seen > 0 {
-                    return None;
-                }
-                column.dictionary = Some(Dictionary::read(kind, buf, num_values as usize)?);
-            }
-            Page::DataPage { buf, num_values, encoding, def_level_encoding, .. } => {
-                let mut values: &[u8] = &buf;
-                let mut present = num_values as usize;
-                if greatest_level > 0 {
-                    if def_level_encoding != Encoding::RLE {
-                        return None;
-                    }
-                    let levels = prefixed(&mut values)?;
-                    present = count_greatest(levels, greatest_level, present)?;
-                }
-                seen += u64::from(num_values);
-                column.facts.nulls += u64::from(num_values) - present as u64;
-                column.page(values, encoding, present)?;
-            }
-            Page::DataPageV2 {
-                buf,
-                num_values,
-                encoding,
-                num_nulls,
-                num_rows,
-                def_levels_byte_len,
-                rep_levels_byte_len,
-                ..
-            } => {
-                if num_rows != num_values || rep_levels_byte_len != 0 {
-                    return None;
-                }
-                let (levels, values) = buf.split_at_checked(def_levels_byte_len as usize)?;
-                let mut present = num_values as usize;
-                if greatest_level > 0 {
-                    present = count_greatest(levels, greatest_level, present)?;
-                }
-                let nulls = u64::from(num_values) - present as u64;
-                if nulls != u64::from(num_nulls) {
-                    return None;
-                }
-                seen += u64::from(num_values);
-                column.facts.nulls += nulls;
-                column.page(values, encoding, present)?;
-            }
-        }
+    if let Some(DictionaryPage { values, count }) = dictionary {
+        column.dictionary = Some(Dictionary::read(kind, values, count)?);
+    }
+    for page in pages {
+        let page = page?;
+        column.facts.add_nulls(page.rows - page.count);
+        column.page(&page.values, page.encoding, page.count)?;
     }
     let Column { mut facts, dictionary, .. } = column;
     if let Some(dictionary) = dictionary {
         dictionary.tell(&mut facts)?;
     }
-    (seen == rows).then_some(facts)
+    Some(facts)
 }
 
 struct Column {
@@ -231,12 +181,14 @@ impl Dictionary {
     /// Counts the uses of a page.
     fn use_values(&mut self, places: &[u8], count: usize) -> Option<()> {
         let (width, runs) = places.split_first()?;
-        let uses = &mut self.uses;
+        let uses = self.uses.as_mut_slice();
         each_run(runs, u32::from(*width), count, |run| {
             match run {
                 Run::Same(place, length) => *uses.get_mut(place as usize)? += length as u64,
-                Run::Packed(packed, length) => packed.each(length, |place| {
-                    *uses.get_mut(place as usize)? += 1;
+                Run::Packed(packed, length) => packed.each(length, |places| {
+                    for place in places {
+                        *uses.get_mut(*place as usize)? += 1;
+                    }
                     Some(())
                 })?,
             }
@@ -293,14 +245,6 @@ impl Dictionary {
         }
         Some(())
     }
-}
-
-/// Splits off what a length of four bytes stands before.
-fn prefixed<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (length, rest) = bytes.split_first_chunk::<4>()?;
-    let (part, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    *bytes = rest;
-    Some(part)
 }
 
 /// So many values of a fixed width.

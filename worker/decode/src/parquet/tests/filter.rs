@@ -68,7 +68,7 @@ fn selected(file: &Bytes, spec: &DecodeSpec, filter: &dyn RowFilter, index: bool
         let pages = pages.as_ref();
         let first = parquet.first_part(&task, filter, pages).unwrap();
         let looked_at = fetch(file, &first);
-        let rows = parquet.select_rows(&first, &looked_at, filter, pages)?;
+        let rows = parquet.passing_rows(&first, &looked_at, filter, pages)?.selected(pages);
         let rest = parquet.rest_part(&task, filter, pages, Some(&rows));
         found.bytes += first.input_bytes() + rest.input_bytes();
         let others = fetch(file, &rest);

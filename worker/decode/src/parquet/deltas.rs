@@ -1,0 +1,116 @@
+//! DELTA_BINARY_PACKED: a list of integers as the differences of neighbours, in blocks of mini-blocks.
+
+use super::bit_packing::{GROUP, unpack};
+use super::footer_shape::{Walk, Walked};
+
+/// Differences that are unpacked at a time. A mini-block has a multiple of them.
+const STEP: usize = 32;
+
+/// The header of a list.
+pub(super) struct Deltas {
+    per_block: u64,
+    mini_blocks: u64,
+    pub(super) count: u64,
+    first: i64,
+}
+
+/// Differences of one width.
+struct MiniBlock<'a> {
+    /// They are packed as what they are above this.
+    least: i64,
+    width: u32,
+    count: u64,
+    /// From the first difference to the end of the page.
+    bytes: &'a [u8],
+}
+
+impl Deltas {
+    pub(super) fn read(walk: &mut Walk<'_>) -> Walked<Self> {
+        let (per_block, mini_blocks, count) = (walk.varint()?, walk.varint()?, walk.varint()?);
+        Ok(Self { per_block, mini_blocks, count, first: walk.zigzag()? })
+    }
+
+    /// Passes over the list, as the library does.
+    pub(super) fn skip(&self, walk: &mut Walk<'_>) -> Option<()> {
+        self.each_mini_block(walk, |_| Some(()))
+    }
+
+    /// The greatest value. Passes over the list.
+    pub(super) fn greatest(&self, walk: &mut Walk<'_>) -> Option<i64> {
+        let mut greatest = i64::MIN;
+        self.each_value::<i64>(walk, |values| greatest = values.iter().copied().fold(greatest, i64::max))?;
+        Some(greatest)
+    }
+
+    /// Gives the values, some at a time; `None` where a `T` does not hold the first one or the differences.
+    fn each_value<T: TryFrom<i64>>(&self, walk: &mut Walk<'_>, mut take: impl FnMut(&[i64])) -> Option<()> {
+        let (mut last, mut groups) = (self.first, [[0; GROUP]; STEP / GROUP]);
+        T::try_from(last).ok()?;
+        take(&[last]);
+        self.each_mini_block(walk, |MiniBlock { least, width, count, bytes }| {
+            if width as usize > 8 * size_of::<T>() || T::try_from(least).is_err() {
+                return None;
+            }
+            for first in (0..count as usize).step_by(STEP) {
+                unpack(bytes.get(first / 8 * width as usize..)?, width, &mut groups, u64::cast_signed);
+                let values = groups.as_flattened_mut();
+                let mut sum = last;
+                for value in values.iter_mut() {
+                    sum = sum.wrapping_add(least.wrapping_add(*value));
+                    *value = sum;
+                }
+                let values = &values[..STEP.min(count as usize - first)];
+                last = *values.last()?;
+                take(values);
+            }
+            Some(())
+        })
+    }
+
+    fn each_mini_block(
+        &self,
+        walk: &mut Walk<'_>,
+        mut each: impl FnMut(MiniBlock<'_>) -> Option<()>,
+    ) -> Option<()> {
+        let per_mini_block = self.per_block.checked_div(self.mini_blocks).filter(|values| *values > 0)?;
+        let mini_blocks = usize::try_from(self.mini_blocks).ok()?;
+        // The first value stands in the header.
+        let mut left = self.count.saturating_sub(1);
+        while left > 0 {
+            let least = walk.zigzag().ok()?;
+            let widths = walk.rest().get(..mini_blocks)?;
+            walk.skip(self.mini_blocks).ok()?;
+            for width in widths {
+                // Mini-blocks behind the last value are not there, whatever they say.
+                if left == 0 {
+                    break;
+                }
+                let (bytes, count) = (walk.rest(), left.min(per_mini_block));
+                // The last one may be cut off behind its last value.
+                let size = |values: u64| Some(u64::from(*width).checked_mul(values)?.div_ceil(8));
+                walk.skip(size(per_mini_block)?.min(bytes.len() as u64).max(size(count)?)).ok()?;
+                each(MiniBlock { least, width: (*width).into(), count, bytes })?;
+                left -= count;
+            }
+        }
+        Some(())
+    }
+}
+
+/// A list of so many values, at least one. `None` for all that the format does not allow.
+pub(super) fn read_deltas<T: TryFrom<i64>>(
+    bytes: &[u8],
+    count: usize,
+    narrow: impl Fn(i64) -> T,
+) -> Option<Vec<T>> {
+    let mut walk = Walk::new(bytes);
+    let list = Deltas::read(&mut walk).ok()?;
+    let is_regular = list.per_block.is_multiple_of(128)
+        && list.per_block.is_multiple_of(list.mini_blocks.checked_mul(STEP as u64)?);
+    if !is_regular || list.count != count as u64 {
+        return None;
+    }
+    let mut values = Vec::with_capacity(count);
+    list.each_value::<T>(&mut walk, |next| values.extend(next.iter().copied().map(&narrow)))?;
+    Some(values)
+}

@@ -1,0 +1,203 @@
+//! Decodes flat columns of the common types and encodings, all rows of them or some.
+//!
+//! Comes in: a column chunk, and which rows are wanted. Goes out: the arrays that the library would give, in batches of their own
+//! size; but text that is stored in a dictionary stays in it. Unlike the library it copies no value of a row that is not wanted, and no plain numbers of which all are. Damage is `None`,
+//! never an error: the library decodes such a row group then and says what is wrong.
+
+mod entries;
+mod pages;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
+
+use ::parquet::basic::{Encoding, Type as PhysicalType};
+use ::parquet::file::metadata::ColumnChunkMetaData;
+use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, UInt32Array};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
+use arrow::compute::take;
+use arrow::datatypes::DataType;
+
+use self::entries::Entries;
+use self::pages::DataPage;
+pub(super) use self::pages::{DictionaryPage, FlatPages, prefixed};
+use super::chunks::GroupBytes;
+use super::runs::{read_bits, read_runs};
+use crate::spec::DecodeSpec;
+
+/// A page is decoded whole, and a few bytes may claim any number of rows.
+pub(super) const MOST_PAGE_ROWS: usize = 1 << 20;
+
+/// Whether a chunk can be read here as a type, as far as the footer tells.
+pub(super) fn can_read(chunk: &ColumnChunkMetaData, ty: &DataType) -> bool {
+    use Encoding::{DELTA_BINARY_PACKED, PLAIN, PLAIN_DICTIONARY, RLE, RLE_DICTIONARY};
+    let is_same = matches!(
+        (chunk.column_type(), ty),
+        (PhysicalType::BOOLEAN, DataType::Boolean)
+            | (PhysicalType::INT32, DataType::Int32 | DataType::Date32)
+            | (PhysicalType::INT64, DataType::Int64 | DataType::Timestamp(..))
+            | (PhysicalType::FLOAT, DataType::Float32)
+            | (PhysicalType::DOUBLE, DataType::Float64)
+            | (PhysicalType::BYTE_ARRAY, DataType::Utf8 | DataType::Binary)
+    );
+    // Old writers name it for levels that are not there.
+    #[expect(deprecated, reason = "old files have it")]
+    let is_known = |used| {
+        matches!(used, PLAIN | PLAIN_DICTIONARY | RLE_DICTIONARY | DELTA_BINARY_PACKED | RLE)
+            || used == Encoding::BIT_PACKED && chunk.encodings().any(|other| other == RLE)
+    };
+    is_same && chunk.column_descr().max_def_level() <= 1 && chunk.encodings().all(is_known)
+}
+
+/// The batches of a chunk; `None` where damage shows.
+pub(super) struct FlatReader {
+    ty: DataType,
+    batch_rows: usize,
+    pages: FlatPages,
+    dictionary: Option<Entries>,
+    /// Its entries, where they are text.
+    texts: Option<ArrayRef>,
+    /// Which rows of the pages to come are wanted; `None`: all.
+    wanted: Option<BooleanBuffer>,
+    page: Option<Page>,
+}
+
+/// The wanted rows of a page that were not given yet.
+struct Page {
+    /// `None`: those of the dictionary.
+    entries: Option<Entries>,
+    /// The entry of each row; `None`: the rows are the entries.
+    places: Option<UInt32Array>,
+    left: Range<usize>,
+}
+
+impl FlatReader {
+    /// For a chunk that [`can_read`]. `wanted` has a bit for each of its rows.
+    pub(super) fn new(
+        chunk: &ColumnChunkMetaData,
+        bytes: &GroupBytes,
+        rows: u64,
+        ty: &DataType,
+        wanted: Option<BooleanBuffer>,
+        spec: &DecodeSpec,
+    ) -> Option<Self> {
+        let (pages, dictionary) = FlatPages::open(chunk, bytes, rows, spec.max_block_bytes)?;
+        let dictionary = match dictionary {
+            Some(_) if *ty == DataType::Boolean => return None,
+            Some(page) => Some(Entries::read(ty, Encoding::PLAIN, page.values, page.count)?),
+            None => None,
+        };
+        let texts = match &dictionary {
+            Some(entries) if *ty == DataType::Utf8 => {
+                Some(entries.take(&(0..entries.len() as u32).collect())?)
+            }
+            _ => None,
+        };
+        Some(Self {
+            ty: ty.clone(),
+            batch_rows: spec.batch_rows.max(1),
+            pages,
+            dictionary,
+            texts,
+            wanted,
+            page: None,
+        })
+    }
+
+    fn decode(&mut self, page: DataPage) -> Option<Page> {
+        let DataPage { rows, levels, encoding, values, count } = page;
+        if rows > MOST_PAGE_ROWS {
+            return None;
+        }
+        let (entries, mut places) = match encoding {
+            Encoding::RLE_DICTIONARY | Encoding::PLAIN_DICTIONARY => {
+                let (width, runs) = values.split_first()?;
+                let places = read_runs(runs, (*width).into(), count)?;
+                let entries = u32::try_from(self.dictionary.as_ref()?.len()).ok()?;
+                // Without a branch for each, so that many are compared at once.
+                if places.iter().fold(false, |found, place| found | (*place >= entries)) {
+                    return None;
+                }
+                (None, Some(UInt32Array::from(places)))
+            }
+            _ => (Some(Entries::read(&self.ty, encoding, values, count)?), None),
+        };
+        if count < rows {
+            places = Some(with_nulls(places, read_bits(&levels, rows)?));
+        }
+        if let Some(wanted) = &mut self.wanted {
+            let later = wanted.len().checked_sub(rows)?;
+            let picked = set_places(&wanted.slice(0, rows));
+            *wanted = wanted.slice(rows, later);
+            places = Some(match places {
+                Some(places) => take(&places, &picked, None).ok()?.as_primitive().clone(),
+                None => picked,
+            });
+        }
+        let left = 0..places.as_ref().map_or(rows, Array::len);
+        Some(Page { entries, places, left })
+    }
+
+    fn next_batch(&mut self) -> Option<ArrayRef> {
+        let page = self.page.as_mut()?;
+        let entries = page.entries.as_ref().or(self.dictionary.as_ref())?;
+        let (first, rows) = (page.left.start, page.left.len().min(self.batch_rows).min(entries.most_rows()));
+        page.left.start += rows;
+        let places = match (&page.places, entries) {
+            (Some(places), _) => places.slice(first, rows),
+            (None, Entries::Array(array)) => return Some(array.slice(first, rows)),
+            (None, Entries::Bytes(_)) => (first as u32..(first + rows) as u32).collect(),
+        };
+        match (&page.entries, &self.texts) {
+            (None, Some(texts)) => Some(Arc::new(DictionaryArray::try_new(places, texts.clone()).ok()?)),
+            _ => entries.take(&places),
+        }
+    }
+}
+
+impl Iterator for FlatReader {
+    type Item = Option<ArrayRef>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while self.page.as_ref().is_none_or(|page| page.left.is_empty()) {
+            // The next page may have its memory.
+            self.page = None;
+            let Some(page) = self.pages.next()?.and_then(|page| self.decode(page)) else { return Some(None) };
+            self.page = Some(page);
+        }
+        Some(self.next_batch())
+    }
+}
+
+/// A place for each row, of those for the rows that are not NULL; `None`: these are 0, 1, 2 and so on.
+fn with_nulls(places: Option<UInt32Array>, valid: BooleanBuffer) -> UInt32Array {
+    let mut spread = vec![0; valid.len()];
+    match places {
+        Some(places) => {
+            valid.set_indices().zip(places.values()).for_each(|(row, place)| spread[row] = *place)
+        }
+        None => valid.set_indices().zip(0..).for_each(|(row, place)| spread[row] = place),
+    }
+    UInt32Array::new(spread.into(), Some(NullBuffer::new(valid)))
+}
+
+/// The places of the bits that are set. Each byte writes eight of them, of which the next one overwrites those that are too many.
+fn set_places(bits: &BooleanBuffer) -> UInt32Array {
+    static OF_BYTE: LazyLock<[([u32; 8], usize); 256]> = LazyLock::new(|| {
+        std::array::from_fn(|byte| {
+            let mut set = (0..8).filter(|bit| byte >> bit & 1 == 1);
+            (std::array::from_fn(|_| set.next().unwrap_or(0)), byte.count_ones() as usize)
+        })
+    });
+    let (of_byte, mut places, mut found) = (&*OF_BYTE, vec![0; bits.count_set_bits() + 8], 0);
+    for (first, word) in (0u32..).step_by(64).zip(bits.bit_chunks().iter_padded()) {
+        for (first, byte) in (first..).step_by(8).zip(word.to_le_bytes()) {
+            let (set, count) = &of_byte[usize::from(byte)];
+            places[found..found + 8].copy_from_slice(&set.map(|bit| first + bit));
+            found += count;
+        }
+    }
+    places.truncate(found);
+    places.into()
+}

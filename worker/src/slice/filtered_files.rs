@@ -1,0 +1,184 @@
+//! INSERT … SELECT and CREATE TABLE AS of columns as they are, with a WHERE: the source's data files are read as a COPY reads Parquet.
+//!
+//! So a row group is skipped, copied, or filtered and encoded column by column, by how many of its rows pass. Only files whose chunks
+//! could be copied are read so ([`super::pass_through`]). All others are left to the query.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, RecordBatch};
+use arrow::compute::filter_record_batch;
+use arrow::datatypes::SchemaRef;
+use futures::{StreamExt, TryStreamExt};
+use iceberg::spec::DataFile;
+use parquet::file::metadata::ParquetMetaData;
+use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_common::schema::{Column, TableSchema};
+use stevedore_common::storage::Store;
+use stevedore_common::table_file::TableFile;
+use stevedore_common::{Error, Result};
+use stevedore_decode::parquet::{
+    ColumnDefaults, LEAST_ROWS, ParquetFile, RowFilter, StoredLayout, StoredTarget,
+};
+use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
+use stevedore_proto::v1::FileTask;
+
+use super::pass_through::copyable;
+use super::{SliceCounters, SliceRunner};
+use crate::query::normalize::natural_batch;
+use crate::query::plain_scan::{PlainScan, ScanFilter};
+use crate::read::{Consumer, FileEvent, FileRead, read_files_for};
+use crate::write::BatchSink;
+
+/// How the data files of a table are read for the rows of another.
+pub(super) struct FilteredRead {
+    scan: PlainScan,
+    store: Store,
+    filter: Arc<dyn RowFilter>,
+    /// The source's columns that are decoded: one for each of the target, then the others that the filter looks at.
+    columns: Vec<Column>,
+    spec: Arc<DecodeSpec>,
+    layout: Arc<StoredLayout>,
+    /// Of the target.
+    schema: SchemaRef,
+}
+
+impl FilteredRead {
+    pub(super) fn new(
+        scan: PlainScan,
+        filter: ScanFilter,
+        store: Store,
+        layout: Arc<StoredLayout>,
+        target: &TableSchema,
+    ) -> Self {
+        let ScanFilter { rows: filter, columns, .. } = filter;
+        let output = |(place, column): (usize, &Column)| OutputColumn {
+            name: column.name.clone(),
+            // The others stay as they are stored, which no value can fail.
+            ty: filter.columns().contains(&place).then(|| column.ty.clone()),
+            source: ColumnSource::Name(column.name.clone()),
+            nullable: true,
+            has_default: false,
+        };
+        let outputs = columns.iter().enumerate().map(output).collect();
+        let spec = DecodeSpec::new(FileFormat::defaults(FormatKind::Parquet), outputs);
+        let spec = Arc::new(DecodeSpec { case_sensitive: true, ..spec });
+        Self { scan, store, filter, columns, spec, layout, schema: target.to_arrow() }
+    }
+
+    /// The task for a file, unless it is left to the query.
+    async fn task(&self, file: &DataFile) -> Result<Option<FileTask>> {
+        let Ok(path) = self.store.path_of_uri(file.file_path()) else { return Ok(None) };
+        let written = &self.columns[..self.schema.fields().len()];
+        let copyable = copyable(&self.scan, file, written, &self.layout).await?;
+        if !copyable.is_some_and(|file| self.can_read(file.footer)) {
+            return Ok(None);
+        }
+        let version = self.store.head(&path).await?.version;
+        Ok(version.has_validator().then(|| FileTask {
+            path,
+            name: file.file_path().to_owned(),
+            size: version.size,
+            etag: version.etag.unwrap_or_default(),
+            version: version.version.unwrap_or_default(),
+            last_modified_ms: version.last_modified_ms,
+            ..FileTask::default()
+        }))
+    }
+
+    /// Whether the columns have their names in a file, by which the decoder finds them, and no row can be rejected.
+    fn can_read(&self, footer: Arc<ParquetMetaData>) -> bool {
+        let fields = footer.file_metadata().schema().get_fields();
+        let has_name = |column: &Column| {
+            let mut fields = fields.iter().map(|field| field.get_basic_info());
+            fields.any(|field| field.has_id() && field.id() == column.id && field.name() == column.name)
+        };
+        self.columns.iter().all(has_name)
+            && ParquetFile::open(footer, &self.spec).is_ok_and(|file| file.can_filter())
+    }
+
+    /// The rows of a batch that pass, as rows of the target. CPU work.
+    fn passing(&self, decoded: &DecodedBatch) -> Result<RecordBatch> {
+        if let Some(error) = decoded.errors.first() {
+            return Err(Error::bad_data(error.message.clone()));
+        }
+        let passes = self.filter.passes(&decoded.batch.project(self.filter.columns())?)?;
+        natural_batch(&filter_record_batch(&decoded.batch, &passes)?, &self.schema)
+    }
+}
+
+impl SliceRunner {
+    /// Gives the sink the rows of files that pass, and answers the files that are left to the query.
+    pub(super) async fn insert_filtered(
+        &self,
+        read: FilteredRead,
+        files: Vec<TableFile>,
+        sink: &mut dyn BatchSink,
+        counters: &SliceCounters,
+    ) -> Result<Vec<TableFile>> {
+        let tasks: Vec<_> = files.iter().map(|file| read.task(file.entry.data_file())).collect();
+        let tasks: Vec<Option<FileTask>> = futures::stream::iter(tasks)
+            .buffered(self.resources.settings.files_ahead.max(1))
+            .try_collect()
+            .await?;
+        let left: Vec<_> =
+            files.into_iter().zip(&tasks).filter(|(_, task)| task.is_none()).map(|(file, _)| file).collect();
+        let tasks: Vec<FileTask> = tasks.into_iter().flatten().collect();
+        let left_bytes = left.iter().map(|file| file.entry.file_size_in_bytes()).sum();
+        counters.scanned.plan(left_bytes + tasks.iter().map(|task| task.size).sum::<u64>());
+
+        let stored = StoredTarget {
+            layout: read.layout.clone(),
+            columns: (0..read.schema.fields().len()).map(Some).collect(),
+            defaults: Arc::new(NoDefaults),
+            least_rows: LEAST_ROWS,
+        };
+        let consumer =
+            Consumer { stored: Some(stored), filter: Some(read.filter.clone()), ..Consumer::default() };
+        let reads = read_files_for(
+            tasks.clone(),
+            read.store.clone(),
+            read.spec.clone(),
+            self.resources.clone(),
+            consumer,
+        );
+        let (read, cpu) = (Arc::new(read), &self.resources.cpu);
+        let filtered = reads.map(|FileRead { index, event }| {
+            let read = read.clone();
+            async move {
+                let FileEvent::Batch(decoded) = event else { return (index, event) };
+                let passing = cpu.run(move || Ok(DecodedBatch { batch: read.passing(&decoded)?, ..decoded }));
+                (index, passing.await.map_or_else(FileEvent::Failed, FileEvent::Batch))
+            }
+        });
+        let (mut events, mut cursor) = (filtered.buffered(cpu.threads() + 1), counters.scanned.begin(0..0));
+        while let Some((index, event)) = events.next().await {
+            match event {
+                FileEvent::Started => cursor = counters.scanned.begin(0..tasks[index].size),
+                FileEvent::Batch(rows) => {
+                    cursor.advance_by(rows.input_bytes);
+                    self.take(rows.batch, sink, counters).await?;
+                }
+                FileEvent::Stored(group, _held) => {
+                    cursor.advance_by(group.input_bytes);
+                    SliceCounters::add(&counters.rows, group.rows);
+                    sink.write_stored(*group).await?;
+                }
+                FileEvent::Finished(_) => {}
+                FileEvent::Failed(error) => {
+                    return Err(error.context(format!("reading '{}'", tasks[index].name)));
+                }
+            }
+        }
+        counters.scanned.unplan(left_bytes);
+        Ok(left)
+    }
+}
+
+/// The query gives every column.
+struct NoDefaults;
+
+impl ColumnDefaults for NoDefaults {
+    fn values(&self, column: usize, _: usize) -> Result<ArrayRef> {
+        Err(Error::internal(format!("column {column} was to get its default")))
+    }
+}
