@@ -12,7 +12,7 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use stevedore_encode::{FileLayout, PageOptions, scatter};
+use stevedore_encode::{FileLayout, Packer, PageOptions, scatter};
 
 const ROWS: usize = 256 << 10;
 
@@ -57,6 +57,15 @@ fn chunks(criterion: &mut Criterion) {
                 });
             });
         }
+        let (packer, part_of) =
+            (Packer::new(batch.schema()).unwrap(), [numbers().map(|n| n as u32 % 1000).collect()]);
+        group.bench_function("pack to 1000, and unpack", |bencher| {
+            bencher.iter(|| {
+                for packed in packer.deal(std::slice::from_ref(&batch), &part_of, 1000).unwrap() {
+                    black_box(packer.unpack(&packed).unwrap());
+                }
+            });
+        });
         group.bench_function("ours, in files of 2,048 rows", |bencher| {
             bencher.iter(|| {
                 for first in (0..ROWS).step_by(2048) {

@@ -3,7 +3,7 @@
 //! Comes in: the values of one column of one row group, array by array. Goes out: its chunks with their statistics, ready
 //! to be appended to a file. Flat columns of the common types are written here: each page is built once, in buffers and with
 //! a compressor that all columns share. Nested and rare types go through the Parquet library's writers. Before that,
-//! [`scatter()`] deals rows out to the files of their partitions.
+//! [`scatter()`] deals rows out to the files of their partitions, and a [`Packer`] where each gets only a few.
 //!
 //! Must never: do I/O, or hold more of a column than its compressed pages, its dictionary and one page of values.
 
@@ -16,12 +16,14 @@ mod delta;
 mod flat;
 mod library;
 mod numbers;
+mod packer;
 mod pages;
 mod sample;
 mod scatter;
 mod workspace;
 
 pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible, is_text_in_dictionary};
+pub use packer::Packer;
 pub use scatter::scatter;
 
 #[cfg(test)]

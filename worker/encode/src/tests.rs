@@ -148,6 +148,11 @@ fn each_part_gets_its_rows_in_their_order() {
     let expected: Vec<RecordBatch> = (0..7).map(rows_of).collect();
     let part_of = cuts.map(|rows| part_of[rows].to_vec());
     assert_eq!(scatter(&batches, &part_of, 7).unwrap(), expected);
+
+    let packer = Packer::new(batch.schema()).unwrap();
+    let packed = packer.deal(&batches, &part_of, 7).unwrap();
+    assert_eq!(packer.unpack(&packed.concat()).unwrap(), concat_batches(&batch.schema(), &expected).unwrap());
+    assert!(packer.unpack(&packed[0][..packed[0].len() - 1]).is_err());
 }
 
 #[test]

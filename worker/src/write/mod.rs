@@ -19,6 +19,7 @@ mod memory;
 mod partition;
 mod partition_values;
 mod spill;
+mod split;
 mod stats;
 mod storage_arrays;
 mod table_writer;

@@ -2,25 +2,24 @@
 //!
 //! Rows wait in memory, by partition, until there are enough to encode. Where memory is short, the partition that holds
 //! most writes them as a row group and goes on with the same file. If there are more partitions than files may begin, those
-//! that have not begun go to the [`Spill`] instead, and get their files at the end. So input in any order makes few files.
+//! that have not begun go to the [`Spill`] instead, as do those whose rows come packed, and get their files at the end.
+//! So input in any order makes few files.
 //! A file ends early only where its upload holds more than its rows, too many files have begun, or the spill is full.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
 use futures::TryStreamExt;
 use iceberg::spec::Struct;
 use stevedore_common::{Error, Result};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::column;
 use super::file_writer::FileWriter;
 use super::memory::Account;
-use super::partition_values::PartitionValues;
 use super::spill::{Drained, Spill};
+use super::split::{FEW_BYTES, Rows, Splitter};
 use super::table_writer::WriteContext;
 use super::{FileNames, WrittenFile};
 
@@ -38,7 +37,7 @@ const FINISHING_COLUMNS: usize = 512;
 
 pub(super) struct PartitionedFiles {
     context: Arc<WriteContext>,
-    splitter: Arc<PartitionValues>,
+    splitter: Arc<Splitter>,
     unsplit: Vec<RecordBatch>,
     unsplit_bytes: Account,
     /// In the order of their rows.
@@ -52,19 +51,20 @@ pub(super) struct PartitionedFiles {
 
 /// Rows that are being divided by partition.
 struct Split {
-    parts: AbortOnDropHandle<Result<Vec<(Struct, RecordBatch)>>>,
+    parts: AbortOnDropHandle<Result<Vec<(Struct, Rows)>>>,
     account: Account,
 }
 
 impl PartitionedFiles {
     pub(super) fn new(context: Arc<WriteContext>) -> Result<Self> {
+        let splitter = Arc::new(Splitter::new(&context)?);
         Ok(Self {
-            splitter: Arc::new(PartitionValues::new(&context.schema, &context.spec)?),
             unsplit: Vec::new(),
             unsplit_bytes: context.encoders.memory().account(),
             splitting: VecDeque::new(),
             open: HashMap::new(),
-            spill: Spill::new(context.clone()),
+            spill: Spill::new(context.clone(), splitter.packer.clone()),
+            splitter,
             finishing: JoinSet::new(),
             context,
         })
@@ -78,16 +78,22 @@ impl PartitionedFiles {
     ) -> Result<()> {
         self.unsplit_bytes.add(batch.get_array_memory_size());
         self.unsplit.push(batch);
-        let pieces = (self.partitions() * self.context.leaves()) as u64;
-        if self.unsplit_bytes.held()
-            < SPLIT_BYTES.max(pieces * PIECE_BYTES).min(self.context.encoders.least_share())
-        {
+        if self.unsplit_bytes.held() < self.split_bytes() {
             return Ok(());
         }
         self.begin_split();
         self.deal_out(SPLITS_AHEAD, names, written).await?;
         self.free_memory(names, written).await?;
         self.limit_begun(written).await
+    }
+
+    /// How many bytes of rows are split together.
+    fn split_bytes(&self) -> u64 {
+        let (leaves, most) = (self.context.leaves(), self.context.encoders.least_share());
+        // Where no split is large enough for all partitions, most of them get their rows packed.
+        let are_packed = (self.partitions() * leaves * FEW_BYTES) as u64 > most;
+        let partitions = if are_packed { self.partitions().min(BEGUN_FILES) } else { self.partitions() };
+        SPLIT_BYTES.max((partitions * leaves) as u64 * PIECE_BYTES).min(most)
     }
 
     fn partitions(&self) -> usize {
@@ -100,13 +106,10 @@ impl PartitionedFiles {
 
     /// Begins to divide the rows that wait.
     fn begin_split(&mut self) {
-        let (splitter, schema) = (self.splitter.clone(), self.context.file_layout.schema().clone());
+        let splitter = self.splitter.clone();
         let (batches, encoders) = (std::mem::take(&mut self.unsplit), self.context.encoders.clone());
         let account = std::mem::replace(&mut self.unsplit_bytes, encoders.memory().account());
-        let split = move || {
-            splitter
-                .split(&batches.iter().map(|batch| as_stored(batch, &schema)).collect::<Result<Vec<_>>>()?)
-        };
+        let split = move || splitter.split(&batches, BEGUN_FILES);
         let parts = AbortOnDropHandle::new(tokio::spawn(async move { encoders.run(split).await }));
         self.splitting.push_back(Split { parts, account });
     }
@@ -124,14 +127,30 @@ impl PartitionedFiles {
             let parts = parts.await.map_err(|e| Error::internal(format!("dividing rows failed: {e}")))??;
             drop(account);
             for (partition, rows) in parts {
-                if self.spill.has(&partition) {
-                    self.spill.push(partition, [rows]);
-                } else {
-                    self.write_to_file(&partition, rows, names, written).await?;
-                }
+                let has_begun = self.open.get(&partition).is_some_and(|file| file.begun_at().is_some());
+                let rows = match rows {
+                    Rows::Batch(rows) if !self.spill.has(&partition) => rows,
+                    Rows::Packed(rows) if has_begun => {
+                        let packer = self.splitter.packer.clone();
+                        self.context.encoders.run(move || packer.unpack(&rows)).await?
+                    }
+                    rows => {
+                        self.move_to_spill(&partition);
+                        self.spill.push(partition, rows);
+                        continue;
+                    }
+                };
+                self.write_to_file(&partition, rows, names, written).await?;
             }
         }
         Ok(())
+    }
+
+    /// Gives up the file of a partition, if it has one, which must not have begun.
+    fn move_to_spill(&mut self, partition: &Struct) {
+        for rows in self.open.remove(partition).into_iter().flat_map(|file| file.into_rows()) {
+            self.spill.push(partition.clone(), Rows::Batch(rows));
+        }
     }
 
     async fn write_to_file(
@@ -195,8 +214,9 @@ impl PartitionedFiles {
     /// Moves the rows of all partitions whose files have not begun to the disk. Without room there the load goes on, with
     /// smaller files.
     async fn spill_unbegun(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
-        for (partition, file) in self.open.extract_if(|_, file| file.begun_at().is_none()) {
-            self.spill.push(partition, file.into_rows());
+        let unbegun = self.open.iter().filter(|(_, file)| file.begun_at().is_none());
+        for partition in unbegun.map(|(partition, _)| partition.clone()).collect::<Vec<_>>() {
+            self.move_to_spill(&partition);
         }
         match self.spill.write_out().await {
             Ok(()) if !self.context.encoders.spill_space.is_exceeded() => return Ok(()),
@@ -211,17 +231,12 @@ impl PartitionedFiles {
     /// Writes and finishes the files of the spilled partitions, one after the other.
     async fn finish_spilled(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
         let mut spilled = self.spill.drain();
-        while let Some(drained) = spilled.try_next().await? {
-            match drained {
-                Drained::Rows(partition, rows) => {
-                    self.write_to_file(&partition, rows, names, written).await?
-                }
-                Drained::Last(partition, batches) => {
-                    for rows in batches {
-                        self.write_to_file(&partition, rows, names, written).await?;
-                    }
-                    self.finish_file(&partition, written).await?;
-                }
+        while let Some(Drained { partition, batches, is_last }) = spilled.try_next().await? {
+            for rows in batches {
+                self.write_to_file(&partition, rows, names, written).await?;
+            }
+            if is_last {
+                self.finish_file(&partition, written).await?;
             }
             // Rows from the disk must not come faster than files give their memory back.
             while self.context.encoders.memory().is_exceeded() && self.finishing.len() > 1 {
@@ -279,7 +294,7 @@ impl PartitionedFiles {
     /// Gives the open files up. Those that were being finished come into `written`, to be deleted.
     pub(super) async fn abandon(&mut self, written: &mut Vec<WrittenFile>) {
         self.open.clear();
-        self.spill = Spill::new(self.context.clone());
+        self.spill.clear();
         self.splitting.clear();
         self.unsplit.clear();
         self.unsplit_bytes.set(0);
@@ -287,11 +302,4 @@ impl PartitionedFiles {
             tracing::debug!(%error, "a data file of an ended attempt was not finished");
         }
     }
-}
-
-fn as_stored(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
-    let columns =
-        batch.columns().iter().zip(schema.fields()).map(|(array, field)| column::as_stored(array, field));
-    RecordBatch::try_new(schema.clone(), columns.collect::<Result<_>>()?)
-        .map_err(|e| Error::bad_data(format!("rows do not fit the table: {e}")))
 }

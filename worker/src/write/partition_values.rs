@@ -1,6 +1,6 @@
 //! The partition of each row, by the transforms of the Iceberg specification.
 //!
-//! Comes in: rows as a table stores them. Goes out: the rows of each partition, with its values. Times are cut down to
+//! Comes in: rows as a table stores them. Goes out: the values of their partitions, and the partition of each. Times are cut down to
 //! whole days and hours (before 1970 too), numbers to multiples of the width, text to characters and binary values to
 //! bytes. Fails on a number whose partition would lie beyond its type, which no engine could read.
 
@@ -23,13 +23,12 @@ use iceberg::spec::{
 };
 use iceberg::transform::{BoxedTransformFunction, create_transform_function};
 use stevedore_common::{Error, Result};
-use stevedore_encode::scatter;
 use uuid::Uuid;
 
 const MICROS_PER_HOUR: i64 = 3_600_000_000;
 const MICROS_PER_DAY: i64 = 24 * MICROS_PER_HOUR;
 
-/// Divides rows by the partitioning of a table.
+/// The partitioning of a table.
 pub(super) struct PartitionValues {
     fields: Vec<TransformedField>,
 }
@@ -55,11 +54,11 @@ impl PartitionValues {
         Ok(Self { fields: fields.collect::<Result<_>>()? })
     }
 
-    /// The rows of each partition, in their order.
+    /// The partitions that rows have, and for each row the place of its own among them, batch by batch.
     ///
     /// # Errors
     /// Bad data, for a number that has no partition.
-    pub(super) fn split(&self, batches: &[RecordBatch]) -> Result<Vec<(Struct, RecordBatch)>> {
+    pub(super) fn of(&self, batches: &[RecordBatch]) -> Result<(Vec<Struct>, Vec<Vec<u32>>)> {
         let mut places: HashMap<Box<[u8]>, u32, foldhash::fast::RandomState> = HashMap::default();
         let (mut partitions, mut part_of): (Vec<Struct>, _) = (Vec::new(), Vec::new());
         for batch in batches {
@@ -84,11 +83,7 @@ impl PartitionValues {
             }
             part_of.push(parts);
         }
-        if let [partition] = partitions.as_slice() {
-            return Ok(batches.iter().map(|batch| (partition.clone(), batch.clone())).collect());
-        }
-        let rows = scatter(batches, &part_of, partitions.len())?;
-        Ok(partitions.into_iter().zip(rows).collect())
+        Ok((partitions, part_of))
     }
 }
 
@@ -263,12 +258,10 @@ mod tests {
         let column = NestedField::optional(1, "c", Type::Primitive(ty)).into();
         let schema = Schema::builder().with_fields([column]).build().unwrap();
         let spec = PartitionSpec::builder(schema.clone()).add_partition_field("c", "p", transform).unwrap();
-        let values =
-            PartitionValues::new(&schema, &spec.build().unwrap())?.split(&[RecordBatch::try_new(
-                Arc::new(schema_to_arrow_schema(&schema).unwrap()),
-                vec![values],
-            )?])?;
-        Ok(values.into_iter().map(|(partition, rows)| (partition[0].clone(), rows.num_rows())).collect())
+        let (partitions, part_of) = PartitionValues::new(&schema, &spec.build().unwrap())?
+            .of(&[RecordBatch::try_new(Arc::new(schema_to_arrow_schema(&schema).unwrap()), vec![values])?])?;
+        let rows = |part| part_of[0].iter().filter(|of| **of == part).count();
+        Ok((0..).zip(partitions).map(|(part, partition)| (partition[0].clone(), rows(part))).collect())
     }
 
     #[test]
@@ -320,15 +313,14 @@ mod tests {
         let numbers = Arc::new(Int32Array::from(vec![7, 7, 8]));
         let structs = StructArray::new(fields.clone(), vec![numbers], Some(vec![true, false, true].into()));
         let rows = RecordBatch::try_new(arrow.clone(), vec![Arc::new(structs)]).unwrap();
-        let parts =
-            PartitionValues::new(&schema, &spec.unwrap().build().unwrap()).unwrap().split(&[rows]).unwrap();
-        let partitions: Vec<Option<Literal>> =
-            parts.iter().map(|(partition, _)| partition[0].clone()).collect();
+        let (parts, _) =
+            PartitionValues::new(&schema, &spec.unwrap().build().unwrap()).unwrap().of(&[rows]).unwrap();
+        let partitions: Vec<Option<Literal>> = parts.iter().map(|partition| partition[0].clone()).collect();
         assert_eq!(partitions, [Some(Literal::int(7)), None, Some(Literal::int(8))]);
     }
 
     #[test]
-    fn rows_of_a_partition_stay_together_and_in_their_order() {
+    fn partitions_come_in_the_order_of_their_first_rows() {
         let values = Arc::new(Int64Array::from(vec![2, 1, 2, 1, 3]));
         let parts = split(PrimitiveType::Long, Transform::Identity, values).unwrap();
         let long = |value: i64, rows| (Some(Literal::long(value)), rows);

@@ -1,4 +1,4 @@
-//! Rows of partitions that have no data file yet, on the worker's disk while memory is short.
+//! Rows of partitions that have no data file yet: in memory, and on the worker's disk while memory is short.
 //!
 //! Where input jumps between many partitions, memory holds few rows of each. Written then, they would make tiny files.
 //! Here they wait until the writer ends. Comes in: rows by partition. Goes out: the same rows, one partition after the other,
@@ -18,44 +18,57 @@ use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::Struct;
 use parking_lot::Mutex;
 use stevedore_common::{Error, Result};
+use stevedore_encode::Packer;
 use tokio::runtime::Handle;
 
 use super::memory::{Account, bytes_of};
+use super::split::Rows;
 use super::table_writer::WriteContext;
 use crate::condition::on_disk;
 use crate::messages::owned;
 
-/// Pieces that are written or read at a time.
-const PIECES_AT_ONCE: usize = 4;
+/// Rows of about so many bytes are written or read together, so that reading them back takes little memory.
+const RUN_BYTES: usize = 1 << 20;
+const RUNS_AT_ONCE: usize = 4;
 
 pub(super) struct Spill {
     context: Arc<WriteContext>,
+    packer: Arc<Packer>,
     file: Option<Arc<SpillFile>>,
     partitions: HashMap<Struct, Partition>,
 }
 
 /// Its first rows are on disk, the later ones in memory.
 struct Partition {
-    pieces: Vec<Range<u64>>,
-    rows: Vec<RecordBatch>,
+    pieces: Vec<Piece>,
     account: Account,
 }
 
-/// What comes out of a spill.
-pub(super) enum Drained {
-    /// The next rows of a partition.
-    Rows(Struct, RecordBatch),
-    /// Its last ones, of which there may be none.
-    Last(Struct, Vec<RecordBatch>),
+#[derive(Clone)]
+enum Piece {
+    /// Packed rows as they are, a batch as an Arrow IPC stream.
+    OnDisk {
+        file: Arc<SpillFile>,
+        range: Range<u64>,
+        is_packed: bool,
+    },
+    InMemory(Rows),
+}
+
+/// The next rows of a partition.
+pub(super) struct Drained {
+    pub(super) partition: Struct,
+    pub(super) batches: Vec<RecordBatch>,
+    pub(super) is_last: bool,
 }
 
 impl Spill {
-    pub(super) fn new(context: Arc<WriteContext>) -> Self {
-        Self { context, file: None, partitions: HashMap::new() }
+    pub(super) fn new(context: Arc<WriteContext>, packer: Arc<Packer>) -> Self {
+        Self { context, packer, file: None, partitions: HashMap::new() }
     }
 
     pub(super) fn partitions(&self) -> usize {
@@ -71,16 +84,11 @@ impl Spill {
     }
 
     /// Takes the next rows of a partition. They stay in memory until [`Spill::write_out`].
-    pub(super) fn push(&mut self, partition: Struct, rows: impl IntoIterator<Item = RecordBatch>) {
-        let partition = self.partitions.entry(partition).or_insert_with(|| Partition {
-            pieces: Vec::new(),
-            rows: Vec::new(),
-            account: self.context.encoders.memory().account(),
-        });
-        for batch in rows {
-            partition.account.add(bytes_of(&batch));
-            partition.rows.push(batch);
-        }
+    pub(super) fn push(&mut self, partition: Struct, rows: Rows) {
+        let new = || Partition { pieces: Vec::new(), account: self.context.encoders.memory().account() };
+        let partition = self.partitions.entry(partition).or_insert_with(new);
+        partition.account.add(rows.memory_bytes());
+        partition.pieces.push(Piece::InMemory(rows));
     }
 
     /// Moves all rows from memory to disk.
@@ -96,43 +104,115 @@ impl Spill {
                 self.file.insert(Arc::new(on_disk(folder, |folder| SpillFile::create(folder, size)).await?))
             }
         };
-        let waiting = self.partitions.values_mut().filter(|partition| !partition.rows.is_empty());
+        let waiting = self.partitions.values_mut().filter(|partition| partition.account.held() > 0);
         let writes: Vec<_> = waiting.map(|partition| partition.write_out(file.clone(), folder)).collect();
-        stream::iter(writes).buffer_unordered(PIECES_AT_ONCE).try_collect().await
+        stream::iter(writes).buffer_unordered(RUNS_AT_ONCE).try_collect().await
     }
 
     /// Gives all rows back and is empty afterwards. The file goes when the stream is dropped.
     pub(super) fn drain(&mut self) -> BoxStream<'static, Result<Drained>> {
-        let (file, context) = (self.file.take(), self.context.clone());
-        let steps = std::mem::take(&mut self.partitions).into_iter().flat_map(move |(key, partition)| {
-            let read = |piece| {
-                let (file, context, key) = (file.clone(), context.clone(), key.clone());
+        let (context, packer) = (self.context.clone(), self.packer.clone());
+        let partitions = std::mem::take(&mut self.partitions);
+        self.file = None;
+        let reads = partitions.into_iter().flat_map(move |(key, Partition { pieces, .. })| {
+            let runs: Vec<Vec<Piece>> = runs(&pieces).map(<[Piece]>::to_vec).collect();
+            let (count, context, packer) = (runs.len(), context.clone(), packer.clone());
+            runs.into_iter().zip(1..).map(move |(run, number)| {
+                let (partition, context, packer) = (key.clone(), context.clone(), packer.clone());
                 async move {
-                    let file = file.ok_or_else(|| Error::internal("rows were spilled to no file"))?;
-                    let rows = on_disk(&context.spill_folder, move |_| file.read(piece)).await?;
-                    Ok(Drained::Rows(key, rows))
+                    let batches = on_disk(&context.spill_folder, move |_| read(&run, &packer)).await?;
+                    Ok(Drained { partition, batches, is_last: number == count })
                 }
-                .boxed()
-            };
-            let mut steps: Vec<_> = partition.pieces.into_iter().map(read).collect();
-            steps.push(std::future::ready(Ok(Drained::Last(key, partition.rows))).boxed());
-            steps
+            })
         });
-        stream::iter(steps).buffered(2 * PIECES_AT_ONCE).boxed()
+        stream::iter(reads).buffered(RUNS_AT_ONCE).boxed()
+    }
+
+    /// Drops all rows.
+    pub(super) fn clear(&mut self) {
+        self.partitions.clear();
+        self.file = None;
     }
 }
 
 impl Partition {
     async fn write_out(&mut self, file: Arc<SpillFile>, folder: &Path) -> Result<()> {
-        let rows = self.rows.clone();
-        self.pieces.extend(on_disk(folder, move |_| file.append(&rows)).await?);
-        self.rows.clear();
+        let first = self.pieces.partition_point(|piece| matches!(piece, Piece::OnDisk { .. }));
+        let in_memory = self.pieces[first..].to_vec();
+        let write =
+            move |_: &Path| runs(&in_memory).map(|run| write(run, &file)).collect::<Result<Vec<_>, _>>();
+        let on_disk = on_disk(folder, write).await?;
+        self.pieces.splice(first.., on_disk);
         self.account.set(0);
         Ok(())
     }
 }
 
-/// Pieces of rows, each an Arrow IPC stream of one batch. All of it blocks.
+impl Piece {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::OnDisk { range, .. } => (range.end - range.start) as usize,
+            Self::InMemory(rows) => rows.memory_bytes(),
+        }
+    }
+
+    fn is_packed(&self) -> bool {
+        matches!(self, Self::OnDisk { is_packed: true, .. } | Self::InMemory(Rows::Packed(_)))
+    }
+}
+
+/// The pieces of a run are all packed or all batches. It ends with the one that reaches [`RUN_BYTES`].
+fn runs(pieces: &[Piece]) -> impl Iterator<Item = &[Piece]> {
+    pieces.chunk_by(|one, next| one.is_packed() == next.is_packed()).flat_map(|alike| {
+        let mut bytes = 0;
+        alike.split_inclusive(move |piece| {
+            bytes = if bytes >= RUN_BYTES { 0 } else { bytes } + piece.bytes();
+            bytes >= RUN_BYTES
+        })
+    })
+}
+
+/// The rows of a run: its packed ones together, and its batches. Blocks.
+fn gather(run: &[Piece]) -> Result<(Vec<u8>, Vec<RecordBatch>), ArrowError> {
+    let (mut packed, mut batches) = (Vec::new(), Vec::new());
+    for piece in run {
+        match piece {
+            Piece::InMemory(Rows::Packed(rows)) => packed.extend_from_slice(rows),
+            Piece::InMemory(Rows::Batch(batch)) => batches.push(batch.clone()),
+            Piece::OnDisk { file, range, is_packed: true } => packed.append(&mut file.read(range)?),
+            Piece::OnDisk { file, range, is_packed: false } => {
+                for batch in StreamReader::try_new(file.read(range)?.as_slice(), None)? {
+                    batches.push(owned(&batch?).map_err(external)?);
+                }
+            }
+        }
+    }
+    Ok((packed, batches))
+}
+
+/// Makes a run one piece on disk. Blocks.
+fn write(run: &[Piece], file: &Arc<SpillFile>) -> Result<Piece, ArrowError> {
+    let (mut bytes, batches) = gather(run)?;
+    if let Some(first) = batches.first() {
+        let rows = concat_batches(first.schema_ref(), &batches)?;
+        let mut writer = StreamWriter::try_new(Vec::with_capacity(bytes_of(&rows)), rows.schema_ref())?;
+        writer.write(&rows)?;
+        bytes = writer.into_inner()?;
+    }
+    Ok(Piece::OnDisk { file: file.clone(), range: file.append(&bytes)?, is_packed: batches.is_empty() })
+}
+
+/// The batches of a run. Blocks.
+fn read(run: &[Piece], packer: &Packer) -> Result<Vec<RecordBatch>, ArrowError> {
+    let (packed, batches) = gather(run)?;
+    Ok(if packed.is_empty() { batches } else { vec![packer.unpack(&packed).map_err(external)?] })
+}
+
+fn external(error: Error) -> ArrowError {
+    ArrowError::ExternalError(error.into())
+}
+
+/// All of it blocks.
 struct SpillFile {
     /// Until it is dropped.
     file: Option<File>,
@@ -140,9 +220,6 @@ struct SpillFile {
 }
 
 impl SpillFile {
-    /// A piece ends with the batch that reaches this, so that reading it back takes little memory.
-    const PIECE_BYTES: usize = 1 << 20;
-
     fn create(folder: &Path, size: Account) -> Result<Self, ArrowError> {
         std::fs::create_dir_all(folder)?;
         Ok(Self { file: Some(tempfile::tempfile_in(folder)?), size: Mutex::new(size) })
@@ -152,32 +229,17 @@ impl SpillFile {
         self.file.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Says where the pieces are.
-    fn append(&self, rows: &[RecordBatch]) -> Result<Vec<Range<u64>>, ArrowError> {
-        let mut bytes = 0;
-        let is_last_of_piece = |batch: &RecordBatch| {
-            bytes = if bytes >= Self::PIECE_BYTES { 0 } else { bytes } + bytes_of(batch);
-            bytes >= Self::PIECE_BYTES
-        };
-        rows.split_inclusive(is_last_of_piece).map(|batches| self.append_piece(batches)).collect()
+    /// Says where the bytes are.
+    fn append(&self, bytes: &[u8]) -> io::Result<Range<u64>> {
+        let start = self.size.lock().add(bytes.len());
+        self.file()?.write_all_at(bytes, start)?;
+        Ok(start..start + bytes.len() as u64)
     }
 
-    fn append_piece(&self, batches: &[RecordBatch]) -> Result<Range<u64>, ArrowError> {
-        let rows = concat_batches(batches[0].schema_ref(), batches)?;
-        let mut writer = StreamWriter::try_new(Vec::with_capacity(bytes_of(&rows)), rows.schema_ref())?;
-        writer.write(&rows)?;
-        let piece = writer.into_inner()?;
-        let start = self.size.lock().add(piece.len());
-        self.file()?.write_all_at(&piece, start)?;
-        Ok(start..start + piece.len() as u64)
-    }
-
-    fn read(&self, piece: Range<u64>) -> Result<RecordBatch, ArrowError> {
-        let mut bytes = vec![0; (piece.end - piece.start) as usize];
-        self.file()?.read_exact_at(&mut bytes, piece.start)?;
-        let rows = StreamReader::try_new(bytes.as_slice(), None)?.next();
-        let rows = rows.ok_or_else(|| ArrowError::IpcError("a piece has no rows".to_owned()))??;
-        owned(&rows).map_err(|error| ArrowError::ExternalError(error.into()))
+    fn read(&self, range: &Range<u64>) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; (range.end - range.start) as usize];
+        self.file()?.read_exact_at(&mut bytes, range.start)?;
+        Ok(bytes)
     }
 }
 

@@ -158,7 +158,7 @@ pub struct TableWriter {
 
 enum Files {
     One(OneFile),
-    Partitioned(PartitionedFiles),
+    Partitioned(Box<PartitionedFiles>),
 }
 
 /// One file at a time; a full one becomes durable while the next one is filled.
@@ -206,7 +206,7 @@ impl TableWriter {
         let files = if context.spec.is_unpartitioned() {
             Files::One(OneFile::default())
         } else {
-            Files::Partitioned(PartitionedFiles::new(context.clone())?)
+            Files::Partitioned(Box::new(PartitionedFiles::new(context.clone())?))
         };
         Ok(Self { context, names: FileNames::new(attempt), files, written: Vec::new() })
     }

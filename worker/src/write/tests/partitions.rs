@@ -1,7 +1,10 @@
 //! Rows of partitioned tables, in memory that holds them or does not.
 
+use arrow::compute::filter_record_batch;
+
 use super::*;
 use crate::write::memory::WriteMemory;
+use crate::write::partition_values::PartitionValues;
 
 /// They take 3 MB.
 const ROWS: i64 = 200_000;
@@ -98,10 +101,20 @@ async fn files_end_early_where_the_spill_is_full_or_cannot_be_written() {
 
 #[tokio::test]
 async fn values_of_every_type_come_back_from_the_spill() {
-    let types: Vec<&str> = ["SMALLINT"].iter().chain(EVERY_TYPE).copied().collect();
+    let types: Vec<&str> = ["INT"].iter().chain(EVERY_TYPE).copied().collect();
     let table = Table::new(&types).partitioned("c0", Transform::Bucket(100));
     let mut numbers = Numbers(11);
     let batches: Vec<RecordBatch> = (0..6).map(|_| table.batch(500, &mut numbers)).collect();
+    let target = table.target(0);
+    let values = PartitionValues::new(&target.schema, &target.spec).unwrap();
+    // Rows of half of the partitions alone are not packed.
+    let half = |half: u32| -> Vec<RecordBatch> {
+        let (_, part_of) = values.of(&batches).unwrap();
+        let rows = |(batch, parts): (_, &Vec<u32>)| {
+            filter_record_batch(batch, &parts.iter().map(|part| Some(part % 2 == half)).collect()).unwrap()
+        };
+        batches.iter().zip(&part_of).map(rows).collect()
+    };
     let by_partition = async |files: Vec<WrittenFile>| {
         let mut rows = std::collections::HashMap::new();
         for file in &files {
@@ -120,7 +133,41 @@ async fn values_of_every_type_come_back_from_the_spill() {
     }
     assert!(encoders.spill_space.held() > 0);
     let spilled = by_partition(writer.finish().await.unwrap()).await;
-    assert!(spilled == by_partition(table.write(&batches, 0).await).await);
+    let mut expected = by_partition(table.write(&half(0), 0).await).await;
+    expected.extend(by_partition(table.write(&half(1), 0).await).await);
+    assert_eq!(spilled.len(), expected.len());
+    for (partition, (values, nans)) in expected {
+        let (spilled_values, spilled_nans) = &spilled[&partition];
+        types
+            .iter()
+            .zip(spilled_values)
+            .zip(&values)
+            .for_each(|((ty, got), wanted)| assert_eq!(got, wanted, "{ty}"));
+        assert_eq!(*spilled_nans, nans);
+    }
+}
+
+/// The large one begins its file, then gets few rows too.
+#[tokio::test]
+async fn a_large_partition_among_many_small_ones_keeps_its_rows_in_order() {
+    let table = Table::new(&["BIGINT", "BIGINT"]).partitioned("c1", Transform::Identity);
+    let key = |id: i64| if id % 3 > 0 && id < 3 * ROWS / 4 { 7 } else { id % 500 };
+    let mut writer = Table::writer_with(table.target(0), encoders(2 << 20));
+    for first in (0..ROWS).step_by(5_000) {
+        let ids = Int64Array::from_iter_values(first..first + 5_000);
+        let keys: Int64Array = ids.unary(key);
+        let batch = RecordBatch::try_new(table.schema.to_arrow(), vec![Arc::new(ids), Arc::new(keys)]);
+        writer.write(batch.unwrap()).await.unwrap();
+    }
+    let mut expected = std::collections::HashMap::<_, Vec<_>>::new();
+    (0..ROWS).for_each(|id| expected.entry(Some(Literal::long(key(id)))).or_default().push(Some(id)));
+    for file in writer.finish().await.unwrap() {
+        assert_eq!(
+            Some(whole(&table.read(&file).await)),
+            expected.remove(&table.data_file(&file).partition()[0])
+        );
+    }
+    assert!(expected.is_empty());
 }
 
 #[tokio::test]

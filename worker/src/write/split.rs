@@ -1,0 +1,118 @@
+//! Divides rows by partition. CPU work.
+//!
+//! An array costs whatever its size. So where rows go to very many partitions, those that get few of them get them packed.
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use iceberg::spec::Struct;
+use stevedore_common::{Error, Result};
+use stevedore_encode::{Packer, scatter};
+
+use super::column;
+use super::memory::bytes_of;
+use super::partition_values::PartitionValues;
+use super::table_writer::WriteContext;
+
+/// Rows are few if they have less than this for each column.
+pub(super) const FEW_BYTES: usize = 512;
+
+/// Some rows of one partition.
+#[derive(Clone)]
+pub(super) enum Rows {
+    Batch(RecordBatch),
+    Packed(Arc<Vec<u8>>),
+}
+
+impl Rows {
+    pub(super) fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Batch(batch) => bytes_of(batch),
+            Self::Packed(bytes) => bytes.capacity() + size_of::<Self>() + size_of::<Vec<u8>>(),
+        }
+    }
+}
+
+pub(super) struct Splitter {
+    values: PartitionValues,
+    schema: SchemaRef,
+    leaves: usize,
+    pub(super) packer: Arc<Packer>,
+}
+
+impl Splitter {
+    pub(super) fn new(context: &WriteContext) -> Result<Self> {
+        let schema = context.file_layout.schema().clone();
+        Ok(Self {
+            values: PartitionValues::new(&context.schema, &context.spec)?,
+            packer: Arc::new(Packer::new(schema.clone())?),
+            schema,
+            leaves: context.leaves(),
+        })
+    }
+
+    /// The rows of each partition, in their order and in the types that the table stores. Nothing is packed unless more than
+    /// `many` partitions get few.
+    ///
+    /// # Errors
+    /// Bad data, for a value that cannot be stored or has no partition.
+    pub(super) fn split(&self, batches: &[RecordBatch], many: usize) -> Result<Vec<(Struct, Rows)>> {
+        let batches = batches.iter().map(|batch| self.as_stored(batch)).collect::<Result<Vec<_>>>()?;
+        let (partitions, part_of) = self.values.of(&batches)?;
+        if let [partition] = partitions.as_slice() {
+            return Ok(batches.into_iter().map(|batch| (partition.clone(), Rows::Batch(batch))).collect());
+        }
+        let gets_few = self.gets_few(&batches, &part_of, partitions.len());
+        let rows = if gets_few.iter().filter(|few| **few).count() > many {
+            self.pack_few(&batches, &part_of, &gets_few)?
+        } else {
+            scatter(&batches, &part_of, partitions.len())?.into_iter().map(Rows::Batch).collect()
+        };
+        Ok(partitions.into_iter().zip(rows).collect())
+    }
+
+    /// For each partition, as if all rows were equally large.
+    fn gets_few(&self, batches: &[RecordBatch], part_of: &[Vec<u32>], partitions: usize) -> Vec<bool> {
+        let mut rows = vec![0; partitions];
+        part_of.iter().flatten().for_each(|part| rows[*part as usize] += 1);
+        let bytes: usize = batches.iter().map(RecordBatch::get_array_memory_size).sum();
+        let few_rows = FEW_BYTES * self.leaves * rows.iter().sum::<usize>() / bytes.max(1);
+        rows.into_iter().map(|rows| rows < few_rows).collect()
+    }
+
+    fn pack_few(
+        &self,
+        batches: &[RecordBatch],
+        part_of: &[Vec<u32>],
+        gets_few: &[bool],
+    ) -> Result<Vec<Rows>> {
+        let packed = |bytes| Rows::Packed(Arc::new(bytes));
+        let large: Vec<usize> = (0..gets_few.len()).filter(|part| !gets_few[*part]).collect();
+        if large.is_empty() {
+            return Ok(self.packer.deal(batches, part_of, gets_few.len())?.into_iter().map(packed).collect());
+        }
+        // First the large partitions from all others, which are the last part.
+        let mut places = vec![large.len() as u32; gets_few.len()];
+        (0..).zip(&large).for_each(|(place, part)| places[*part] = place);
+        let place_of = |parts: &Vec<u32>| parts.iter().map(|part| places[*part as usize]).collect();
+        let mut scattered =
+            scatter(batches, &part_of.iter().map(place_of).collect::<Vec<_>>(), large.len() + 1)?;
+        let others = scattered.split_off(large.len());
+        let part_of = part_of.iter().flatten().copied().filter(|part| gets_few[*part as usize]).collect();
+        let mut rows: Vec<Rows> =
+            self.packer.deal(&others, &[part_of], gets_few.len())?.into_iter().map(packed).collect();
+        large.into_iter().zip(scattered).for_each(|(part, batch)| rows[part] = Rows::Batch(batch));
+        Ok(rows)
+    }
+
+    fn as_stored(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+        let columns = batch
+            .columns()
+            .iter()
+            .zip(self.schema.fields())
+            .map(|(array, field)| column::as_stored(array, field));
+        RecordBatch::try_new(self.schema.clone(), columns.collect::<Result<_>>()?)
+            .map_err(|e| Error::bad_data(format!("rows do not fit the table: {e}")))
+    }
+}
