@@ -158,8 +158,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     // Where there is a filter, only rows that passed it are stored.
     let target = target.filter(|_| job.filter.is_none());
     let row_by_row = Arc::new(AtomicUsize::new(0));
-    // A row group that would take more is read as it is decoded.
-    let most = job.resources.memory.bytes() / 2;
+    let most = most_held(&job.resources);
     let spec = Arc::clone(&job.spec);
     let pieces = plan.into_iter().map(move |task| {
         let (file, ranges, cpu) = (Arc::clone(&file), ranges.clone(), cpu.clone());
@@ -251,6 +250,20 @@ impl BlockingRanges for InStore {
         let mut bytes = self.runtime.block_on(self.ranges.read(std::slice::from_ref(&range)))?;
         bytes.pop().ok_or_else(|| Error::internal("a range was not read"))
     }
+}
+
+/// A row group that would take more memory is read as it is decoded.
+fn most_held(resources: &WorkerResources) -> u64 {
+    resources.memory.bytes() / 2
+}
+
+/// Whether all row groups of a file would be held and filtered, and no row or page of them refused.
+pub(crate) fn filters_in_memory(file: &ParquetFile, resources: &WorkerResources) -> bool {
+    let largest_page = resources.settings.limits.max_block_bytes as u64;
+    let mut chunks = file.metadata().row_groups().iter().flat_map(|group| group.columns());
+    file.can_filter()
+        && chunks.all(|chunk| chunk.uncompressed_size().unsigned_abs() <= largest_page)
+        && file.plan(None).iter().all(|task| memory_of(file, task) <= most_held(resources))
 }
 
 /// What a row group takes while it is under way: its bytes, and they decoded.

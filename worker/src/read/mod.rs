@@ -49,6 +49,7 @@ pub use columnar::{parquet_columns, parquet_footer};
 pub use open::version_of;
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
 
+pub(crate) use columnar::filters_in_memory;
 pub(crate) use resources::Reservation;
 use resources::{Turn, Waiting, WaitingRoom};
 use shared_names::Shares;

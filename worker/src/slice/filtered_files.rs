@@ -26,7 +26,7 @@ use super::pass_through::copyable;
 use super::{SliceCounters, SliceRunner};
 use crate::query::normalize::natural_batch;
 use crate::query::plain_scan::{PlainScan, ScanFilter};
-use crate::read::{Consumer, FileEvent, FileRead, read_files_for};
+use crate::read::{Consumer, FileEvent, FileRead, WorkerResources, filters_in_memory, read_files_for};
 use crate::write::BatchSink;
 
 /// How the data files of a table are read for the rows of another.
@@ -66,11 +66,11 @@ impl FilteredRead {
     }
 
     /// The task for a file, unless it is left to the query.
-    async fn task(&self, file: &DataFile) -> Result<Option<FileTask>> {
+    async fn task(&self, file: &DataFile, resources: &WorkerResources) -> Result<Option<FileTask>> {
         let Ok(path) = self.store.path_of_uri(file.file_path()) else { return Ok(None) };
         let written = &self.columns[..self.schema.fields().len()];
         let copyable = copyable(&self.scan, file, written, &self.layout).await?;
-        if !copyable.is_some_and(|file| self.can_read(file.footer)) {
+        if !copyable.is_some_and(|file| self.can_read(file.footer, resources)) {
             return Ok(None);
         }
         let version = self.store.head(&path).await?.version;
@@ -85,15 +85,15 @@ impl FilteredRead {
         }))
     }
 
-    /// Whether the columns have their names in a file, by which the decoder finds them, and no row can be rejected.
-    fn can_read(&self, footer: Arc<ParquetMetaData>) -> bool {
+    /// Whether the columns have their names in a file, by which the decoder finds them, and it suits the filter.
+    fn can_read(&self, footer: Arc<ParquetMetaData>, resources: &WorkerResources) -> bool {
         let fields = footer.file_metadata().schema().get_fields();
         let has_name = |column: &Column| {
             let mut fields = fields.iter().map(|field| field.get_basic_info());
             fields.any(|field| field.has_id() && field.id() == column.id && field.name() == column.name)
         };
         self.columns.iter().all(has_name)
-            && ParquetFile::open(footer, &self.spec).is_ok_and(|file| file.can_filter())
+            && ParquetFile::open(footer, &self.spec).is_ok_and(|file| filters_in_memory(&file, resources))
     }
 
     /// The rows of a batch that pass, as rows of the target. CPU work.
@@ -115,7 +115,8 @@ impl SliceRunner {
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
     ) -> Result<Vec<TableFile>> {
-        let tasks: Vec<_> = files.iter().map(|file| read.task(file.entry.data_file())).collect();
+        let tasks: Vec<_> =
+            files.iter().map(|file| read.task(file.entry.data_file(), &self.resources)).collect();
         let tasks: Vec<Option<FileTask>> = futures::stream::iter(tasks)
             .buffered(self.resources.settings.files_ahead.max(1))
             .try_collect()

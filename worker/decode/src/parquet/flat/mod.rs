@@ -1,8 +1,8 @@
 //! Decodes flat columns of the common types and encodings, all rows of them or some.
 //!
-//! Comes in: a column chunk, and which rows are wanted. Goes out: the arrays that the library would give, in batches of their own
-//! size; but text that is stored in a dictionary stays in it. Unlike the library it copies no value of a row that is not wanted, and no plain numbers of which all are. Damage is `None`,
-//! never an error: the library decodes such a row group then and says what is wrong.
+//! Comes in: a column chunk, and which rows are wanted. Goes out: the arrays that the library would give, except that text in a
+//! dictionary stays in it. No value of an unwanted row is copied. Damage is `None`, never an error: the library decodes such a row
+//! group then and says what is wrong.
 
 mod entries;
 mod pages;
