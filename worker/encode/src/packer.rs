@@ -1,7 +1,6 @@
-//! Rows as bytes, one after the other. A few rows take no more than their values so, where a batch has an array for each column.
+//! Rows packed into one buffer. For a few rows this takes much less memory than a batch, which has an array for each column.
 //!
-//! Each row stands behind its length, in Arrow's row format. That format has no maps: they are packed as the lists that they are
-//! laid out as.
+//! Each row is its length, then its values in Arrow's row format. That format has no maps, so they are packed as lists of entries.
 
 use std::sync::Arc;
 

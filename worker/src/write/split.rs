@@ -1,6 +1,6 @@
 //! Divides rows by partition. CPU work.
 //!
-//! An array costs whatever its size. So where rows go to very many partitions, those that get few of them get them packed.
+//! An array has a fixed cost, however few values it holds. So if many partitions get only a few rows each, these rows are packed.
 
 use std::sync::Arc;
 
