@@ -1,15 +1,16 @@
 //! Adding data files to a table, the first time and again on newer metadata.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use iceberg::spec::{ManifestFile, Operation, PrimitiveType, Schema, SchemaRef, TableMetadata, Type};
+use iceberg::spec::{ManifestFile, Operation, PrimitiveType, Schema, TableMetadata, Type};
 use stevedore_common::clock::UnixMillis;
 use stevedore_common::{Error, Result};
 
+use super::added::AddedFiles;
 use super::evolve::Evolution;
 use super::load_record::{Loads, NewRecord};
-use super::manifests::{ParsedFiles, parse_data_files};
 use super::snapshot::{Change, NewSnapshot, Totals};
 use super::{Committer, Prepared, check_writable, failed};
 
@@ -17,7 +18,7 @@ use super::{Committer, Prepared, check_writable, failed};
 #[derive(Debug, Clone)]
 pub struct Append {
     /// The data files as the workers reported them.
-    pub data_files: Vec<String>,
+    pub data_files: Vec<Arc<str>>,
     /// The schema that they were written with.
     pub schema_id: i32,
     /// The partition spec that they were written with.
@@ -52,11 +53,10 @@ impl Committer {
     /// # Errors
     /// Conflict where the files no longer fit the table's columns or partitioning; storage.
     pub async fn append(&self, metadata_location: &str, append: &Append) -> Result<Prepared> {
-        let base = self.prepare_base(metadata_location, append).await?;
+        let (base, files) = self.prepare_base(metadata_location, append).await?;
         let snapshot = NewSnapshot::new(&base.metadata, append.now_ms);
-        let added =
-            self.write_added(&base.metadata, &snapshot, &base.schema, append.spec_id, &base.files).await?;
-        self.finish_append(metadata_location, base, &[append], snapshot, added).await
+        let added = self.write_added(&base.metadata, &snapshot, &files).await?;
+        self.finish_append(metadata_location, base, &[append], snapshot, files.change().clone(), added).await
     }
 
     /// One version with the data files of all, which bring no columns. Those that no longer fit are left out.
@@ -70,16 +70,15 @@ impl Committer {
         let mut refused = Vec::new();
         let mut fitting = Vec::new();
         // Files that were written with the same schema share a manifest.
-        let mut by_schema: BTreeMap<i32, (SchemaRef, ParsedFiles)> = BTreeMap::new();
+        let mut by_schema: BTreeMap<i32, AddedFiles> = BTreeMap::new();
         for (place, append) in appends.iter().enumerate() {
             match fit(&metadata, append).await {
-                Ok((_, schema, files)) => {
+                Ok((_, files)) => {
                     fitting.push(append);
-                    by_schema
-                        .entry(append.schema_id)
-                        .or_insert((schema, ParsedFiles::default()))
-                        .1
-                        .extend(files);
+                    match by_schema.entry(append.schema_id) {
+                        Entry::Occupied(mut alike) => alike.get_mut().extend(files),
+                        Entry::Vacant(first) => _ = first.insert(files),
+                    }
                 }
                 Err(error) => refused.push((place, error)),
             }
@@ -87,13 +86,13 @@ impl Committer {
         let Some(first) = fitting.first() else { return Ok(Together { prepared: None, refused }) };
         let snapshot = NewSnapshot::new(&metadata, first.now_ms);
         let mut added = Vec::new();
-        let mut all = ParsedFiles::default();
-        for (schema, files) in by_schema.into_values() {
-            added.extend(self.write_added(&metadata, &snapshot, &schema, first.spec_id, &files).await?);
-            all.extend(files);
+        let mut change = Change::default();
+        for files in by_schema.values() {
+            added.extend(self.write_added(&metadata, &snapshot, files).await?);
+            change.added_too(files.change());
         }
-        let base = Base { schema: metadata.current_schema().clone(), metadata, totals, files: all };
-        let prepared = self.finish_append(metadata_location, base, &fitting, snapshot, added).await?;
+        let base = Base { metadata, totals };
+        let prepared = self.finish_append(metadata_location, base, &fitting, snapshot, change, added).await?;
         Ok(Together { prepared: Some(prepared), refused })
     }
 
@@ -104,6 +103,7 @@ impl Committer {
         base: Base,
         appends: &[&Append],
         snapshot: NewSnapshot,
+        change: Change,
         added: Vec<ManifestFile>,
     ) -> Result<Prepared> {
         let written = added.iter().map(|manifest| manifest.manifest_path.clone()).collect();
@@ -111,7 +111,6 @@ impl Committer {
         self.merge_beside(&base.metadata, &snapshot, &mut manifests);
         // The newest first, as other engines write them: scans of recent rows find them early.
         let manifests = added.into_iter().chain(manifests).collect();
-        let change = Change::added(&base.files);
         self.finish_snapshot(
             metadata_location,
             base,
@@ -126,12 +125,16 @@ impl Committer {
     }
 
     /// The metadata to build on, and the files as they are in it.
-    pub(super) async fn prepare_base(&self, metadata_location: &str, append: &Append) -> Result<Base> {
+    pub(super) async fn prepare_base(
+        &self,
+        metadata_location: &str,
+        append: &Append,
+    ) -> Result<(Base, AddedFiles)> {
         let current = self.load(metadata_location).await?;
         check_writable(&current)?;
         let totals = self.totals(&current).await?;
-        let (metadata, schema, files) = fit(&current, append).await?;
-        Ok(Base { metadata, totals, schema, files })
+        let (metadata, files) = fit(&current, append).await?;
+        Ok((Base { metadata, totals }, files))
     }
 
     #[allow(clippy::too_many_arguments, reason = "the parts of one snapshot, each used once")]
@@ -172,15 +175,10 @@ impl Committer {
 pub(super) struct Base {
     pub(super) metadata: Arc<TableMetadata>,
     pub(super) totals: Totals,
-    pub(super) schema: SchemaRef,
-    pub(super) files: ParsedFiles,
 }
 
-/// The table with the columns that come with the rows, the schema that these were written with, and their files.
-async fn fit(
-    current: &Arc<TableMetadata>,
-    append: &Append,
-) -> Result<(Arc<TableMetadata>, SchemaRef, ParsedFiles)> {
+/// The table with the columns that come with the rows, and their files.
+async fn fit(current: &Arc<TableMetadata>, append: &Append) -> Result<(Arc<TableMetadata>, AddedFiles)> {
     let base = current
         .schema_by_id(append.schema_id)
         .cloned()
@@ -193,13 +191,8 @@ async fn fit(
     if append.spec_id != metadata.default_partition_spec_id() {
         return Err(Error::conflict("the table's partitioning changed while its rows were written"));
     }
-    let partition_type = metadata
-        .default_partition_spec()
-        .partition_type(&schema)
-        .map_err(|e| failed("binding the partition spec", e))?;
-    let files =
-        parse_data_files(append.data_files.clone(), append.spec_id, partition_type, schema.clone()).await?;
-    Ok((metadata, schema, files))
+    let files = AddedFiles::check(append.data_files.clone(), &metadata, schema, append.spec_id).await?;
+    Ok((metadata, files))
 }
 
 /// Whether files written with one schema can be read with another: every column that both have keeps

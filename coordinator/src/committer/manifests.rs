@@ -5,67 +5,25 @@ use std::sync::Arc;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use iceberg::spec::{
-    DataContentType, DataFile, Manifest, ManifestContentType, ManifestFile, ManifestListWriter,
-    ManifestWriter, ManifestWriterBuilder, PartitionSpec, SchemaRef, SnapshotRef, StructType, TableMetadata,
-    UNASSIGNED_SEQUENCE_NUMBER,
+    Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestWriter, ManifestWriterBuilder,
+    PartitionSpec, Schema, SchemaRef, SnapshotRef, TableMetadata, UNASSIGNED_SEQUENCE_NUMBER,
 };
 use stevedore_common::table_file::{TableFile, has_live_files};
-use stevedore_common::{Error, Result, data_file_json, manifest};
+use stevedore_common::{Error, Result, manifest};
 use uuid::Uuid;
 
 use super::snapshot::NewSnapshot;
 use super::{Committer, failed};
 
-/// A new manifest holds at most so many files, so that planning a scan can read them in parallel.
-pub(super) const FILES_PER_MANIFEST: usize = 2000;
-/// Manifests read or written at a time.
+/// Files times columns. Parsed, their statistics take some 10 MB.
+const STATISTICS_PER_MANIFEST: usize = 20_000;
+/// Manifests read at a time.
 pub(super) const CONCURRENCY: usize = 8;
 
-/// Data files, parsed.
-#[derive(Debug, Default)]
-pub(super) struct ParsedFiles(Vec<DataFile>);
-
-impl ParsedFiles {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(super) fn extend(&mut self, others: Self) {
-        self.0.extend(others.0);
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = &DataFile> {
-        self.0.iter()
-    }
-}
-
-/// Parses what workers reported. Off the core threads: there can be many files, each with hundreds of
-/// column statistics.
-pub(super) async fn parse_data_files(
-    data_files: Vec<String>,
-    spec_id: i32,
-    partition_type: StructType,
-    schema: SchemaRef,
-) -> Result<ParsedFiles> {
-    let parse = move || {
-        let mut seen = std::collections::HashSet::new();
-        let mut parsed = Vec::with_capacity(data_files.len());
-        for json in &data_files {
-            let file = data_file_json::from_json(json, spec_id, &partition_type, &schema)
-                .map_err(|e| e.context("reading a reported data file"))?;
-            if file.content_type() != DataContentType::Data {
-                return Err(Error::internal(format!("{} is reported and holds no rows", file.file_path())));
-            }
-            if !seen.insert(file.file_path().to_owned()) {
-                return Err(Error::internal(format!("data file {} is reported twice", file.file_path())));
-            }
-            parsed.push(file);
-        }
-        Ok(ParsedFiles(parsed))
-    };
-    tokio::task::spawn_blocking(parse)
-        .await
-        .map_err(|e| Error::internal(format!("reading the reported data files: {e}")))?
+/// How many files a new manifest holds at most, so that planning a scan can read manifests in parallel. Fewer where each file
+/// has the statistics of many columns: a manifest is whole in memory while it is written or read.
+pub(super) fn files_per_manifest(schema: &Schema) -> usize {
+    (STATISTICS_PER_MANIFEST / schema.field_id_to_name_map().len().max(1)).clamp(200, 2000)
 }
 
 impl Committer {
@@ -98,33 +56,6 @@ impl Committer {
             deletes.extend(TableFile::live(file, &manifest));
         }
         Ok(deletes)
-    }
-
-    /// Manifests that add the files.
-    pub(super) async fn write_added(
-        &self,
-        metadata: &TableMetadata,
-        snapshot: &NewSnapshot,
-        schema: &SchemaRef,
-        spec_id: i32,
-        files: &ParsedFiles,
-    ) -> Result<Vec<ManifestFile>> {
-        let spec = spec_of(metadata, spec_id)?;
-        // The futures are made before the stream: one that makes them as it goes is not `Send`.
-        let writes: Vec<_> = files
-            .0
-            .chunks(FILES_PER_MANIFEST)
-            .map(|chunk| async move {
-                let mut writer =
-                    self.manifest_writer(metadata, Some(snapshot), schema, spec, ManifestContentType::Data)?;
-                for file in chunk {
-                    // A negative number means: the snapshot's own, inherited.
-                    writer.add_file(file.clone(), -1).map_err(|e| failed("adding a data file", e))?;
-                }
-                write_manifest(writer).await
-            })
-            .collect();
-        stream::iter(writes).buffered(CONCURRENCY).try_collect().await
     }
 
     pub(super) async fn load_manifest(&self, manifest: &ManifestFile) -> Result<Arc<Manifest>> {

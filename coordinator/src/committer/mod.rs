@@ -12,6 +12,7 @@
 //! files mean. Fails with `Conflict` where the written files no longer fit the table (their slices run
 //! again), with retryable `Storage` errors where the warehouse cannot be reached.
 
+mod added;
 mod alter;
 mod append;
 mod create;

@@ -5,7 +5,7 @@ use iceberg::spec::Operation;
 use stevedore_common::Result;
 
 use super::removal::Removal;
-use super::snapshot::{Change, NewSnapshot};
+use super::snapshot::NewSnapshot;
 use super::{Append, Committer, Loads, Prepared};
 
 impl Committer {
@@ -15,14 +15,13 @@ impl Committer {
     /// # Errors
     /// As [`Committer::append`].
     pub async fn overwrite(&self, metadata_location: &str, append: &Append) -> Result<Prepared> {
-        let base = self.prepare_base(metadata_location, append).await?;
+        let (base, files) = self.prepare_base(metadata_location, append).await?;
         let live = self.live_manifests(&base.metadata).await?;
         // No row is taken over.
         let snapshot = NewSnapshot::new(&base.metadata, append.now_ms).keeping_lineage();
         let mut written = Vec::new();
-        let mut change = Change::added(&base.files);
-        let added =
-            self.write_added(&base.metadata, &snapshot, &base.schema, append.spec_id, &base.files).await?;
+        let mut change = files.change().clone();
+        let added = self.write_added(&base.metadata, &snapshot, &files).await?;
         written.extend(added.iter().map(|manifest| manifest.manifest_path.clone()));
         let mut removal = Removal::new(self, &base.metadata, &snapshot, &mut change);
         let mut loaded = self.load_manifests(&live);
@@ -31,7 +30,7 @@ impl Committer {
         }
         let deleted = removal.finish().await?;
         written.extend(deleted.iter().map(|manifest| manifest.manifest_path.clone()));
-        let operation = if base.files.is_empty() { Operation::Delete } else { Operation::Overwrite };
+        let operation = if files.is_empty() { Operation::Delete } else { Operation::Overwrite };
         let manifests = added.into_iter().chain(deleted).collect();
         self.finish_snapshot(
             metadata_location,

@@ -8,7 +8,7 @@ use iceberg::spec::{
 };
 use stevedore_common::{Error, Result};
 
-use super::manifests::{FILES_PER_MANIFEST, spec_of, write_manifest};
+use super::manifests::{files_per_manifest, spec_of, write_manifest};
 use super::snapshot::{Change, NewSnapshot};
 use super::{Committer, failed};
 
@@ -103,7 +103,7 @@ impl<'a> Removal<'a> {
             };
             added.map_err(|e| failed("recording a replaced file", e))?;
         }
-        if open.files < FILES_PER_MANIFEST {
+        if open.files < files_per_manifest(&open.kind.schema) {
             self.open.push(open);
         } else {
             self.written.push(write_manifest(open.writer).await?);

@@ -10,7 +10,7 @@ use stevedore_common::{Error, Result};
 
 use super::manifests::with_content;
 use super::removal::Removal;
-use super::snapshot::{Change, NewSnapshot};
+use super::snapshot::NewSnapshot;
 use super::{Append, Committer, Prepared};
 
 /// Whether the rows of files that take the place of others are those that were there.
@@ -43,22 +43,21 @@ impl Committer {
         base: Option<i64>,
         rows: Rows,
     ) -> Result<Prepared> {
-        let table = self.prepare_base(metadata_location, append).await?;
+        let (table, files) = self.prepare_base(metadata_location, append).await?;
         let metadata = &table.metadata;
         let seen = match base {
             None => 0,
             Some(id) => metadata.snapshot_by_id(id).ok_or_else(moved)?.sequence_number(),
         };
         let snapshot = NewSnapshot::new(metadata, append.now_ms).keeping_lineage();
-        let mut change = Change::added(&table.files);
+        let mut change = files.change().clone();
         let removal = Removal::new(self, metadata, &snapshot, &mut change);
         let (replacing, kept) = self.without(metadata, removed, seen, removal).await?;
-        let mut manifests =
-            self.write_added(metadata, &snapshot, &table.schema, append.spec_id, &table.files).await?;
+        let mut manifests = self.write_added(metadata, &snapshot, &files).await?;
         manifests.extend(replacing);
         let written = locations(&manifests);
         manifests.extend(kept);
-        let operation = match (removed.is_empty(), table.files.is_empty()) {
+        let operation = match (removed.is_empty(), files.is_empty()) {
             _ if rows == Rows::Same => Operation::Replace,
             (true, _) => Operation::Append,
             (false, true) => Operation::Delete,

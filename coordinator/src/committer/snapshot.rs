@@ -12,7 +12,6 @@ use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
 use stevedore_common::row_lineage::ROW_LINEAGE;
 use uuid::Uuid;
 
-use super::manifests::ParsedFiles;
 use super::{Append, COMMIT_ID, Committer, JOB_ID, JOB_IDS};
 
 /// What a table holds.
@@ -48,7 +47,7 @@ impl Totals {
 }
 
 /// What a snapshot adds and removes.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Change {
     added: Totals,
     removed: Totals,
@@ -56,13 +55,15 @@ pub(super) struct Change {
 }
 
 impl Change {
-    pub(super) fn added(files: &ParsedFiles) -> Self {
-        let mut change = Self::default();
-        for file in files.iter() {
-            count(&mut change.added, file);
-            change.partitions.insert(file.partition().clone());
-        }
-        change
+    pub(super) fn added(&mut self, file: &DataFile) {
+        count(&mut self.added, file);
+        self.partitions.insert(file.partition().clone());
+    }
+
+    /// Takes in a change that removes nothing.
+    pub(super) fn added_too(&mut self, other: &Self) {
+        self.added = other.apply(self.added);
+        self.partitions.extend(other.partitions.iter().cloned());
     }
 
     pub(super) fn removed(&mut self, file: &DataFile) {

@@ -44,16 +44,19 @@ impl Warehouse {
     async fn create(&self, partition_by: Vec<PartitionField>) -> Created {
         let mut with_default = column("d", "MAP(VARCHAR, TUPLE(x INT, y VARIANT))");
         with_default.default = Some("NULL".into());
+        let columns = vec![
+            column("id", "BIGINT UNSIGNED"),
+            with_default,
+            column("v", "VECTOR(3)"),
+            column("s", "VARCHAR"),
+        ];
+        self.create_with(columns, partition_by).await
+    }
+
+    async fn create_with(&self, columns: Vec<Column>, partition_by: Vec<PartitionField>) -> Created {
         let new = NewTable {
             location: format!("{}/t", self.folder.path().display()),
-            schema: TableSchema {
-                columns: vec![
-                    column("id", "BIGINT UNSIGNED"),
-                    with_default,
-                    column("v", "VECTOR(3)"),
-                    column("s", "VARCHAR"),
-                ],
-            },
+            schema: TableSchema { columns },
             partition_by,
             properties: HashMap::from([("comment".to_owned(), "hello".to_owned())]),
         };
@@ -111,7 +114,7 @@ fn data_file(metadata: &TableMetadata, name: &str, rows: u64, partition: Option<
 
 fn append(metadata: &TableMetadata, job: &str, files: Vec<String>) -> Append {
     Append {
-        data_files: files,
+        data_files: files.into_iter().map(Into::into).collect(),
         schema_id: metadata.current_schema_id(),
         spec_id: metadata.default_partition_spec_id(),
         job_id: job.to_owned(),
@@ -435,6 +438,38 @@ async fn rows_of_several_jobs_are_one_version_that_names_them() {
     assert_eq!(committer.live_manifests(&read).await.unwrap().len(), 1);
     let nothing = committer.append_together(&prepared.metadata_location, &[misfit]).await.unwrap();
     assert!(nothing.prepared.is_none());
+}
+
+#[tokio::test]
+async fn a_job_whose_files_cannot_be_added_does_not_hold_up_the_others() {
+    let warehouse = Warehouse::new();
+    let created = warehouse.create(vec![]).await;
+    let metadata = &created.metadata;
+    let reported = |name| data_file(metadata, name, 1, None);
+    let appends = [vec![reported("a"), reported("a")], vec![reported("b")], vec!["{}".to_owned()]]
+        .map(|files| append(metadata, "job", files));
+    let together = warehouse.committer.append_together(&created.metadata_location, &appends).await.unwrap();
+    assert_eq!(together.refused.iter().map(|(place, _)| *place).collect::<Vec<_>>(), [0, 2]);
+    assert_eq!(warehouse.planned(&together.prepared.unwrap().metadata_location).await, [file("b", 1)]);
+}
+
+#[tokio::test]
+async fn the_manifests_of_a_wide_table_hold_fewer_files() {
+    for (columns, expected) in [(4, vec![450]), (50, vec![400, 50]), (1000, vec![200, 200, 50])] {
+        let warehouse = Warehouse::new();
+        let committer = &warehouse.committer;
+        let columns = (0..columns).map(|n| column(&format!("c{n}"), "VARCHAR")).collect();
+        let Created { metadata, metadata_location, .. } = warehouse.create_with(columns, vec![]).await;
+        let files = (0..450).map(|n| data_file(&metadata, &n.to_string(), 2, None)).collect();
+        let prepared = committer.append(&metadata_location, &append(&metadata, "job", files)).await.unwrap();
+        assert_eq!(
+            (warehouse.planned(&prepared.metadata_location).await.len(), prepared.rows_total),
+            (450, 900)
+        );
+        let read = committer.load(&prepared.metadata_location).await.unwrap();
+        let manifests = committer.live_manifests(&read).await.unwrap();
+        assert_eq!(manifests.iter().flat_map(|file| file.added_files_count).collect::<Vec<_>>(), expected);
+    }
 }
 
 #[tokio::test]

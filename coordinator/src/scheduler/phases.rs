@@ -111,7 +111,7 @@ pub(super) async fn change_of(
 ) -> Result<(Append, Added)> {
     let DataFiles { written, removed } = jobs::data_files(&*context.replica.local(), job)?;
     let append = Append {
-        data_files: written,
+        data_files: written.into_iter().map(Into::into).collect(),
         schema_id: brought.as_ref().map_or(spec.schema_id, |brought| brought.schema_id),
         spec_id: spec.spec_id,
         job_id: job.id.to_string(),

@@ -1,0 +1,126 @@
+//! The data files that a snapshot adds, from the workers' reports to their manifests.
+//!
+//! They stay JSON until their manifest is written. Parsed, the statistics of a wide table take several times the memory.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use iceberg::spec::{
+    DataContentType, DataFile, ManifestContentType, ManifestFile, SchemaRef, StructType, TableMetadata,
+};
+use stevedore_common::{Error, Result, data_file_json};
+
+use super::manifests::{files_per_manifest, spec_of, write_manifest};
+use super::snapshot::{Change, NewSnapshot};
+use super::{Committer, failed};
+
+/// Manifests written at a time.
+const AT_ONCE: usize = 4;
+
+/// Data files of one schema and partition spec, each of which can be parsed.
+#[derive(Debug)]
+pub(super) struct AddedFiles {
+    layout: Arc<Layout>,
+    json: Vec<Arc<str>>,
+    change: Change,
+}
+
+/// What the files were written with.
+#[derive(Debug)]
+struct Layout {
+    schema: SchemaRef,
+    spec_id: i32,
+    partition_type: StructType,
+}
+
+impl Layout {
+    fn parse(&self, json: &str) -> Result<DataFile> {
+        data_file_json::from_json(json, self.spec_id, &self.partition_type, &self.schema)
+            .map_err(|e| e.context("reading a reported data file"))
+    }
+}
+
+impl AddedFiles {
+    /// Checks and counts what workers reported.
+    pub(super) async fn check(
+        json: Vec<Arc<str>>,
+        metadata: &TableMetadata,
+        schema: SchemaRef,
+        spec_id: i32,
+    ) -> Result<Self> {
+        let partition_type = spec_of(metadata, spec_id)?
+            .partition_type(&schema)
+            .map_err(|e| failed("binding the partition spec", e))?;
+        let layout = Arc::new(Layout { schema, spec_id, partition_type });
+        off_the_runtime(move || {
+            let (mut seen, mut change) = (HashSet::new(), Change::default());
+            for json in &json {
+                let file = layout.parse(json)?;
+                let path = file.file_path();
+                if file.content_type() != DataContentType::Data {
+                    return Err(Error::internal(format!("{path} is reported and holds no rows")));
+                }
+                if !seen.insert(path.to_owned()) {
+                    return Err(Error::internal(format!("data file {path} is reported twice")));
+                }
+                change.added(&file);
+            }
+            Ok(Self { layout, json, change })
+        })
+        .await
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.json.is_empty()
+    }
+
+    /// What they add to the table.
+    pub(super) fn change(&self) -> &Change {
+        &self.change
+    }
+
+    /// Takes in files that were written with the same schema and spec.
+    pub(super) fn extend(&mut self, others: Self) {
+        self.json.extend(others.json);
+        self.change.added_too(&others.change);
+    }
+}
+
+impl Committer {
+    /// Manifests that add the files.
+    pub(super) async fn write_added(
+        &self,
+        metadata: &TableMetadata,
+        snapshot: &NewSnapshot,
+        files: &AddedFiles,
+    ) -> Result<Vec<ManifestFile>> {
+        let (schema, spec) = (&files.layout.schema, spec_of(metadata, files.layout.spec_id)?);
+        let write = |chunk: &[Arc<str>]| {
+            let (chunk, layout) = (chunk.to_vec(), files.layout.clone());
+            async move {
+                let mut writer =
+                    self.manifest_writer(metadata, Some(snapshot), schema, spec, ManifestContentType::Data)?;
+                let filled = off_the_runtime(move || {
+                    for json in &chunk {
+                        // A negative number means: the snapshot's own, inherited.
+                        writer
+                            .add_file(layout.parse(json)?, -1)
+                            .map_err(|e| failed("adding a data file", e))?;
+                    }
+                    Ok(writer)
+                });
+                write_manifest(filled.await?).await
+            }
+        };
+        // The futures are made before the stream: one that makes them as it goes is not `Send`.
+        let writes: Vec<_> = files.json.chunks(files_per_manifest(schema)).map(write).collect();
+        stream::iter(writes).buffered(AT_ONCE).try_collect().await
+    }
+}
+
+async fn off_the_runtime<T: Send + 'static>(parse: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(parse)
+        .await
+        .map_err(|e| Error::internal(format!("reading the reported data files: {e}")))?
+}
