@@ -5,7 +5,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from encoded_rows import COLUMNS, ROWS, SELECT
-from stevedore_server import arrow, error_of, run
+from stevedore_server import Server, arrow, error_of, run
 
 pytestmark = pytest.mark.usefixtures("database")
 
@@ -81,6 +81,16 @@ def test_nan_is_greater_than_the_bounds_of_its_file(connection):
     run(connection, f"CREATE TABLE source AS SELECT value AS id, {number} AS x FROM range(0, {ROWS})")
     run(connection, "CREATE TABLE t AS SELECT id FROM source WHERE x > 5")
     assert arrow(connection, "SELECT id FROM t ORDER BY id")["id"].to_pylist() == [n for n in range(ROWS) if n % 9]
+
+
+def test_the_limit_for_pages_of_loaded_files_does_not_hold_for_a_table(tmp_path):
+    text = "CASE WHEN value = 7 THEN repeat('long', 1000000) ELSE value::VARCHAR END"
+    arguments = ["--max-block-bytes", 1 << 20]
+    with Server(tmp_path / "data", arguments=arguments) as server, server.connect() as connection:
+        run(connection, f"CREATE TABLE source AS SELECT value AS id, {text} AS text FROM range(0, {ROWS})")
+        query = "SELECT * FROM source WHERE id > 5"
+        run(connection, f"CREATE TABLE t AS {query}")
+        assert same_rows(connection, "t", query)
 
 
 def test_a_missing_data_file_is_named(connection, server, database):

@@ -20,6 +20,7 @@ mod operations;
 mod pipeline;
 mod random_kills;
 mod record_level;
+mod remote_warehouse;
 mod shell;
 mod shutdown;
 mod soak;

@@ -128,8 +128,9 @@ async fn values_of_every_type_come_back_from_the_spill() {
     };
     let encoders = encoders(256 << 10);
     let mut writer = Table::writer_with(table.target(0), encoders.clone());
-    for batch in &batches {
-        writer.write(batch.clone()).await.unwrap();
+    // The first rows are spilled packed, the later ones of the same partitions as batches.
+    for batch in [&batches[..3], &half(0)[3..], &half(1)[3..]].concat() {
+        writer.write(batch).await.unwrap();
     }
     assert!(encoders.spill_space.held() > 0);
     let spilled = by_partition(writer.finish().await.unwrap()).await;
