@@ -1,6 +1,7 @@
 //! The data files that a snapshot adds, from the workers' reports to their manifests.
 //!
 //! They stay JSON until their manifest is written. Parsed, the statistics of a wide table take several times the memory.
+//! So each is parsed twice: first to check it, so that a job with a bad report fails alone where several commit together.
 
 use std::collections::HashSet;
 use std::sync::Arc;
