@@ -163,10 +163,17 @@ impl Workers {
         (session, lost)
     }
 
-    /// Notes a sign of life.
-    pub fn heard(&self, id: &WorkerId, session: u64, now_ms: UnixMillis) {
-        if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {
-            worker.last_heard_ms = now_ms;
+    /// Notes a sign of life. False: the session gets no work any more and must end, so that the worker registers again.
+    #[must_use]
+    pub fn heard(&self, info: &WorkerInfo, session: u64, now_ms: UnixMillis) -> bool {
+        match self.inner.lock().workers.get_mut(&info.id) {
+            Some(worker) if worker.session == session => {
+                worker.last_heard_ms = now_ms;
+                true
+            }
+            // Of two processes with one id the older waits until the newer is gone; else they would displace each other in turn.
+            Some(worker) => worker.info.incarnation != info.incarnation,
+            None => false,
         }
     }
 
@@ -358,6 +365,9 @@ impl Workers {
             .filter(|(_, worker)| now_ms.saturating_sub(worker.last_heard_ms) > lease_ms)
             .map(|(id, _)| id.clone())
             .collect();
+        for id in &dead {
+            tracing::warn!(worker = %id, lease_ms, "a worker was not heard for longer than the lease");
+        }
         let lost: Vec<AttemptKey> = dead
             .iter()
             .filter_map(|id| inner.workers.remove(id))
@@ -602,13 +612,25 @@ mod tests {
     }
 
     #[test]
+    fn a_displaced_process_registers_again_only_when_the_newer_one_is_gone() {
+        let workers = Workers::default();
+        let (outbox, _inbox) = mpsc::channel(1);
+        let (older, _) = workers.register(info("a", "x"), outbox.clone(), 0);
+        let (newer, _) = workers.register(info("a", "y"), outbox, 0);
+        assert!(workers.heard(&info("a", "y"), newer, 5));
+        assert!(workers.heard(&info("a", "x"), older, 16));
+        workers.expire(16, 10);
+        assert!(!workers.heard(&info("a", "x"), older, 17));
+    }
+
+    #[test]
     fn an_old_session_says_nothing_anymore() {
         let workers = Workers::default();
         let (outbox, _inbox) = mpsc::channel(1);
         let (old, _) = workers.register(info("a", "x"), outbox.clone(), 0);
         workers.register(info("a", "x"), outbox, 0);
         assert!(workers.statuses()[0].connected);
-        workers.heard(&WorkerId("a".into()), old, 100);
+        assert!(!workers.heard(&info("a", "x"), old, 100));
         let condition = Condition { memory_used: 100, ..Condition::default() };
         workers.found(&WorkerId("a".into()), old, condition);
         let statuses = workers.statuses();

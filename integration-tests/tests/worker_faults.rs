@@ -1,5 +1,5 @@
 //! Workers that are lost while a client's rows are ingested through any coordinator, workers whose reports the
-//! coordinator refuses, and callers that a worker refuses.
+//! coordinator refuses or that it has given up, and callers that a worker refuses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -275,6 +275,23 @@ impl Played {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_speaks_after_its_lease_ran_out_is_made_to_register_again() {
+    let config = ClusterConfig { coordinators: 1, workers: 0, ..ClusterConfig::default() };
+    let cluster = Cluster::start(config).await;
+    let mut worker = Played::register(&cluster).await;
+    assert!(matches!(worker.next().await, coordinator_message::Message::Registered(_)));
+    worker.signs_of_life.abort();
+    while !cluster.leader().await.1.workers.is_empty() {
+        sleep(Duration::from_millis(20)).await;
+    }
+    let message = Some(worker_message::Message::Heartbeat(v1::Heartbeat::default()));
+    worker.outbox.send(v1::WorkerMessage { message }).await.unwrap();
+    // An answer would keep it in a session that gets no work.
+    let answer = timeout(PATIENCE, worker.inbox.message()).await.expect("the session ends");
+    assert_eq!(answer.unwrap(), None);
 }
 
 /// What is done to a report.

@@ -124,7 +124,10 @@ impl WorkerSessions {
                     return;
                 }
             };
-            self.workers.heard(&info.id, session, self.replica.now_ms());
+            if !self.workers.heard(&info, session, self.replica.now_ms()) {
+                tracing::info!(worker = %info.id, "a worker spoke in a session that was given up: it is to register again");
+                return;
+            }
             match message {
                 worker_message::Message::Register(_) => {}
                 worker_message::Message::Heartbeat(heartbeat) => {
