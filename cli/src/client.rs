@@ -22,7 +22,7 @@ use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::v1::job_service_client::JobServiceClient;
 use stevedore_proto::v1::stage_service_client::StageServiceClient;
-use stevedore_status::{dial, error_of_status};
+use stevedore_status::{dial, error_of_status, is_broken};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
@@ -56,7 +56,7 @@ pub struct Rows {
 
 /// Whether the connection broke, and the server has said nothing.
 fn is_lost(status: &Status) -> bool {
-    status.details().is_empty() && matches!(status.code(), Code::Unavailable | Code::Unknown)
+    is_broken(status) || (status.details().is_empty() && status.code() == Code::Unavailable)
 }
 
 fn endpoint(server: &str) -> Result<Endpoint> {

@@ -79,13 +79,25 @@ fn info_of_status(status: &Status) -> Option<ErrorInfo> {
     ErrorInfo::decode(detail.value.as_slice()).ok()
 }
 
+/// Whether a call ended with its connection, without an answer. tonic's code for that depends on the moment at which the
+/// connection broke.
+pub fn is_broken(status: &Status) -> bool {
+    status.details().is_empty()
+        && match status.code() {
+            Code::Unknown | Code::Cancelled => true,
+            Code::Internal => std::error::Error::source(status).is_some(),
+            _ => false,
+        }
+}
+
 /// The error that a status from one of our processes carries; what came from elsewhere becomes an error
-/// of its code.
+/// of its code. A broken connection is an unknown outcome.
 pub fn error_of_status(status: &Status) -> Error {
     if let Some(info) = info_of_status(status) {
         return error_of(&info);
     }
     let kind = match status.code() {
+        _ if is_broken(status) => ErrorKind::OutcomeUnknown,
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => ErrorKind::InvalidInput,
         Code::NotFound => ErrorKind::NotFound,
         Code::AlreadyExists => ErrorKind::AlreadyExists,
@@ -116,6 +128,20 @@ mod tests {
         let back = error_of_status(&status_of(error.clone()));
         assert_eq!(back.to_string(), error.to_string());
         assert_eq!(back.kind(), error.kind());
+    }
+
+    #[test]
+    fn a_broken_connection_is_an_unknown_outcome_whatever_its_code() {
+        let mut reset = Status::internal("h2 protocol error");
+        reset.set_source(std::sync::Arc::new(std::io::Error::other("stream reset")));
+        for status in [Status::cancelled("operation was canceled"), Status::unknown("transport error"), reset]
+        {
+            assert_eq!(error_of_status(&status).kind(), ErrorKind::OutcomeUnknown, "{status}");
+        }
+        let killed = status_of(Error::cancelled("killed"));
+        assert!(!is_broken(&killed));
+        assert_eq!(error_of_status(&killed).kind(), ErrorKind::Cancelled);
+        assert_eq!(error_of_status(&Status::internal("no message of ours")).kind(), ErrorKind::Internal);
     }
 
     #[test]

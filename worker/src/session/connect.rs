@@ -14,7 +14,7 @@ use stevedore_proto::v1::{CoordinatorMessage, Register, WorkerMessage};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Code, Status, Streaming};
 
 use super::{OUTBOX, message_of};
 use stevedore_status::{Dialer, error_of_status};
@@ -118,11 +118,12 @@ async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<Ans
     let first = message_of(ToCoordinator::Register(register.clone()));
     outgoing.send(first).await.map_err(|_| Error::internal("a new session was closed"))?;
     let answer = async {
-        let mut incoming = client
-            .session(ReceiverStream::new(messages))
-            .await
-            .map_err(|e| error_of_status(&e))?
-            .into_inner();
+        let failed = |status: Status| match status.code() {
+            // Kept apart from other broken connections: a refused certificate looks like this.
+            Code::Cancelled if dialer.has_tls() => Error::cancelled(status.message()),
+            _ => error_of_status(&status),
+        };
+        let mut incoming = client.session(ReceiverStream::new(messages)).await.map_err(failed)?.into_inner();
         let first = incoming.message().await.map_err(|e| error_of_status(&e))?;
         Ok::<_, Error>((incoming, first.and_then(|first| first.message)))
     };
