@@ -24,14 +24,15 @@ async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-/// An instance that packs every file into a slice of its own, with files and a table for them.
+/// An instance that packs every file into a slice of its own, with files and a table for them. No compaction comes
+/// between the tests' jobs.
 async fn instance_with_files(count: usize, rows: usize) -> TestInstance {
     let instance = TestInstance::start_with(|config| config.scheduling.slice_bytes = 1).await;
     for file in 0..count {
         files::write(&instance.files().join(format!("in/{file:04}.csv")), files::numbered_csv(file, rows));
     }
     let client = instance.client().await;
-    run(&client, "CREATE TABLE t (file INT, row INT, payload STRING)").await;
+    run(&client, "CREATE TABLE t (file INT, row INT, payload STRING) AUTO_OPTIMIZE = FALSE").await;
     run(
         &client,
         &format!("CREATE STAGE s URL = 'fs://{}/' FILE_FORMAT = (TYPE = CSV)", instance.files().display()),

@@ -106,7 +106,9 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
                     8 AS h FROM range(0, 1000);\r";
         let shown = terminal.answer(wide, "whole with \\x)");
         assert!(shown.contains("(40 of 1,000 rows shown") && shown.contains("cut short: text"), "{shown}");
-        let lines: Vec<&str> = shown.lines().filter(|line| line.starts_with(['│', '┌', '└'])).collect();
+        // The table begins where a spinner, if there was time for one, is erased.
+        let lines = shown.lines().map(|line| line.rsplit("\x1b[2K").next().unwrap());
+        let lines: Vec<&str> = lines.filter(|line| line.starts_with(['│', '┌', '└'])).collect();
         assert_eq!(lines.len(), 43, "{shown}");
         for line in lines {
             assert!(console::measure_text_width(line) <= WIDTH, "{line}");
