@@ -98,6 +98,21 @@ async fn a_listing_knows_raw_prefixes_folders_patterns_and_files() {
 }
 
 #[tokio::test]
+async fn a_large_local_folder_is_listed_whole_and_in_order_around_its_folders() {
+    let dir = tempfile::tempdir().unwrap();
+    let name = |n: usize| if n % 100 == 70 { format!("{n:03}/x") } else { format!("{n:03}") };
+    (0..300).for_each(|n| write(dir.path(), &name(n), &"x".repeat(n)));
+    let store = fs_store(dir.path());
+    let store = store.at(store.root().join(&under(dir.path(), "")).unwrap()).unwrap();
+    let listed =
+        store.list("", ListOptions::default()).map_ok(|file| (file.path, file.version.size as usize));
+    assert_eq!(
+        listed.try_collect::<Vec<_>>().await.unwrap(),
+        (0..300).map(|n| (name(n), n)).collect::<Vec<_>>()
+    );
+}
+
+#[tokio::test]
 async fn local_files_outside_the_allowed_roots_are_refused_also_through_links() {
     let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     write(outside.path(), "secret.csv", "x");

@@ -5,7 +5,8 @@
 //! order of an object store. Files are written under a hidden name, made durable, and renamed.
 //! No system call that may block runs on tokio's core threads.
 
-use std::ffi::OsString;
+mod listing;
+
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::{ErrorKind as IoKind, Write as _};
 use std::ops::Range;
@@ -19,7 +20,6 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use rustix::fs::{Mode, OFlags, open, openat};
-use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::buffers::BufferPool;
@@ -35,7 +35,6 @@ const STREAM_CHUNK: u64 = 1 << 20;
 /// Text is read in pieces of 1 MiB, row groups in larger ones. Shared by all stores, so that what is kept is
 /// bounded.
 static READ_BUFFERS: LazyLock<BufferPool> = LazyLock::new(|| BufferPool::of_sizes(1 << 20, 7, 64 << 20));
-const MAX_DEPTH: usize = 128;
 
 #[derive(Debug, Clone)]
 pub(crate) struct FsBackend {
@@ -208,19 +207,7 @@ impl Backend for FsBackend {
     }
 
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
-        let (sender, receiver) = mpsc::channel(256);
-        let this = self.clone();
-        tokio::task::spawn_blocking(move || {
-            let walk = Walk { backend: &this, prefix: &prefix, out: &sender };
-            if let Err(e) = walk.run() {
-                let _ = sender.blocking_send(Err(e));
-            }
-        });
-        futures::stream::unfold(
-            receiver,
-            |mut receiver| async move { Some((receiver.recv().await?, receiver)) },
-        )
-        .boxed()
+        listing::list(self.clone(), prefix)
     }
 
     async fn head(&self, path: &str) -> Result<FileEntry> {
@@ -294,94 +281,6 @@ impl Backend for FsBackend {
             }
         })
         .await
-    }
-}
-
-/// One listing: depth first, names in the order of an object store (a folder sorts as `name/`).
-struct Walk<'a> {
-    backend: &'a FsBackend,
-    prefix: &'a str,
-    out: &'a mpsc::Sender<Result<FileEntry>>,
-}
-
-impl Walk<'_> {
-    fn run(&self) -> Result<()> {
-        let folder = &self.prefix[..self.prefix.rfind('/').map_or(0, |slash| slash + 1)];
-        let real = match self.backend.resolve(folder.trim_end_matches('/')) {
-            Ok(real) => real,
-            Err(e) if e.kind() == crate::ErrorKind::NotFound => return Ok(()),
-            // The folder above a raw prefix may be the one above an allowed root.
-            Err(e) => return Err(e),
-        };
-        self.folder(&real, folder, &mut vec![real.clone()]).map(|_| ())
-    }
-
-    /// Answers whether to go on.
-    fn folder(&self, real: &Path, name: &str, above: &mut Vec<PathBuf>) -> Result<bool> {
-        let mut children: Vec<(String, PathBuf, Metadata)> = Vec::new();
-        let entries = match std::fs::read_dir(real) {
-            Ok(entries) => entries,
-            Err(e) if matches!(e.kind(), IoKind::NotFound | IoKind::NotADirectory) => return Ok(true),
-            Err(e) => return Err(explain(e, name.trim_end_matches('/'))),
-        };
-        for entry in entries {
-            let entry = entry.map_err(|e| explain(e, name.trim_end_matches('/')))?;
-            let child = entry.file_name().into_string().map_err(|raw: OsString| {
-                Error::not_supported(format!(
-                    "the file name '{}' in '/{name}', which is not UTF-8",
-                    raw.display()
-                ))
-            })?;
-            let path = format!("{name}{child}");
-            let wanted = path.starts_with(self.prefix) || self.prefix.starts_with(&format!("{path}/"));
-            let asked_for = self.prefix.get(name.len()..).is_some_and(|rest| rest.starts_with(UNFINISHED));
-            if (child.starts_with(UNFINISHED) && !asked_for) || !wanted {
-                continue;
-            }
-            // A file lies where its folder does, which is allowed: its path need not be resolved.
-            if let Some(meta) = entry.metadata().ok().filter(Metadata::is_file) {
-                children.push((path, entry.path(), meta));
-                continue;
-            }
-            // Links are followed to where they lead, if that is allowed.
-            let Ok(real) = entry.path().canonicalize() else {
-                tracing::warn!(path = %format!("/{path}"), "a file that vanished or a broken link was left out of a listing");
-                continue;
-            };
-            if !self.backend.allowed(&real) {
-                tracing::warn!(path = %format!("/{path}"), "a link out of the allowed folders was left out of a listing");
-                continue;
-            }
-            let Ok(meta) = std::fs::metadata(&real) else { continue };
-            if meta.is_dir() {
-                children.push((format!("{path}/"), real, meta));
-            } else if meta.is_file() {
-                children.push((path, real, meta));
-            }
-        }
-        children.sort_by(|a, b| a.0.cmp(&b.0));
-        for (path, real, meta) in children {
-            if meta.is_dir() {
-                if above.contains(&real) {
-                    tracing::warn!(path = %format!("/{path}"), "a link to a folder above itself was left out of a listing");
-                    continue;
-                }
-                if above.len() >= MAX_DEPTH {
-                    return Err(Error::exhausted(format!(
-                        "'/{path}' lies more than {MAX_DEPTH} folders deep"
-                    )));
-                }
-                above.push(real.clone());
-                let go_on = self.folder(&real, &path, above)?;
-                above.pop();
-                if !go_on {
-                    return Ok(false);
-                }
-            } else if self.out.blocking_send(Ok(FileEntry { version: version_of(&meta), path })).is_err() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 }
 
