@@ -137,7 +137,10 @@ impl ClaimedFiles {
     ) -> Result<u32> {
         let bytes = record.bytes;
         let mut whole = bytes;
-        if rule.lane_bytes.is_some() && may_be_split(&self.format, self.on_error) {
+        if rule.lane_bytes.is_some()
+            && bytes > rule.split_above_bytes
+            && may_be_split(&self.format, self.on_error)
+        {
             self.each(|_, file| {
                 let cut = if rule.is_cut(bytes, &file) { file.size } else { 0 };
                 whole = whole.saturating_sub(cut);

@@ -12,6 +12,8 @@ use super::*;
 /// Effects are written to the state store when they reach one of these.
 const FLUSH_KEYS: usize = 2_000;
 const FLUSH_BYTES: usize = 4 * 1024 * 1024;
+/// The writes of an entry are merged with the effects so far if they are this part of them at least.
+const MERGED_PART: usize = 4;
 
 impl<M: StateMachine> NodeCore<M> {
     pub(super) fn process_ready(&mut self) -> Result<()> {
@@ -129,9 +131,13 @@ impl<M: StateMachine> NodeCore<M> {
                 .apply(&view, entry.index, &entry.data)
                 .map_err(|e| e.context(format!("applying log entry {}", entry.index)))?
         };
-        for (key, value) in applied.batch.writes {
-            self.effects_bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-            self.effects.writes.insert(key, value);
+        let mut writes = applied.batch.writes;
+        self.effects_bytes +=
+            writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum::<usize>();
+        // Merging goes through all keys of both, inserting looks for the place of each.
+        match writes.len() * MERGED_PART >= self.effects.writes.len() {
+            true => self.effects.writes.append(&mut writes),
+            false => self.effects.writes.extend(writes),
         }
         self.said
             .extend(applied.events.into_iter().map(|event| Event::Applied { index: entry.index, event }));

@@ -6,7 +6,7 @@
 //! always shows exactly one applied index, while nobody waits for anybody.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -29,11 +29,47 @@ struct Versions {
     before: BTreeMap<Bytes, Vec<(u64, Option<Bytes>)>>,
     /// The same by write, oldest first.
     order: VecDeque<(u64, Vec<Bytes>)>,
+    /// The write under way. Mostly no view is open when it ends, and its keys need never be looked up in `before`.
+    writing: Write,
+}
+
+#[derive(Debug, Default)]
+struct Write {
+    index: u64,
+    /// In order, each with its value from before.
+    keys: Vec<(Bytes, Option<Bytes>)>,
 }
 
 impl Versions {
     fn value_at(&self, key: &[u8], version: u64) -> Option<&Option<Bytes>> {
-        self.before.get(key)?.iter().find(|(write, _)| *write > version).map(|(_, value)| value)
+        let earlier = self.before.get(key).into_iter().flatten().find(|(write, _)| *write > version);
+        earlier.map(|(_, value)| value).or_else(|| {
+            let keys = &self.writing.keys;
+            keys.binary_search_by(|(other, _)| other.as_ref().cmp(key)).ok().map(|place| &keys[place].1)
+        })
+    }
+
+    /// The keys from `low` on that have earlier values, as long as they are `within`. Some may come twice.
+    fn keys_from<'a>(
+        &'a self,
+        low: Bound<&[u8]>,
+        within: impl Fn(&&Bytes) -> bool + Copy,
+    ) -> impl Iterator<Item = &'a Bytes> {
+        let range = (low, Bound::Unbounded);
+        let first = self
+            .writing
+            .keys
+            .partition_point(|(key, _)| !RangeBounds::<[u8]>::contains(&range, key.as_ref()));
+        let writing = self.writing.keys[first..].iter().map(|(key, _)| key).take_while(within);
+        self.before.range::<[u8], _>(range).map(|(key, _)| key).take_while(within).chain(writing)
+    }
+
+    /// Keeps the values from before a write.
+    fn keep(&mut self, Write { index, keys }: Write) {
+        self.order.push_back((index, keys.iter().map(|(key, _)| key.clone()).collect()));
+        for (key, value) in keys {
+            self.before.entry(key).or_default().push((index, value));
+        }
     }
 
     /// Drops the earlier values that no view can ask for any more.
@@ -80,6 +116,7 @@ impl Generation {
                 open: BTreeMap::new(),
                 before: BTreeMap::new(),
                 order: VecDeque::new(),
+                writing: Write::default(),
             }),
             retired,
         })
@@ -125,19 +162,15 @@ impl Generation {
         }
         writes.push((values::META.to_vec(), Some(meta.encode()?)));
 
-        let write = meta.applied;
-        {
-            let mut versions = self.versions.lock();
-            let mut keys = Vec::with_capacity(before.len());
-            for (key, value) in before {
-                versions.before.entry(key.clone()).or_default().push((write, value));
-                keys.push(key);
-            }
-            versions.order.push_back((write, keys));
-        }
-        self.begun.store(write, Ordering::SeqCst);
-        self.kv.apply(writes)?;
+        self.versions.lock().writing = Write { index: meta.applied, keys: before };
+        self.begun.store(meta.applied, Ordering::SeqCst);
+        let written = self.kv.apply(writes);
         let mut versions = self.versions.lock();
+        let write = std::mem::take(&mut versions.writing);
+        if written.is_err() || !versions.open.is_empty() {
+            versions.keep(write);
+        }
+        written?;
         versions.published = Arc::new(meta);
         versions.prune();
         Ok(())
@@ -185,10 +218,9 @@ impl Generation {
                     Some(cursor) if cursor >= prefix => Bound::Excluded(cursor),
                     _ => Bound::Included(prefix),
                 };
-                for (key, _) in versions.before.range::<[u8], _>((low, Bound::Unbounded)) {
-                    if !key.starts_with(prefix) || end.as_ref().is_some_and(|end| key > end) {
-                        break;
-                    }
+                let within =
+                    |key: &&Bytes| key.starts_with(prefix) && end.as_ref().is_none_or(|end| *key <= end);
+                for key in versions.keys_from(low, within) {
                     match versions.value_at(key, version) {
                         Some(Some(value)) => drop(pairs.insert(key.clone(), Ok(value.clone()))),
                         Some(None) => drop(pairs.remove(key)),

@@ -114,6 +114,61 @@ fn earlier_values_are_dropped_with_the_last_view_that_needs_them() {
     assert_eq!(store.current().earlier_values(), 0);
 }
 
+/// A store that stands still twice after each batch, before the writer learns that it has it.
+struct Halting(MemoryKeyValue, std::sync::Barrier);
+
+impl KeyValue for Halting {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.0.get(key)
+    }
+
+    fn range(&self, low: Bound<&[u8]>, high: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
+        self.0.range(low, high, limit)
+    }
+
+    fn apply(&self, writes: Writes) -> Result<()> {
+        self.0.apply(writes)?;
+        self.1.wait();
+        self.1.wait();
+        Ok(())
+    }
+
+    fn sync(&self) -> Result<()> {
+        self.0.sync()
+    }
+
+    fn damaged(&self, what: String) -> Error {
+        self.0.damaged(what)
+    }
+}
+
+#[test]
+fn a_view_that_is_opened_during_a_write_shows_the_index_before_it() {
+    let store = Arc::new(Halting(MemoryKeyValue::default(), std::sync::Barrier::new(2)));
+    let generation = Generation::new(store.clone(), meta(0), Arc::default());
+    let shown = |view: &StateView| {
+        (keys(&view.scan(b"k", Some(b"k1"), 9).unwrap()).join(" "), view.get(b"k3").unwrap().is_some())
+    };
+    // What a view shows while the store has the batch and the write has not ended, and the view.
+    let write = |pairs: &[(&str, Option<&str>)], index| {
+        std::thread::scope(|scope| {
+            scope.spawn(|| generation.write(&batch(pairs), meta(index)).unwrap());
+            store.1.wait();
+            let view = generation.view();
+            let during = shown(&view);
+            store.1.wait();
+            (during, view)
+        })
+    };
+    let (during, empty) = write(&[("k1", Some("a")), ("k2", Some("a")), ("k3", Some("a"))], 1);
+    assert_eq!(during, (String::new(), false));
+    let (during, first) =
+        write(&[("k1", None), ("k2", Some("b")), ("k3", None), ("k4", Some("b")), ("l", Some("b"))], 2);
+    assert_eq!(during, ("k2=a k3=a".to_owned(), true));
+    assert_eq!((shown(&empty), shown(&first)), ((String::new(), false), during));
+    assert_eq!(shown(&generation.view()), ("k2=b k4=b".to_owned(), false));
+}
+
 #[test]
 fn large_values_come_back_and_never_become_blobs() {
     let folder = tempfile::tempdir().unwrap();
