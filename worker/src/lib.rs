@@ -22,3 +22,5 @@ pub mod transform;
 mod unload;
 pub mod worker;
 pub mod write;
+
+pub use spare_memory::set_up_allocator;

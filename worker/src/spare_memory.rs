@@ -28,9 +28,9 @@ const KEPT: libc::c_int = 16 << 20;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const SET_BY: [&str; 2] = ["GLIBC_TUNABLES", "MALLOC_MMAP_THRESHOLD_"];
 
-/// Sets the allocator of this process up.
+/// Sets the allocator of this process up; best before it has threads, whose heaps keep the room that they began with.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-pub(crate) fn set_up_allocator() {
+pub fn set_up_allocator() {
     if SET_BY.iter().any(|variable| std::env::var_os(variable).is_some()) {
         return;
     }
@@ -51,7 +51,7 @@ pub(crate) fn set_up_allocator() {
 
 /// Other allocators do without.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub(crate) fn set_up_allocator() {}
+pub fn set_up_allocator() {}
 
 /// Runs until it is dropped.
 pub(crate) async fn give_back(memory: MemoryBudget) -> ! {

@@ -124,6 +124,9 @@ impl Cli {
     /// What the user should read.
     pub fn run(self) -> Result<()> {
         telemetry::install_crypto_provider();
+        if matches!(self.command, Command::Local(_) | Command::Worker(_)) {
+            stevedore_worker::set_up_allocator();
+        }
         let runtime = runtime()?;
         let (service, default) = match &self.command {
             Command::Local(_) => ("stevedore-local", "info"),
