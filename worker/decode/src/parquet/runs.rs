@@ -105,6 +105,12 @@ pub(super) fn read_runs(bytes: &[u8], width: u32, count: usize) -> Option<Vec<u3
     Some(values)
 }
 
+/// Whether all places are within a dictionary of so many entries. Without a branch for each, so that many are compared at once.
+pub(super) fn are_below(places: &[u32], entries: usize) -> bool {
+    let entries = u32::try_from(entries).unwrap_or(u32::MAX);
+    places.iter().fold(true, |all, place| all & (*place < entries))
+}
+
 /// So many values of one bit.
 pub(super) fn read_bits(bytes: &[u8], count: usize) -> Option<BooleanBuffer> {
     let mut bits = BooleanBufferBuilder::new(count);

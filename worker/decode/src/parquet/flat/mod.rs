@@ -23,7 +23,7 @@ use self::entries::Entries;
 use self::pages::DataPage;
 pub(super) use self::pages::{DictionaryPage, FlatPages, prefixed};
 use super::chunks::GroupBytes;
-use super::runs::{read_bits, read_runs};
+use super::runs::{are_below, read_bits, read_runs};
 use crate::spec::DecodeSpec;
 
 /// A page is decoded whole, and a few bytes may claim any number of rows.
@@ -114,12 +114,17 @@ impl FlatReader {
             Encoding::RLE_DICTIONARY | Encoding::PLAIN_DICTIONARY => {
                 let (width, runs) = values.split_first()?;
                 let places = read_runs(runs, (*width).into(), count)?;
-                let entries = u32::try_from(self.dictionary.as_ref()?.len()).ok()?;
-                // Without a branch for each, so that many are compared at once.
-                if places.iter().fold(false, |found, place| found | (*place >= entries)) {
+                let dictionary = self.dictionary.as_ref()?;
+                if !are_below(&places, dictionary.len()) {
                     return None;
                 }
-                (None, Some(UInt32Array::from(places)))
+                match (dictionary, places.first()) {
+                    // Values that never repeat stand in the dictionary as they do in the rows.
+                    (Entries::Array(array), Some(first)) if places.is_sorted_by(|a, b| a + 1 == *b) => {
+                        (Some(Entries::Array(array.slice(*first as usize, count))), None)
+                    }
+                    _ => (None, Some(UInt32Array::from(places))),
+                }
             }
             _ => (Some(Entries::read(&self.ty, encoding, values, count)?), None),
         };

@@ -159,6 +159,14 @@ proptest! {
 }
 
 #[test]
+fn places_that_begin_and_end_as_if_they_counted_up_are_followed() {
+    let column: ArrayRef =
+        Arc::new(Int64Array::from(vec![10, 11, 12, 13, 14, 11, 15, 16, 10, 12, 11, 13, 15, 16, 17, 18]));
+    let file = file_of(&column, (false, Some(9000), 4));
+    assert_eq!(&file.whole(&file.batches(None, 3).unwrap()), &column);
+}
+
+#[test]
 fn a_long_text_that_is_stored_once_makes_short_batches() {
     let text = "x".repeat(DecodeSpec::BATCH_BYTES / 3);
     let column: ArrayRef = Arc::new(StringArray::from(vec![text.as_str(); 8]));

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::facts::{Extremes, Facts};
 use crate::parquet::chunks::GroupBytes;
 use crate::parquet::flat::{DictionaryPage, FlatPages, prefixed};
-use crate::parquet::runs::{Run, count_greatest, each_run, ones_of};
+use crate::parquet::runs::{Run, are_below, count_greatest, each_run, ones_of};
 
 /// The values of a column, as they are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,7 +154,7 @@ impl Column {
 struct Dictionary {
     kind: Kind,
     page: Bytes,
-    /// How often each value is used.
+    /// How often each value is used. Once all are, only those of floats are counted on, for their NaNs.
     uses: Vec<u64>,
 }
 
@@ -182,9 +182,14 @@ impl Dictionary {
     fn use_values(&mut self, places: &[u8], count: usize) -> Option<()> {
         let (width, runs) = places.split_first()?;
         let uses = self.uses.as_mut_slice();
+        let is_known =
+            !matches!(self.kind, Kind::Float | Kind::Double) && uses.len() <= count && !uses.contains(&0);
         each_run(runs, u32::from(*width), count, |run| {
             match run {
                 Run::Same(place, length) => *uses.get_mut(place as usize)? += length as u64,
+                Run::Packed(packed, length) if is_known => {
+                    packed.each(length, |places| are_below(places, uses.len()).then_some(()))?;
+                }
                 Run::Packed(packed, length) => packed.each(length, |places| {
                     for place in places {
                         *uses.get_mut(*place as usize)? += 1;
@@ -273,4 +278,21 @@ fn each_value<'a>(mut bytes: &'a [u8], count: usize, mut take: impl FnMut(&'a [u
         take(prefixed(&mut bytes)?);
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_place_outside_of_the_dictionary_is_refused_also_once_all_entries_were_used() {
+        // Eight places of two bits: 0, 1, 2, and then 0 or 3.
+        let (within, outside) = ([2, 3, 0b0010_0100, 0], [2, 3, 0b0010_0100, 0b1100_0000]);
+        let mut dictionary = Dictionary::read(Kind::Int32, vec![0; 12].into(), 3).unwrap();
+        assert_eq!(
+            [within, within, outside].map(|page| dictionary.use_values(&page, 8)),
+            [Some(()), Some(()), None]
+        );
+    }
 }
