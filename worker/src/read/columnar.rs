@@ -8,6 +8,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
@@ -159,9 +160,14 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let target = target.filter(|_| job.filter.is_none());
     let row_by_row = Arc::new(AtomicUsize::new(0));
     let most = most_held(&job.resources);
-    let spec = Arc::clone(&job.spec);
-    let pieces = plan.into_iter().map(move |task| {
-        let (file, ranges, cpu) = (Arc::clone(&file), ranges.clone(), cpu.clone());
+    let (spec, begun) = (Arc::clone(&job.spec), job.begun);
+    let pieces = (0..).zip(plan).map(move |(place, task)| {
+        // The first row groups of several files start at once. They are written in order, so they had better be made in order.
+        let cpu = match place <= cpu.threads() as u64 {
+            true => cpu.waiting_since(begun + Duration::from_nanos(place)),
+            false => cpu.clone(),
+        };
+        let (file, ranges) = (Arc::clone(&file), ranges.clone());
         let all = memory_of(&file, &task);
         if let Some(filtering) = filtering.clone().filter(|filtering| all <= most && filtering.helps()) {
             return Ok(Piece {

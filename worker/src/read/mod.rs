@@ -32,6 +32,7 @@ use std::iter::{Enumerate, Peekable};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt};
@@ -147,6 +148,8 @@ struct FileJob {
     stored: Option<StoredTarget>,
     filter: Option<Arc<dyn RowFilter>>,
     resources: WorkerResources,
+    /// When it was started, which orders it among other files.
+    begun: Instant,
     turn: Arc<Turn>,
     out: mpsc::Sender<Item>,
     room: WaitingRoom,
@@ -261,6 +264,7 @@ impl Reader {
                 stored: self.consumer.stored_of(place),
                 filter: self.consumer.filter.clone(),
                 resources: self.resources.clone(),
+                begun: Instant::now(),
                 turn: Arc::clone(&turn),
                 out: out.clone(),
                 room: room.clone(),

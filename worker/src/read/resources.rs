@@ -22,6 +22,8 @@ use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 type Job = Box<dyn FnOnce() + Send>;
+/// Jobs in the order of the times since which they count as waiting.
+type Line = VecDeque<(Instant, Job)>;
 
 #[derive(Default)]
 struct Queue {
@@ -32,10 +34,10 @@ struct Queue {
 #[derive(Default)]
 struct Jobs {
     /// Footers go first, so that a file's row groups are queued before the threads run out of work.
-    opening: VecDeque<Job>,
+    opening: Line,
     /// These go before decoding: their rows are still in the CPU's caches, and they free what decoding would take anew.
-    writing: VecDeque<Job>,
-    decoding: VecDeque<Job>,
+    writing: Line,
+    decoding: Line,
     closed: bool,
 }
 
@@ -54,6 +56,8 @@ impl Drop for Closer {
 pub struct CpuPool {
     queue: Arc<Closer>,
     threads: usize,
+    /// See [`CpuPool::waiting_since`].
+    since: Option<Instant>,
 }
 
 impl fmt::Debug for CpuPool {
@@ -78,7 +82,12 @@ impl CpuPool {
                 .spawn(move || work(&queue))
                 .map_err(|e| Error::exhausted(format!("cannot start a thread for decoding: {e}")))?;
         }
-        Ok(Self { queue: closer, threads })
+        Ok(Self { queue: closer, threads, since: None })
+    }
+
+    /// The same threads, for jobs that go before those which came after a time. Only for a few: others wait for all of them.
+    pub(super) fn waiting_since(&self, since: Instant) -> Self {
+        Self { since: Some(since), ..self.clone() }
     }
 
     /// How many jobs run at a time.
@@ -126,7 +135,7 @@ impl CpuPool {
 
     async fn run_in<T: Send + 'static>(
         &self,
-        line: fn(&mut Jobs) -> &mut VecDeque<Job>,
+        line: fn(&mut Jobs) -> &mut Line,
         job: impl FnOnce() -> Result<T> + Send + 'static,
         panicked: fn(&str) -> Error,
     ) -> Result<T> {
@@ -147,7 +156,11 @@ impl CpuPool {
             let _ = answer.send(outcome);
         });
         let queue = &self.queue.0;
-        line(&mut queue.state.lock()).push_back(job);
+        {
+            let mut jobs = queue.state.lock();
+            let (line, since) = (line(&mut jobs), self.since.unwrap_or_else(Instant::now));
+            line.insert(line.partition_point(|(other, _)| *other <= since), (since, job));
+        }
         queue.ready.notify_one();
         result.await.unwrap_or_else(|_| Err(Error::cancelled("the worker is shutting down")))
     }
@@ -164,13 +177,13 @@ fn work(queue: &Queue) {
         let (job, phase) = {
             let mut state = queue.state.lock();
             loop {
-                if let Some(job) = state.opening.pop_front() {
+                if let Some((_, job)) = state.opening.pop_front() {
                     break (job, &decoding);
                 }
-                if let Some(job) = state.writing.pop_front() {
+                if let Some((_, job)) = state.writing.pop_front() {
                     break (job, &writing);
                 }
-                if let Some(job) = state.decoding.pop_front() {
+                if let Some((_, job)) = state.decoding.pop_front() {
                     break (job, &decoding);
                 }
                 if state.closed {
@@ -462,6 +475,31 @@ mod tests {
         assert!(first.await.unwrap().unwrap());
         assert_eq!(pool.run(|| Ok(1)).await.unwrap(), 1);
         assert!(!ran.load(Ordering::SeqCst));
+    }
+
+    #[tokio::test]
+    async fn jobs_that_count_as_waiting_for_longer_go_first() {
+        let (pool, early) = (CpuPool::new(1).unwrap(), Instant::now());
+        let (release, gate) = std::sync::mpsc::channel::<()>();
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let run = |pool: CpuPool, name: &'static str| {
+            let order = Arc::clone(&order);
+            let job = move || {
+                order.lock().push(name);
+                Ok(())
+            };
+            async move { pool.run(job).await }
+        };
+        let ended = tokio::try_join!(
+            biased;
+            pool.run_opening(move || Ok(gate.recv().is_ok())),
+            run(pool.waiting_since(early + std::time::Duration::from_secs(3600)), "later"),
+            run(pool.clone(), "now"),
+            run(pool.waiting_since(early - std::time::Duration::from_millis(1)), "earlier"),
+            async { Ok(release.send(()).is_ok()) },
+        );
+        ended.unwrap();
+        assert_eq!(*order.lock(), ["earlier", "now", "later"]);
     }
 
     #[tokio::test]
