@@ -9,7 +9,7 @@ use bytes::Bytes;
 use stevedore_common::file_format::{Compression, FormatKind};
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::spec::{DecodeSpec, RowError};
-use stevedore_decode::text::{RowNumbering, TextInput, text_decoder};
+use stevedore_decode::text::{RowNumbering, TextInput, decode_joined, text_decoder};
 
 use crate::{knobs, split};
 
@@ -87,6 +87,34 @@ pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: us
     Some(outcome)
 }
 
+/// Where files can be decoded as one text, they give the rows that each gives alone.
+fn check_joined(spec: &Arc<DecodeSpec>, files: [&[u8]; 2]) -> Option<()> {
+    let mut blocks = Vec::new();
+    for file in files {
+        let limits = TextLimits::default();
+        let mut input =
+            TextInput::new(&spec.format, Compression::None, DecompressLimits::default(), limits).ok()?;
+        let mut each = |block| {
+            blocks.push(block);
+            Ok(())
+        };
+        input.finish_with(&Bytes::copy_from_slice(file), &mut each).ok()?;
+    }
+    let blocks: [_; 2] = blocks.try_into().ok()?;
+    let joined = decode_joined(&*text_decoder(Arc::clone(spec)).ok()?, &spec.format, &blocks, usize::MAX)?;
+    let batches = joined.batches.iter().map(|batch| &batch.batch);
+    let (rows, mut first) = (concat_batches(&joined.batches[0].batch.schema(), batches).ok()?, 0);
+    for (file, count) in files.into_iter().zip(joined.rows) {
+        let alone = decode(spec, file, file.len(), 1 << 20)?;
+        assert_eq!(
+            (alone.rows, alone.errors, alone.failure),
+            (Some(rows.slice(first, count as usize)), Vec::new(), None)
+        );
+        first += count as usize;
+    }
+    Some(())
+}
+
 /// One input of the targets for CSV, TSV and NDJSON: whatever the pieces and blocks, the rows are the same.
 pub fn target(kind: FormatKind, input: &[u8]) {
     let (chosen, file) = split(input);
@@ -95,6 +123,7 @@ pub fn target(kind: FormatKind, input: &[u8]) {
     let Ok(format) = knobs::format(&mut u, kind) else { return };
     let Ok(spec) = knobs::text_spec(&mut u, format) else { return };
     let spec = Arc::new(spec);
+    check_joined(&spec, file.split_at(usize::from(block) % (file.len() + 1)).into());
     let Some(whole) = decode(&spec, file, file.len().max(1), 1 << 20) else { return };
     let pieces = decode(&spec, file, usize::from(piece) + 1, usize::from(block) + 1);
     match &whole.failure {

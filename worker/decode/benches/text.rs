@@ -18,7 +18,7 @@ use stevedore_common::types::SqlType;
 use stevedore_decode::blocks::TextBlock;
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
-use stevedore_decode::text::{TextInput, text_decoder};
+use stevedore_decode::text::{TextInput, decode_joined, text_decoder};
 
 const ROWS: u64 = 200_000;
 const COLUMNS: [(&str, &str); 10] = [
@@ -219,5 +219,31 @@ fn bench(c: &mut Criterion) {
     }
 }
 
-criterion_group!(benches, bench);
+/// A group of files of a hundred rows.
+fn small_files(c: &mut Criterion) {
+    const FILES: usize = 32;
+    const FILE_ROWS: usize = 100;
+    let text = csv();
+    let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').take(FILES * FILE_ROWS).collect();
+    let mut files = Vec::new();
+    for file in lines.chunks(FILE_ROWS) {
+        Case::new("", FormatKind::Csv, file.concat()).cut(&mut |block| {
+            files.push(block);
+            Ok(())
+        });
+    }
+    let spec = Arc::new(Case::new("", FormatKind::Csv, Vec::new()).spec());
+    let decoder = text_decoder(Arc::clone(&spec)).unwrap();
+    let mut group = c.benchmark_group("small CSV files");
+    group.throughput(Throughput::BytesDecimal(lines.concat().len() as u64));
+    group.bench_function("one by one", |b| {
+        b.iter(|| files.iter().map(|file| decoder.decode(file.clone()).unwrap()).collect::<Vec<_>>());
+    });
+    group.bench_function("joined", |b| {
+        b.iter(|| decode_joined(&*decoder, &spec.format, &files, usize::MAX).unwrap());
+    });
+    group.finish();
+}
+
+criterion_group!(benches, bench, small_files);
 criterion_main!(benches);

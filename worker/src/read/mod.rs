@@ -15,6 +15,7 @@ mod arrow_ipc;
 mod avro;
 mod columnar;
 mod filtered;
+mod joined;
 mod open;
 mod orc;
 mod pieces;
@@ -47,6 +48,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use columnar::{parquet_columns, parquet_footer};
+pub use joined::{JoinedFiles, Joining};
 pub use open::version_of;
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
 
@@ -99,6 +101,8 @@ pub enum FileEvent {
     Batch(DecodedBatch),
     /// Its next rows, all of them good, as their table stores them. Only where a target was given.
     Stored(Box<StoredGroup>, Held),
+    /// All rows and the end of it and of some files after it, which have no other event. Only where that was asked for.
+    Joined(JoinedFiles),
     /// It was read to its end.
     Finished(FileTotals),
     /// It cannot be read on. Batches that it gave before stand as they are.
@@ -146,6 +150,7 @@ struct FileJob {
     fetched: Option<Bytes>,
     spec: Arc<DecodeSpec>,
     stored: Option<StoredTarget>,
+    joining: Option<Arc<Joining>>,
     filter: Option<Arc<dyn RowFilter>>,
     resources: WorkerResources,
     /// When it was started, which orders it among other files.
@@ -161,6 +166,7 @@ struct FileJob {
 enum Item {
     Batch(DecodedBatch, Arc<Reservation>, Waiting),
     Stored(Box<StoredGroup>, Arc<Reservation>),
+    Joined(JoinedFiles, Reservation),
     Finished(FileTotals),
     Failed(Error),
 }
@@ -262,6 +268,7 @@ impl Reader {
                 fetched: None,
                 spec: Arc::clone(&self.spec),
                 stored: self.consumer.stored_of(place),
+                joining: self.consumer.joining.clone(),
                 filter: self.consumer.filter.clone(),
                 resources: self.resources.clone(),
                 begun: Instant::now(),
@@ -320,12 +327,18 @@ impl Reader {
             let event = match front.items.recv().await {
                 Some(Item::Batch(batch, _held, _waiting)) => FileEvent::Batch(batch),
                 Some(Item::Stored(group, held)) => FileEvent::Stored(group, Held { _memory: held }),
+                Some(Item::Joined(files, _held)) => FileEvent::Joined(files),
                 Some(Item::Finished(totals)) => FileEvent::Finished(totals),
                 Some(Item::Failed(e)) => FileEvent::Failed(e),
                 None => FileEvent::Failed(Error::internal("the task that reads a file ended early")),
             };
-            if matches!(event, FileEvent::Finished(_) | FileEvent::Failed(_)) {
-                (front.files.start, front.started) = (index + 1, false);
+            let ended = match &event {
+                FileEvent::Joined(files) => files.totals.len(),
+                FileEvent::Finished(_) | FileEvent::Failed(_) => 1,
+                FileEvent::Started | FileEvent::Batch(_) | FileEvent::Stored(..) => 0,
+            };
+            if ended > 0 {
+                (front.files.start, front.started) = (index + ended, false);
                 if front.files.is_empty() {
                     self.in_flight.pop_front();
                 }
@@ -365,6 +378,8 @@ pub struct Consumer {
     /// How its table stores rows: some may come as [`FileEvent::Stored`] then. These have passed `filter`, which must be
     /// all that it asks of them.
     pub stored: Option<StoredTarget>,
+    /// Small files may come as [`FileEvent::Joined`]; it must give up none then.
+    pub joining: Option<Arc<Joining>>,
     /// What rows have for the columns that their file lacks, where that differs from file to file.
     pub defaults: Option<FileDefaults>,
     /// Which rows it wants; of Parquet files others are left out where that saves work.
@@ -427,7 +442,10 @@ pub fn read_file(
             std::future::ready(match read.event {
                 FileEvent::Batch(batch) => Some(Ok(batch)),
                 FileEvent::Failed(e) => Some(Err(e)),
-                FileEvent::Started | FileEvent::Stored(..) | FileEvent::Finished(_) => None,
+                FileEvent::Started
+                | FileEvent::Stored(..)
+                | FileEvent::Joined(_)
+                | FileEvent::Finished(_) => None,
             })
         })
         .boxed()

@@ -83,7 +83,7 @@ pub(super) async fn run_pieces(
             totals.rows += match &item {
                 Item::Batch(batch, ..) => (batch.batch.num_rows() + batch.errors.len()) as u64,
                 Item::Stored(group, _) => group.rows,
-                Item::Finished(_) | Item::Failed(_) => 0,
+                Item::Joined(..) | Item::Finished(_) | Item::Failed(_) => 0,
             };
             job.send(item).await?;
         }

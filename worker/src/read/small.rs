@@ -20,7 +20,7 @@ use stevedore_proto::v1::FileTask;
 use super::open::{part_of, version_of};
 use super::pieces::Decoder;
 use super::text::{DECODED_FACTOR, Front, note_of};
-use super::{FileJob, FileTotals, Item, avro, columnar, orc};
+use super::{FileJob, FileTotals, Item, Reservation, avro, columnar, joined, orc};
 
 /// The largest file (as stored) that is small.
 const SMALL_BYTES: u64 = 256 << 10;
@@ -53,9 +53,17 @@ struct Decoded {
 /// Reads the files of a group, in order, to their channel.
 pub(super) async fn read_group(jobs: Vec<FileJob>) {
     let mut jobs = jobs.into_iter();
-    if let Some((held, decoded)) = decode_group(jobs.as_mut_slice()).await {
+    if let Some(Fetched { held, text, room }) = fetch_group(jobs.as_mut_slice()).await {
+        if let Some(decoder) = &text
+            && let Some(files) = joined::decode(jobs.as_slice(), decoder, room).await
+            && let Some(first) = jobs.next()
+        {
+            // A consumer that has gone wants nothing more.
+            let _ = first.send(Item::Joined(files, held)).await;
+            return;
+        }
         let held = Arc::new(held);
-        for decoded in decoded {
+        for decoded in decode_each(jobs.as_slice(), text, room).await {
             let Some(job) = jobs.next() else { return };
             if give(&job, decoded, &held).await.is_err() {
                 // The consumer has gone.
@@ -68,7 +76,7 @@ pub(super) async fn read_group(jobs: Vec<FileJob>) {
     }
 }
 
-async fn give(job: &FileJob, decoded: Decoded, held: &Arc<super::Reservation>) -> Result<()> {
+async fn give(job: &FileJob, decoded: Decoded, held: &Arc<Reservation>) -> Result<()> {
     for batch in decoded.batches {
         if let Err(error) = job.check_names(&batch).await {
             return job.send(Item::Failed(error)).await;
@@ -82,22 +90,37 @@ async fn give(job: &FileJob, decoded: Decoded, held: &Arc<super::Reservation>) -
     .await
 }
 
-/// What the first files of a group gave; the others are to be read by themselves. `None`: all of them.
-async fn decode_group(jobs: &mut [FileJob]) -> Option<(super::Reservation, Vec<Decoded>)> {
+/// A group whose jobs have their bytes, unless reading these failed.
+struct Fetched {
+    held: Reservation,
+    text: Option<Arc<dyn BlockDecoder>>,
+    /// Memory that its text and rows may take.
+    room: usize,
+}
+
+/// `None`: all files are to be read by themselves.
+async fn fetch_group(jobs: &mut [FileJob]) -> Option<Fetched> {
     let first = jobs.first()?;
     let spec = Arc::clone(&first.spec);
-    let text = if spec.format.kind.is_text() { Some(text_decoder(Arc::clone(&spec)).ok()?) } else { None };
+    let text = if spec.format.kind.is_text() { Some(text_decoder(spec).ok()?.into()) } else { None };
     let bytes: u64 = jobs.iter().map(|job| job.task.size).sum();
-    let (decoded_bytes, mut room) = match text {
+    let (decoded_bytes, room) = match text {
         Some(_) => (bytes * DECODED_FACTOR, GROUP_MEMORY),
         None => (bytes * BINARY_FACTOR, (bytes * BINARY_FACTOR) as usize),
     };
     let held = first.resources.memory.reserve(bytes + decoded_bytes, &first.turn).await;
     let files = jobs.iter().map(|job| (job.task.path.clone(), version_of(&job.task))).collect();
-    let (contents, cpu) = (first.store.read_small(files).await, first.resources.cpu.clone());
+    let contents = first.store.read_small(files).await;
     for (job, bytes) in jobs.iter_mut().zip(contents) {
         job.fetched = bytes.ok().filter(|bytes| bytes.len() as u64 == job.task.size);
     }
+    Some(Fetched { held, text, room })
+}
+
+/// What the first files of a group give; the others are to be read by themselves.
+async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut room: usize) -> Vec<Decoded> {
+    let Some(first) = jobs.first() else { return Vec::new() };
+    let spec = Arc::clone(&first.spec);
     let input = |job: &FileJob| {
         let front = text.as_ref().map(|_| Front::new(job)).transpose().ok()?;
         Some((front, job.stored.clone(), job.fetched.clone()?))
@@ -112,8 +135,7 @@ async fn decode_group(jobs: &mut [FileJob]) -> Option<(super::Reservation, Vec<D
         Ok(decoded.collect())
     };
     // A decoder that fails on a file is that file's fault: which one is seen when each is read by itself.
-    let decoded = cpu.run(decode).await.ok()?;
-    Some((held, decoded))
+    first.resources.cpu.run(decode).await.unwrap_or_default()
 }
 
 /// Decodes a whole file of a binary format; `None` where it becomes larger than what is left of `room`, or has a fault. Read

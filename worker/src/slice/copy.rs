@@ -29,7 +29,7 @@ use crate::query::folder_columns::columns_of;
 use crate::query::session::QueryEngine;
 use crate::query::stage_scan::{StageFile, is_positional};
 use crate::read::{
-    Consumer, FileEvent, FileRead, WorkerResources, file_columns, is_fault_of_file, read_files_for,
+    Consumer, FileEvent, FileRead, Joining, WorkerResources, file_columns, is_fault_of_file, read_files_for,
 };
 use crate::storage_access::storage_spec;
 use crate::transform::{Folders, LoadedBatch, Transform, TransformRequest, target_columns};
@@ -276,6 +276,7 @@ impl Input {
 async fn ready_together(reads: &mut Fuse<BoxStream<'static, FileRead>>) -> Option<Vec<FileRead>> {
     let size_of = |read: &FileRead| match &read.event {
         FileEvent::Batch(decoded) => (decoded.batch.num_rows(), decoded.memory_bytes()),
+        FileEvent::Joined(_) => (ROWS_TOGETHER, 0),
         _ => (0, 0),
     };
     let first = reads.next().await?;
@@ -498,7 +499,10 @@ async fn load_rows(
 ) -> Result<(), SliceFailure> {
     let stored = sink.stored_layout().and_then(|layout| Transform::stored_target(&input.transform, layout));
     let defaults = stored.as_ref().and_then(|_| Transform::defaults_of_files(&input.transform, &input.names));
-    let mut ready = input.read(0..states.len(), Consumer { stored, defaults, ..Consumer::default() });
+    let transform = Some(Arc::clone(&input.transform)).filter(|transform| transform.takes_decoded());
+    let joining =
+        transform.map(|transform| Joining::new(move |rows| Some(transform.as_decoded(rows)?.batch)));
+    let mut ready = input.read_all(Consumer { stored, joining, defaults, ..Consumer::default() });
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;
         match event? {
@@ -519,6 +523,19 @@ async fn load_rows(
                 file.rows += rows;
                 sink.write_stored(*group).await?;
                 SliceCounters::add(&counters.rows, rows);
+            }
+            Ready::Other(FileEvent::Joined(files)) => {
+                for batch in files.batches {
+                    sink.write(batch).await?;
+                }
+                for (index, totals) in (index..).zip(files.totals) {
+                    SliceCounters::add(&counters.bytes, totals.bytes);
+                    SliceCounters::add(&counters.rows, totals.rows);
+                    SliceCounters::add(&counters.files_done, 1);
+                    let file = state_of(states, index)?;
+                    file.rows += totals.rows;
+                    file.finished(totals);
+                }
             }
             Ready::Other(FileEvent::Finished(totals)) => {
                 file.finished(totals);

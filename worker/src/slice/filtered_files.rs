@@ -164,7 +164,7 @@ impl SliceRunner {
                     SliceCounters::add(&counters.rows, group.rows);
                     sink.write_stored(*group).await?;
                 }
-                FileEvent::Finished(_) => {}
+                FileEvent::Joined(_) | FileEvent::Finished(_) => {}
                 FileEvent::Failed(error) => {
                     return Err(error.context(format!("reading '{}'", tasks[index].name)));
                 }

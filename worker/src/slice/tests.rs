@@ -261,6 +261,35 @@ async fn continue_drops_bad_rows_and_counts_them_by_file() {
 }
 
 #[tokio::test]
+async fn many_small_files_are_reported_each_though_they_are_decoded_together() {
+    let mut fixture = Fixture::new();
+    fixture.columns.truncate(2);
+    let good = |n: u32| format!("{n},of {n}\n").repeat(1 + n as usize % 3);
+    let text = |n: u32| match n {
+        20 => good(n) + "\\N,no id\n",
+        70 => good(n) + "70,\"open\n",
+        71 => good(n) + "71,x\"\n",
+        _ => good(n),
+    };
+    let files = (0..120).map(|n| fixture.file(n, &format!("{n}.csv"), text(n))).collect();
+    let report = fixture.run(fixture.copy(files, "", ErrorMode::Continue)).await.unwrap();
+    let mut rows: Vec<String> = ((0..120).map(good).collect::<String>() + "71,x\"")
+        .lines()
+        .map(|row| row.replace(',', "|"))
+        .collect();
+    rows.sort();
+    assert_eq!(fixture.rows(), rows);
+    let expected = |n: u32| {
+        let (rows, is_bad) = (u64::from(1 + n % 3), n == 20 || n == 70);
+        (n, rows + u64::from(n == 71), if is_bad { (1, rows + 1) } else { (0, 0) })
+    };
+    let reported =
+        report.files.iter().map(|file| (file.file, file.rows, (file.errors, file.first_error_line)));
+    assert_eq!(reported.collect::<Vec<_>>(), (0..120).map(expected).collect::<Vec<_>>());
+    assert_eq!(report.totals.rows, rows.len() as u64);
+}
+
+#[tokio::test]
 async fn a_select_transforms_the_rows() {
     let fixture = Fixture::new();
     let files = vec![fixture.file(0, "a.csv", "1,one\n2,two\n3,three\n")];

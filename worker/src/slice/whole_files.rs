@@ -90,7 +90,9 @@ pub(super) async fn load(
                 SliceCounters::add(&counters.files_done, 1);
             }
             // Batches are made ready, and no target was given.
-            Ready::Other(FileEvent::Started | FileEvent::Batch(_) | FileEvent::Stored(..)) => {}
+            Ready::Other(
+                FileEvent::Started | FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_),
+            ) => {}
         }
     }
     Ok(())
@@ -132,7 +134,9 @@ pub(super) async fn load_again(
             Ready::Other(FileEvent::Finished(totals)) => file.finished(totals),
             Ready::Other(FileEvent::Failed(error)) => return Err(try_again(&file, error)),
             // Batches are made ready, and no target was given.
-            Ready::Other(FileEvent::Started | FileEvent::Batch(_) | FileEvent::Stored(..)) => {}
+            Ready::Other(
+                FileEvent::Started | FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_),
+            ) => {}
         }
     }
     if rule.is_out(&file) {

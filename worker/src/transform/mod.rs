@@ -194,10 +194,17 @@ impl Transform {
         Some(StoredTarget { layout, columns, defaults, least_rows: LEAST_ROWS })
     }
 
+    /// Whether [`Transform::as_decoded`] takes good rows.
+    pub(crate) fn takes_decoded(&self) -> bool {
+        self.filter.is_none()
+            && self.foreign_types.iter().all(Option::is_none)
+            && self.decoded_columns.as_ref().is_some_and(|columns| columns.iter().all(Option::is_some))
+    }
+
     /// The same as [`Transform::apply`] for rows that are good as they were decoded. Looks at no value.
     pub(crate) fn as_decoded(&self, decoded: &DecodedBatch) -> Option<LoadedBatch> {
         let is_good = decoded.errors.is_empty() && decoded.defaulted.iter().all(Option::is_none);
-        if !is_good || self.filter.is_some() || self.foreign_types.iter().any(Option::is_some) {
+        if !is_good || !self.takes_decoded() {
             return None;
         }
         let columns = self

@@ -5,6 +5,8 @@
 //! row numbers of the file from [`RowNumbering`]. Nothing here waits or does I/O. Bad rows are in the
 //! batches; an error means that the file cannot be read on.
 
+mod joined;
+
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -12,6 +14,7 @@ use bytes::Bytes;
 use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_common::{Error, Result};
 
+pub use self::joined::{JoinedRows, decode_joined};
 use crate::blocks::{BlockCutter, TextBlock};
 use crate::charset::Transcoder;
 use crate::csv::CsvDecoder;

@@ -19,6 +19,7 @@ use super::*;
 use crate::spec::{ColumnSource, OutputColumn};
 
 mod header;
+mod joined;
 mod json;
 mod shapes;
 mod values;

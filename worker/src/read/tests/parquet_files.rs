@@ -157,7 +157,7 @@ async fn at_least(content: Vec<u8>, least: i64, columns: &[&str]) -> Result<(Vec
             }
             FileEvent::Finished(of_file) => total = of_file.rows,
             FileEvent::Failed(error) => return Err(error),
-            FileEvent::Started | FileEvent::Stored(..) => {}
+            FileEvent::Started | FileEvent::Stored(..) | FileEvent::Joined(_) => {}
         }
     }
     assert_eq!(resources.memory.used(), 0);

@@ -1,4 +1,4 @@
-//! Small files of the binary formats, which are read in groups.
+//! Small files, which are read in groups.
 
 use super::*;
 
@@ -53,4 +53,47 @@ async fn one_that_becomes_large_is_read_all_the_same() {
     let seen = read_all(tasks, &store, spec(FormatKind::Parquet), resources(64 << 20)).await;
     let rows: Vec<usize> = seen.iter().map(|file| file.values.len()).collect();
     assert_eq!(rows, [10, 10, 10, 10, 100_000, 10, 10]);
+}
+
+#[tokio::test]
+async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
+    const BAD: usize = 40;
+    let (store, mut tasks) = (Store::in_memory(), Vec::new());
+    for n in 0..100 {
+        let text = numbers(n * 7..n * 7 + 7) + if n == BAD as i64 { "x" } else { "" };
+        tasks.push(match n % 2 {
+            0 => put(&store, n as u32, &format!("{n}.csv"), text.trim_end().to_owned()).await,
+            _ => put(&store, n as u32, &format!("{n}.csv.gz"), gzip(text.as_bytes())).await,
+        });
+    }
+    let consumer =
+        Consumer { joining: Some(Joining::new(|rows| Some(rows.batch.clone()))), ..Consumer::default() };
+    let resources = resources(64 << 20);
+    let mut events = read_files_for(tasks.clone(), store, spec(FormatKind::Csv), resources.clone(), consumer);
+    let (mut rows, mut ends, mut alone) = (Vec::<i64>::new(), Vec::new(), Vec::new());
+    while let Some(FileRead { index, event }) = events.next().await {
+        assert_eq!(index, ends.len());
+        match event {
+            FileEvent::Joined(files) => {
+                let columns = files.batches.iter().map(|batch| batch.column(0).as_primitive::<Int64Type>());
+                rows.extend(columns.flat_map(|column| column.values()));
+                ends.extend(files.totals);
+            }
+            FileEvent::Batch(batch) => rows.extend(values(&batch)),
+            FileEvent::Finished(totals) => {
+                ends.push(totals);
+                alone.push(index);
+            }
+            other => assert!(matches!(other, FileEvent::Started), "{other:?}"),
+        }
+    }
+    assert!(rows.into_iter().eq(0..700));
+    // Groups begin small and double.
+    assert!(alone.iter().copied().eq((0..7).chain(31..63).chain(95..100)), "{alone:?}");
+    let totals = |(n, task): (usize, &FileTask)| {
+        let rows = 7 + u64::from(n == BAD);
+        FileTotals { lines: rows, rows, bytes: task.size, note: String::new() }
+    };
+    assert_eq!(ends, tasks.iter().enumerate().map(totals).collect::<Vec<_>>());
+    assert_eq!(resources.memory.used(), 0);
 }
