@@ -28,7 +28,7 @@ const BEGUN_FILES: usize = 64;
 /// Rows of so many bytes are split together, since each piece costs whatever its size; more where a column of a
 /// partition would get less than a piece.
 const SPLIT_BYTES: u64 = 2 << 20;
-const PIECE_BYTES: u64 = 1 << 10;
+const PIECE_BYTES: u64 = 4 << 10;
 /// Splits that may be under way while the writer takes more rows.
 const SPLITS_AHEAD: usize = 1;
 /// Files that are finished at a time, as long as they have no more than so many columns together.
