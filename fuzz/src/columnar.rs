@@ -103,6 +103,7 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
     let columns = parquet::file_schema(&metadata, &format)?;
     let Ok(spec) = spec(u, format, &columns) else { return Ok(()) };
     let file = Arc::new(ParquetFile::open(Arc::clone(&metadata), &spec)?);
+    check_joined(&file, bytes, &spec);
     let target = as_it_is(&metadata, &spec);
     let mut seen = 0;
     for task in file.plan(None).into_iter().take(50) {
@@ -124,6 +125,18 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
         }
     }
     Ok(())
+}
+
+/// Where a file can be decoded together with itself, it is good by itself, and has as many rows.
+fn check_joined(file: &Arc<ParquetFile>, bytes: &Bytes, spec: &DecodeSpec) {
+    let Some(joined) = parquet::decode_joined(&[bytes.clone(), bytes.clone()], spec, 1 << 24) else { return };
+    let mut rows = 0;
+    for task in file.plan(None) {
+        let fetched = task.byte_ranges.iter().map(|range| slice(bytes, range).unwrap()).collect();
+        let batches = file.decode_row_group(&task, fetched).unwrap();
+        rows += batches.map(|batch| batch.unwrap().batch.num_rows() as u64).sum::<u64>();
+    }
+    assert_eq!(joined.rows, [rows; 2]);
 }
 
 /// A table that stores its columns as a file does: what can be copied is.

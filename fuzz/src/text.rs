@@ -92,15 +92,9 @@ fn check_joined(spec: &Arc<DecodeSpec>, files: [&[u8]; 2]) -> Option<()> {
     let mut blocks = Vec::new();
     for file in files {
         let limits = TextLimits::default();
-        let mut input =
-            TextInput::new(&spec.format, Compression::None, DecompressLimits::default(), limits).ok()?;
-        let mut each = |block| {
-            blocks.push(block);
-            Ok(())
-        };
-        input.finish_with(&Bytes::copy_from_slice(file), &mut each).ok()?;
+        let input = TextInput::new(&spec.format, Compression::None, DecompressLimits::default(), limits);
+        blocks.push(input.ok()?.only_block(&Bytes::copy_from_slice(file))?);
     }
-    let blocks: [_; 2] = blocks.try_into().ok()?;
     let joined = decode_joined(&*text_decoder(Arc::clone(spec)).ok()?, &spec.format, &blocks, usize::MAX)?;
     let batches = joined.batches.iter().map(|batch| &batch.batch);
     let (rows, mut first) = (concat_batches(&joined.batches[0].batch.schema(), batches).ok()?, 0);

@@ -1,5 +1,5 @@
 //! A row group like those of the load benchmark (10 columns, 200,000 rows, zstd): decoded, verified to be
-//! copied, and decoded column by column under a filter. `cargo bench -p stevedore-decode --bench parquet`
+//! copied, and decoded column by column under a filter; and small files of such rows. `cargo bench -p stevedore-decode --bench parquet`
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
@@ -21,7 +21,7 @@ use stevedore_common::file_format::{FileFormat, FormatKind};
 use stevedore_common::types::SqlType;
 use stevedore_decode::parquet::{
     ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, PartBounds, RowFilter,
-    StoredLayout, StoredTarget, read_footer,
+    RowGroupTask, StoredLayout, StoredTarget, decode_joined, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 
@@ -126,16 +126,17 @@ fn rows() -> RecordBatch {
         .unwrap()
 }
 
-fn benches(criterion: &mut Criterion) {
-    let batch = rows();
+fn file_of(batch: &RecordBatch) -> Bytes {
     let properties =
         WriterProperties::builder().set_compression(Compression::ZSTD(Default::default())).build();
     let mut bytes = Vec::new();
     let mut writer = ArrowWriter::try_new(&mut bytes, batch.schema(), Some(properties)).unwrap();
-    writer.write(&batch).unwrap();
+    writer.write(batch).unwrap();
     writer.close().unwrap();
-    let file = Bytes::from(bytes);
-    let Footer::Ready(metadata) = read_footer(file.len() as u64, &file).unwrap() else { return };
+    bytes.into()
+}
+
+fn spec_of(batch: &RecordBatch) -> DecodeSpec {
     let fields = batch.schema();
     let columns = fields.fields().iter().map(|field| OutputColumn {
         name: field.name().clone(),
@@ -144,11 +145,23 @@ fn benches(criterion: &mut Criterion) {
         nullable: true,
         has_default: false,
     });
-    let spec = DecodeSpec::new(FileFormat::defaults(FormatKind::Parquet), columns.collect());
-    let parquet = Arc::new(ParquetFile::open(metadata, &spec).unwrap());
+    DecodeSpec::new(FileFormat::defaults(FormatKind::Parquet), columns.collect())
+}
+
+/// A file, its only row group, and the bytes of that.
+fn open(file: &Bytes, spec: &DecodeSpec) -> (Arc<ParquetFile>, RowGroupTask, Vec<Bytes>) {
+    let Footer::Ready(metadata) = read_footer(file.len() as u64, file).unwrap() else { unreachable!() };
+    let parquet = Arc::new(ParquetFile::open(metadata, spec).unwrap());
     let task = parquet.plan(None).remove(0);
     let fetched: Vec<Bytes> =
         task.byte_ranges.iter().map(|range| file.slice(range.start as usize..range.end as usize)).collect();
+    (parquet, task, fetched)
+}
+
+fn benches(criterion: &mut Criterion) {
+    let batch = rows();
+    let file = file_of(&batch);
+    let (parquet, task, fetched) = open(&file, &spec_of(&batch));
     let schema = ArrowSchemaConverter::new().convert(&batch.schema()).unwrap();
     let layout = Arc::new(StoredLayout::new(&schema, Arc::new(Nothing)));
     let columns = (0..batch.num_columns()).map(Some).collect();
@@ -172,7 +185,7 @@ fn benches(criterion: &mut Criterion) {
             });
         });
     }
-    for (index, field) in fields.fields().iter().enumerate() {
+    for (index, field) in batch.schema().fields().iter().enumerate() {
         group.bench_function(format!("verify {}", field.name()), |bencher| {
             bencher.iter(|| parquet.stored_column(&task, &bytes, &plan, &target, index).unwrap());
         });
@@ -180,5 +193,23 @@ fn benches(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(parquet_benches, benches);
+/// A group of files of a hundred rows.
+fn small_files(criterion: &mut Criterion) {
+    let batch = rows();
+    let files: Vec<Bytes> = (0..32).map(|file| file_of(&batch.slice(100 * file, 100))).collect();
+    let spec = spec_of(&batch);
+    let alone = |file| {
+        let (parquet, task, fetched) = open(file, &spec);
+        parquet.decode_row_group(&task, fetched).unwrap().count()
+    };
+    let mut group = criterion.benchmark_group("small Parquet files");
+    group.throughput(Throughput::Elements(files.len() as u64));
+    group.bench_function("one by one", |bencher| bencher.iter(|| files.iter().map(alone).sum::<usize>()));
+    group.bench_function("joined", |bencher| {
+        bencher.iter(|| decode_joined(&files, &spec, usize::MAX).unwrap())
+    });
+    group.finish();
+}
+
+criterion_group!(parquet_benches, benches, small_files);
 criterion_main!(parquet_benches);

@@ -263,3 +263,12 @@ impl DecodedBatch {
         self.batch.get_array_memory_size() + numbers + defaulted + errors
     }
 }
+
+/// The rows of several files that were decoded together, all of them good.
+#[derive(Debug)]
+pub struct JoinedRows {
+    /// Their lines and row numbers are those of no file.
+    pub batches: Vec<DecodedBatch>,
+    /// How many rows each file has.
+    pub rows: Vec<u64>,
+}

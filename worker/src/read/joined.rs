@@ -1,4 +1,4 @@
-//! A group of small text files as one run of rows, for a consumer that need not know which file a row is of.
+//! A group of small files as one run of rows, for a consumer that need not know which file a row is of.
 //!
 //! Comes in: the jobs of a group, their bytes fetched. Goes out: rows that are all good, and what each file held. Anything else
 //! is left to [`super::small`], which decodes the files one by one.
@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
-use stevedore_common::Error;
+use stevedore_common::file_format::FormatKind;
 use stevedore_decode::blocks::TextBlock;
-use stevedore_decode::spec::DecodedBatch;
-use stevedore_decode::text::{BlockDecoder, JoinedRows, decode_joined};
+use stevedore_decode::parquet;
+use stevedore_decode::spec::{DecodeSpec, DecodedBatch, JoinedRows};
+use stevedore_decode::text::{self, BlockDecoder, TextInput};
 
-use super::text::{DECODED_FACTOR, Front, note_of};
+use super::text::{DECODED_FACTOR, note_of, whole_input};
 use super::{FileJob, FileTotals};
 
 /// Groups of fewer have files that fill batches by themselves.
@@ -52,50 +53,72 @@ pub struct JoinedFiles {
     pub totals: Vec<FileTotals>,
 }
 
-/// All files of a group, whose text and rows may take `room` bytes.
+/// Batches, and what each of their files held.
+type Decoded = (Vec<DecodedBatch>, Vec<FileTotals>);
+
+/// All files of a group, whose text and rows may take `room` bytes. `text` is the decoder of a text format.
 pub(super) async fn decode(
     jobs: &[FileJob],
-    decoder: &Arc<dyn BlockDecoder>,
+    text: Option<&Arc<dyn BlockDecoder>>,
     room: usize,
 ) -> Option<JoinedFiles> {
     let first = jobs.first().filter(|_| jobs.len() >= LEAST_FILES)?;
     let joining =
         first.joining.clone().filter(|joining| joining.failed.load(Ordering::Relaxed) < MOST_FAILED)?;
-    let input = |job: &FileJob| Some((Front::new(job).ok()?, job.fetched.clone()?));
-    let inputs: Vec<_> = jobs.iter().map(input).collect::<Option<_>>()?;
-    let (decoder, spec, as_rows) = (Arc::clone(decoder), Arc::clone(&first.spec), Arc::clone(&joining));
-    let decode = move || {
-        let mut text_room = room / (1 + DECODED_FACTOR as usize);
-        let block = |(front, bytes)| only_block(front, &bytes, &mut text_room);
-        let blocks: Vec<_> = inputs.into_iter().map(block).collect::<Option<_>>()?;
-        let JoinedRows { batches, rows } = decode_joined(decoder.as_ref(), &spec.format, &blocks, room / 2)?;
-        let note = note_of(decoder.as_ref(), blocks.first()?.header.as_ref());
-        let totals = |(block, rows): (&TextBlock, u64)| FileTotals {
-            lines: block.last_line,
-            rows,
-            bytes: block.input_bytes,
-            note: note.clone(),
-        };
-        Some(JoinedFiles {
-            batches: batches.iter().map(&as_rows.as_rows).collect::<Option<_>>()?,
-            totals: blocks.iter().zip(rows).map(totals).collect(),
-        })
+    let files: Vec<Bytes> = jobs.iter().map(|job| job.fetched.clone()).collect::<Option<_>>()?;
+    let spec = Arc::clone(&first.spec);
+    let decode: Box<dyn FnOnce() -> Option<Decoded> + Send> = match spec.format.kind {
+        FormatKind::Parquet => Box::new(move || decode_parquet(&files, &spec, room)),
+        FormatKind::Csv | FormatKind::Tsv | FormatKind::Ndjson => {
+            let inputs = jobs.iter().map(|job| whole_input(job).ok()).collect::<Option<_>>()?;
+            let decoder = Arc::clone(text?);
+            Box::new(move || decode_text(inputs, &files, decoder.as_ref(), &spec, room))
+        }
+        _ => return None,
     };
-    let joined = first.resources.cpu.run(move || Ok(decode())).await.ok().flatten();
+    let consumer = Arc::clone(&joining);
+    let join = move || {
+        let (batches, totals) = decode()?;
+        Some(JoinedFiles { batches: batches.iter().map(&consumer.as_rows).collect::<Option<_>>()?, totals })
+    };
+    let joined = first.resources.cpu.run(move || Ok(join())).await.ok().flatten();
     if joined.is_none() {
         joining.failed.fetch_add(1, Ordering::Relaxed);
     }
     joined
 }
 
-/// The records of a file, if they are one block and fit what is left of `room`.
-fn only_block(mut front: Front, bytes: &Bytes, room: &mut usize) -> Option<TextBlock> {
-    let mut only = None;
-    let mut take = |block| match only.replace(block) {
-        None => Ok(()),
-        Some(_) => Err(Error::cancelled("the file is larger than it looked")),
+fn decode_parquet(files: &[Bytes], spec: &DecodeSpec, room: usize) -> Option<Decoded> {
+    let JoinedRows { batches, rows } = parquet::decode_joined(files, spec, room)?;
+    let totals = |(file, rows): (&Bytes, u64)| FileTotals {
+        lines: rows,
+        rows,
+        bytes: file.len() as u64,
+        note: String::new(),
     };
-    front.finish_with(bytes, &mut take).ok()?;
-    *room = room.checked_sub(only.as_ref()?.bytes.len())?;
-    only
+    Some((batches, files.iter().zip(rows).map(totals).collect()))
+}
+
+fn decode_text(
+    inputs: Vec<TextInput>,
+    files: &[Bytes],
+    decoder: &dyn BlockDecoder,
+    spec: &DecodeSpec,
+    room: usize,
+) -> Option<Decoded> {
+    let (mut blocks, mut text_room) = (Vec::with_capacity(files.len()), room / (1 + DECODED_FACTOR as usize));
+    for (input, file) in inputs.into_iter().zip(files) {
+        let block = input.only_block(file)?;
+        text_room = text_room.checked_sub(block.bytes.len())?;
+        blocks.push(block);
+    }
+    let JoinedRows { batches, rows } = text::decode_joined(decoder, &spec.format, &blocks, room / 2)?;
+    let note = note_of(decoder, blocks.first()?.header.as_ref());
+    let totals = |(block, rows): (&TextBlock, u64)| FileTotals {
+        lines: block.last_line,
+        rows,
+        bytes: block.input_bytes,
+        note: note.clone(),
+    };
+    Some((batches, blocks.iter().zip(rows).map(totals).collect()))
 }

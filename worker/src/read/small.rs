@@ -54,8 +54,7 @@ struct Decoded {
 pub(super) async fn read_group(jobs: Vec<FileJob>) {
     let mut jobs = jobs.into_iter();
     if let Some(Fetched { held, text, room }) = fetch_group(jobs.as_mut_slice()).await {
-        if let Some(decoder) = &text
-            && let Some(files) = joined::decode(jobs.as_slice(), decoder, room).await
+        if let Some(files) = joined::decode(jobs.as_slice(), text.as_ref(), room).await
             && let Some(first) = jobs.next()
         {
             // A consumer that has gone wants nothing more.

@@ -41,24 +41,27 @@ pub(super) enum Front {
     },
 }
 
+fn limits_of(job: &FileJob) -> TextLimits {
+    let settings = &job.resources.settings;
+    TextLimits { block_bytes: settings.block_bytes, max_record_bytes: settings.limits.max_record_bytes }
+}
+
+/// What a file goes through that is read from its first byte to its last.
+pub(super) fn whole_input(job: &FileJob) -> Result<TextInput> {
+    let (format, limits) = (&job.spec.format, &job.resources.settings.limits);
+    TextInput::new(format, format.compression.resolve(&job.task.path), limits.decompress(), limits_of(job))
+}
+
 impl Front {
     pub(super) fn new(job: &FileJob) -> Result<Self> {
         let format = &job.spec.format;
-        let settings = &job.resources.settings;
-        let limits = TextLimits {
-            block_bytes: settings.block_bytes,
-            max_record_bytes: settings.limits.max_record_bytes,
-        };
-        let codec = format.compression.resolve(&job.task.path);
         Ok(match part_of(&job.task) {
-            None => {
-                Self::Whole(Box::new(TextInput::new(format, codec, settings.limits.decompress(), limits)?))
-            }
-            Some(_) if codec != Compression::None => {
+            None => Self::Whole(Box::new(whole_input(job)?)),
+            Some(_) if format.compression.resolve(&job.task.path) != Compression::None => {
                 return Err(Error::internal(format!("'{}' is compressed and was split", job.task.name)));
             }
             Some((start, end)) => Self::Part {
-                cutter: Box::new(BlockCutter::for_range(format, limits, start, end)?),
+                cutter: Box::new(BlockCutter::for_range(format, limits_of(job), start, end)?),
                 at_start: start == 0,
             },
         })

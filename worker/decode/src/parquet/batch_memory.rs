@@ -43,7 +43,7 @@ pub(super) struct BatchMeter {
 }
 
 impl BatchMeter {
-    fn new(rows: usize, leaves: usize) -> Arc<Self> {
+    pub(super) fn new(rows: usize, leaves: usize) -> Arc<Self> {
         let is_full = AtomicBool::new(false);
         let (bytes, held) = (AtomicU64::new(0), AtomicU64::new(0));
         Arc::new(Self { rows: rows as u64, bytes, held, is_full, leaves: leaves.max(1) as u64 })

@@ -27,6 +27,7 @@ mod filter;
 mod flat;
 mod footer;
 mod footer_shape;
+mod joined;
 mod page_headers;
 mod page_index;
 mod reader;
@@ -44,6 +45,7 @@ pub use columns::file_schema;
 pub use file::{ParquetFile, RowGroupTask};
 pub use filter::{PassedRows, PrunedPages, RowFilter, SelectedRows};
 pub use footer::{Footer, TAIL_BYTES, read_footer};
+pub use joined::decode_joined;
 pub use row_group::RowGroupDecoder;
 pub use stored::{
     ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedChunk, EncodedColumn, Extremes, Facts, LEAST_ROWS,

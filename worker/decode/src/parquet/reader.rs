@@ -34,6 +34,13 @@ pub(super) struct Reading<'a> {
     pub(super) index: Option<&'a PageIndex>,
 }
 
+/// A row group and its bytes.
+pub(super) struct Group<'a> {
+    pub(super) metadata: &'a RowGroupMetaData,
+    pub(super) bytes: GroupBytes,
+    pub(super) index: Option<&'a PageIndex>,
+}
+
 impl ParquetFile {
     /// A reader of some columns, in the order of the file, with so many rows in a batch. What they take is told to
     /// the meter.
@@ -44,8 +51,21 @@ impl ParquetFile {
         batch_rows: usize,
         meter: &Arc<BatchMeter>,
     ) -> Result<ParquetRecordBatchReader> {
-        let metadata = self.reader.metadata();
-        let group = metadata.row_groups().get(reading.row_group).ok_or_else(|| gone("row group"))?;
+        let metadata =
+            self.reader.metadata().row_groups().get(reading.row_group).ok_or_else(|| gone("row group"))?;
+        let group = Group { metadata, bytes: reading.bytes.with_quirks(self.quirks), index: reading.index };
+        self.reader_of(&[group], columns, batch_rows, reading.rows.as_ref(), meter)
+    }
+
+    /// The same for row groups that follow each other, of files that are read as this one is.
+    pub(super) fn reader_of(
+        &self,
+        groups: &[Group<'_>],
+        columns: &[usize],
+        batch_rows: usize,
+        rows: Option<&RowSelection>,
+        meter: &Arc<BatchMeter>,
+    ) -> Result<ParquetRecordBatchReader> {
         let (mut fields, mut parquet, mut leaves) = (Vec::new(), Vec::new(), Vec::new());
         let root = self.reader.parquet_schema().root_schema();
         for column in columns {
@@ -55,23 +75,23 @@ impl ParquetFile {
             leaves.extend(self.leaves.get(*column).cloned().ok_or_else(|| gone("column"))?);
         }
         let largest = self.columns.spec.max_block_bytes;
-        let bytes = &reading.bytes.with_quirks(self.quirks);
-        for leaf in &leaves {
-            let chunk = group.columns().get(*leaf).ok_or_else(|| gone("column"))?;
-            match reading.index.and_then(|index| index.of(*leaf)) {
-                Some(pages) => pages.check(chunk, bytes, reading.rows.as_ref(), largest),
-                None => bytes.check_pages(chunk, largest),
+        for Group { metadata, bytes, index } in groups {
+            for leaf in &leaves {
+                let chunk = metadata.columns().get(*leaf).ok_or_else(|| gone("column"))?;
+                match index.and_then(|index| index.of(*leaf)) {
+                    Some(pages) => pages.check(chunk, bytes, rows, largest),
+                    None => bytes.check_pages(chunk, largest),
+                }
+                .map_err(ParquetError::General)?;
             }
-            .map_err(ParquetError::General)?;
         }
         // A schema of these columns alone: one of all would be walked for each column that is read by itself.
         let parquet = Type::group_type_builder(root.name()).with_fields(parquet).build()?;
         let parquet = SchemaDescriptor::new(Arc::new(parquet));
         let levels =
             parquet_to_arrow_field_levels(&parquet, ProjectionMask::all(), Some(&Fields::from(fields)))?;
-        let (index, ends_by_values) = (reading.index, self.quirks.ends_by_values);
-        let group = Group { metadata, group, leaves: &leaves, bytes, index, meter, ends_by_values };
-        ParquetRecordBatchReader::try_new_with_row_groups(&levels, &group, batch_rows, reading.rows.clone())
+        let groups = Groups { file: self, groups, leaves: &leaves, meter };
+        ParquetRecordBatchReader::try_new_with_row_groups(&levels, &groups, batch_rows, rows.cloned())
     }
 }
 
@@ -79,54 +99,64 @@ fn gone(what: &str) -> ParquetError {
     ParquetError::General(format!("the {what} is not in the footer"))
 }
 
-/// Some columns of one row group, for the library.
-struct Group<'a> {
-    metadata: &'a ParquetMetaData,
-    group: &'a RowGroupMetaData,
+/// Some columns of row groups, for the library.
+struct Groups<'a> {
+    file: &'a ParquetFile,
+    groups: &'a [Group<'a>],
     /// Those of the columns, in their order.
     leaves: &'a [usize],
-    bytes: &'a GroupBytes,
-    index: Option<&'a PageIndex>,
     meter: &'a Arc<BatchMeter>,
-    ends_by_values: bool,
 }
 
-impl RowGroups for Group<'_> {
+impl Groups<'_> {
+    fn pages(&self, group: &Group<'_>, leaf: usize) -> Result<CheckedPages> {
+        let chunk = group.metadata.columns().get(leaf).ok_or_else(|| gone("column"))?;
+        let located = group.index.and_then(|index| index.of(leaf));
+        let weight = LeafWeight::new(Arc::clone(self.meter), chunk.column_descr());
+        let rows = rows_in(group.metadata);
+        let mut pages = CheckedPages::new(chunk, &group.bytes, rows, located, weight)?;
+        pages.left = self.file.quirks.ends_by_values.then(|| chunk.num_values());
+        pages.rows_left = (self.groups.len() > 1).then_some(rows as u64);
+        Ok(pages)
+    }
+}
+
+fn rows_in(group: &RowGroupMetaData) -> usize {
+    usize::try_from(group.num_rows()).unwrap_or_default()
+}
+
+impl RowGroups for Groups<'_> {
     fn num_rows(&self) -> usize {
-        usize::try_from(self.group.num_rows()).unwrap_or_default()
+        self.row_groups().map(rows_in).sum()
     }
 
     fn column_chunks(&self, leaf: usize) -> Result<Box<dyn PageIterator>> {
         let leaf = self.leaves.get(leaf).ok_or_else(|| gone("column"))?;
-        let chunk = self.group.columns().get(*leaf).ok_or_else(|| gone("column"))?;
-        let located = self.index.and_then(|index| index.of(*leaf));
-        let weight = LeafWeight::new(Arc::clone(self.meter), chunk.column_descr());
-        let mut pages = CheckedPages::new(chunk, self.bytes, self.num_rows(), located, weight)?;
-        pages.left = self.ends_by_values.then(|| chunk.num_values());
-        Ok(Box::new(OneChunk(Some(pages))))
+        let chunks: Result<Vec<_>> = self.groups.iter().map(|group| self.pages(group, *leaf)).collect();
+        Ok(Box::new(Chunks(chunks?.into_iter())))
     }
 
     fn row_groups(&self) -> Box<dyn Iterator<Item = &RowGroupMetaData> + '_> {
-        Box::new(std::iter::once(self.group))
+        Box::new(self.groups.iter().map(|group| group.metadata))
     }
 
     fn metadata(&self) -> &ParquetMetaData {
-        self.metadata
+        self.file.reader.metadata()
     }
 }
 
-/// The only chunk that there is of a column.
-struct OneChunk(Option<CheckedPages>);
+/// The chunks of a column.
+struct Chunks(std::vec::IntoIter<CheckedPages>);
 
-impl Iterator for OneChunk {
+impl Iterator for Chunks {
     type Item = Result<Box<dyn PageReader>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.take().map(|pages| Ok(Box::new(pages) as Box<dyn PageReader>))
+        self.0.next().map(|pages| Ok(Box::new(pages) as Box<dyn PageReader>))
     }
 }
 
-impl PageIterator for OneChunk {}
+impl PageIterator for Chunks {}
 
 /// The pages of a chunk, each of them checked and weighed.
 struct CheckedPages {
@@ -136,6 +166,8 @@ struct CheckedPages {
     weight: LeafWeight,
     /// Values to come, where the chunk ends with the last one.
     left: Option<i64>,
+    /// Rows to come, where it is one of several chunks: the library would fill up missing ones from the next.
+    rows_left: Option<u64>,
 }
 
 /// Pages that an index led to.
@@ -162,7 +194,7 @@ impl CheckedPages {
             pages: Arc::clone(pages),
             next: 0,
         });
-        Ok(Self { pages, column: chunk.column_descr_ptr(), located, weight, left: None })
+        Ok(Self { pages, column: chunk.column_descr_ptr(), located, weight, left: None, rows_left: None })
     }
 
     /// Whether what follows is none of the pages.
@@ -174,6 +206,19 @@ impl CheckedPages {
         if let Some(left) = &mut self.left {
             *left = left.saturating_sub(i64::try_from(values).unwrap_or(i64::MAX));
         }
+    }
+
+    /// Counts the rows of the next page; `None`: there is no other.
+    fn take_rows(&mut self, page: Option<&Page>) -> Result<()> {
+        let Some(left) = &mut self.rows_left else { return Ok(()) };
+        let rest = match page {
+            Some(page) if page.is_dictionary_page() => Some(*left),
+            Some(page) => rows_of(page, self.column.max_rep_level()).and_then(|rows| left.checked_sub(rows)),
+            None => Some(*left).filter(|left| *left == 0),
+        };
+        *left =
+            rest.ok_or_else(|| ParquetError::General("a column has other rows than its row group".into()))?;
+        Ok(())
     }
 
     /// Whether the page is the one that the index says.
@@ -232,7 +277,9 @@ impl PageReader for CheckedPages {
         if self.is_at_end() {
             return Ok(None);
         }
-        let Some(page) = self.pages.get_next_page()? else { return Ok(None) };
+        let page = self.pages.get_next_page()?;
+        self.take_rows(page.as_ref())?;
+        let Some(page) = page else { return Ok(None) };
         if page.is_data_page() {
             self.take_values(page.num_values() as usize);
         }

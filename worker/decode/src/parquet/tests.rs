@@ -23,6 +23,7 @@ use stevedore_common::types::SqlType;
 
 mod batch_memory;
 mod filter;
+mod joined;
 mod old_writers;
 mod types;
 

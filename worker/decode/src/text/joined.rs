@@ -3,20 +3,26 @@
 //! Blocks of whole records decode alike wherever they stand. What is not known beforehand is whether a file ends with a whole
 //! record: an open quote would go on in the next one. So the rows count only if each file's first one begins on its first line.
 
+use bytes::Bytes;
+use stevedore_common::error::Error;
 use stevedore_common::file_format::{FileFormat, FormatKind};
 
-use super::BlockDecoder;
+use super::{BlockDecoder, TextInput};
 use crate::blocks::TextBlock;
 use crate::csv::header::Header;
-use crate::spec::DecodedBatch;
+use crate::spec::{DecodedBatch, JoinedRows};
 
-/// The rows of several files, all of them good.
-#[derive(Debug)]
-pub struct JoinedRows {
-    /// Their lines and row numbers are those of no file.
-    pub batches: Vec<DecodedBatch>,
-    /// How many rows each file has, at least one.
-    pub rows: Vec<u64>,
+impl TextInput {
+    /// The records of a whole file, if they can be read and are one block.
+    pub fn only_block(mut self, file: &Bytes) -> Option<TextBlock> {
+        let mut only = None;
+        let mut take = |block| match only.replace(block) {
+            None => Ok(()),
+            Some(_) => Err(Error::cancelled("the file has several blocks")),
+        };
+        self.finish_with(file, &mut take).ok()?;
+        only
+    }
 }
 
 /// Decodes files of one block each into `most_bytes` of memory, about. `None`: they have to be decoded one by one, which also

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_common::{Error, Result};
 
-pub use self::joined::{JoinedRows, decode_joined};
+pub use self::joined::decode_joined;
 use crate::blocks::{BlockCutter, TextBlock};
 use crate::charset::Transcoder;
 use crate::csv::CsvDecoder;

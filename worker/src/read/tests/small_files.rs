@@ -55,21 +55,16 @@ async fn one_that_becomes_large_is_read_all_the_same() {
     assert_eq!(rows, [10, 10, 10, 10, 100_000, 10, 10]);
 }
 
-#[tokio::test]
-async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
-    const BAD: usize = 40;
-    let (store, mut tasks) = (Store::in_memory(), Vec::new());
-    for n in 0..100 {
-        let text = numbers(n * 7..n * 7 + 7) + if n == BAD as i64 { "x" } else { "" };
-        tasks.push(match n % 2 {
-            0 => put(&store, n as u32, &format!("{n}.csv"), text.trim_end().to_owned()).await,
-            _ => put(&store, n as u32, &format!("{n}.csv.gz"), gzip(text.as_bytes())).await,
-        });
-    }
+/// The values of the first column, what each file held, and the files that were not joined.
+async fn read_joining(
+    tasks: &[FileTask],
+    store: Store,
+    kind: FormatKind,
+) -> (Vec<i64>, Vec<FileTotals>, Vec<usize>) {
     let consumer =
         Consumer { joining: Some(Joining::new(|rows| Some(rows.batch.clone()))), ..Consumer::default() };
     let resources = resources(64 << 20);
-    let mut events = read_files_for(tasks.clone(), store, spec(FormatKind::Csv), resources.clone(), consumer);
+    let mut events = read_files_for(tasks.to_vec(), store, spec(kind), resources.clone(), consumer);
     let (mut rows, mut ends, mut alone) = (Vec::<i64>::new(), Vec::new(), Vec::new());
     while let Some(FileRead { index, event }) = events.next().await {
         assert_eq!(index, ends.len());
@@ -87,6 +82,42 @@ async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
             other => assert!(matches!(other, FileEvent::Started), "{other:?}"),
         }
     }
+    assert_eq!(resources.memory.used(), 0);
+    (rows, ends, alone)
+}
+
+#[tokio::test]
+async fn parquet_comes_joined_but_for_the_group_of_a_file_that_fills_batches() {
+    let rows_of = |n: u32| if n == 40 { 9000 } else { u64::from(n % 9) };
+    let (store, mut tasks) = (Store::in_memory(), Vec::new());
+    for n in 0..95 {
+        let rows = rows_of(n) as usize;
+        tasks.push(put(&store, n, &format!("{n}.parquet"), parquet_file(rows as i64, rows / 2 + 1)).await);
+    }
+    let (rows, ends, alone) = read_joining(&tasks, store, FormatKind::Parquet).await;
+    assert!(rows.into_iter().eq((0..95).flat_map(|n| 0..rows_of(n) as i64)));
+    assert!(alone.iter().copied().eq((0..7).chain(31..63)), "{alone:?}");
+    let totals = |(n, task): (u32, &FileTask)| FileTotals {
+        lines: rows_of(n),
+        rows: rows_of(n),
+        bytes: task.size,
+        note: String::new(),
+    };
+    assert_eq!(ends, (0..).zip(&tasks).map(totals).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
+    const BAD: usize = 40;
+    let (store, mut tasks) = (Store::in_memory(), Vec::new());
+    for n in 0..100 {
+        let text = numbers(n * 7..n * 7 + 7) + if n == BAD as i64 { "x" } else { "" };
+        tasks.push(match n % 2 {
+            0 => put(&store, n as u32, &format!("{n}.csv"), text.trim_end().to_owned()).await,
+            _ => put(&store, n as u32, &format!("{n}.csv.gz"), gzip(text.as_bytes())).await,
+        });
+    }
+    let (rows, ends, alone) = read_joining(&tasks, store, FormatKind::Csv).await;
     assert!(rows.into_iter().eq(0..700));
     // Groups begin small and double.
     assert!(alone.iter().copied().eq((0..7).chain(31..63).chain(95..100)), "{alone:?}");
@@ -95,5 +126,4 @@ async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
         FileTotals { lines: rows, rows, bytes: task.size, note: String::new() }
     };
     assert_eq!(ends, tasks.iter().enumerate().map(totals).collect::<Vec<_>>());
-    assert_eq!(resources.memory.used(), 0);
 }

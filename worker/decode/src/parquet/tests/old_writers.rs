@@ -11,7 +11,7 @@ use ::parquet::file::properties::{EnabledStatistics, WriterPropertiesBuilder};
 use super::*;
 use crate::parquet::page_headers::{PageHeader, PageKind};
 
-fn write_as(batch: &RecordBatch, properties: WriterPropertiesBuilder) -> Bytes {
+pub(super) fn write_as(batch: &RecordBatch, properties: WriterPropertiesBuilder) -> Bytes {
     let mut bytes = Vec::new();
     let mut writer = ArrowWriter::try_new(&mut bytes, batch.schema(), Some(properties.build())).unwrap();
     writer.write(batch).unwrap();
@@ -20,7 +20,7 @@ fn write_as(batch: &RecordBatch, properties: WriterPropertiesBuilder) -> Bytes {
 }
 
 /// The first part of a file, with another footer.
-fn with_metadata(file: &[u8], metadata: &ParquetMetaData) -> Bytes {
+pub(super) fn with_metadata(file: &[u8], metadata: &ParquetMetaData) -> Bytes {
     let mut out = file.to_vec();
     let mut footer = Vec::new();
     ParquetMetaDataWriter::new(&mut footer, metadata).finish().unwrap();
@@ -29,7 +29,7 @@ fn with_metadata(file: &[u8], metadata: &ParquetMetaData) -> Bytes {
 }
 
 /// Where the footer of a file begins.
-fn footer_start(file: &[u8]) -> usize {
+pub(super) fn footer_start(file: &[u8]) -> usize {
     let end = file.len() - 8;
     end - u32::from_le_bytes(file[end..end + 4].try_into().unwrap()) as usize
 }

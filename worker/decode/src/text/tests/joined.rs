@@ -6,20 +6,10 @@ use super::*;
 fn together(spec: &DecodeSpec, files: &[impl AsRef<[u8]>]) -> Option<Vec<Vec<String>>> {
     let mut blocks = Vec::new();
     for file in files {
-        let mut input = TextInput::new(
-            &spec.format,
-            Compression::None,
-            DecompressLimits::default(),
-            TextLimits::default(),
-        )
-        .unwrap();
-        let mut each = |block| {
-            blocks.push(block);
-            Ok(())
-        };
-        input.finish_with(&Bytes::copy_from_slice(file.as_ref()), &mut each).unwrap();
+        let (decompress, text) = (DecompressLimits::default(), TextLimits::default());
+        let input = TextInput::new(&spec.format, Compression::None, decompress, text).unwrap();
+        blocks.push(input.only_block(&Bytes::copy_from_slice(file.as_ref())).unwrap());
     }
-    assert_eq!(blocks.len(), files.len());
     let decoder = text_decoder(Arc::new(spec.clone())).unwrap();
     let joined = decode_joined(&*decoder, &spec.format, &blocks, usize::MAX)?;
     let mut rows = joined.batches.iter().flat_map(|batch| rows_of(&batch.batch, &batch.defaulted));
