@@ -11,8 +11,8 @@
 //!
 //! Files that are not cut make lanes where that is allowed: slices so large that their data files are of a good size.
 //! One that several workers could work at is read by all of them (see `worker/src/slice/lane.rs`), so it needs no
-//! slice for each. A single worker reads the files of a slice on all its cores; but one slice has one writer, which does
-//! not keep many cores busy, so it gets no fewer slices than the slots that count for the table.
+//! slice for each. A single worker reads the files of a slice on all its cores; but a slice encodes each column on one
+//! core, so it gets no fewer slices than the slots that count for the load.
 
 use std::convert::Infallible;
 
