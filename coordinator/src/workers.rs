@@ -27,16 +27,14 @@ pub struct Fleet {
 
 impl Fleet {
     /// What counts for a table. Each slice writes a file for each partition, so a partitioned table gets fewer slices, each of
-    /// which works on several cores. So does a single worker where the load `copies_columns`: those are made on all cores, and two
-    /// slices would each take their own samples. A slice of other rows encodes each column on one core, and one may be most of the work.
+    /// which works on several cores.
     #[must_use]
-    pub fn for_table(self, table: &TableMetadata, copies_columns: bool) -> Self {
-        let slots_a_slice = match (table.default_partition_spec().is_unpartitioned(), self.workers) {
-            (false, _) => 4,
-            (true, 1) if copies_columns => 2,
-            (true, _) => return self,
-        };
-        Self { slots: (self.slots / slots_a_slice).max(self.workers), ..self }
+    pub fn for_table(self, table: &TableMetadata) -> Self {
+        const SLOTS_A_PARTITIONED_SLICE: u32 = 4;
+        if table.default_partition_spec().is_unpartitioned() {
+            return self;
+        }
+        Self { slots: (self.slots / SLOTS_A_PARTITIONED_SLICE).max(self.workers), ..self }
     }
 }
 
@@ -483,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_get_several_slots_where_a_table_has_partitions_or_a_single_worker_copies_columns() {
+    fn a_partitioned_table_gets_a_slice_for_four_slots_and_one_for_each_worker() {
         use iceberg::spec::{
             FormatVersion, NestedField, PrimitiveType, Schema, SortOrder, TableMetadataBuilder, Transform,
             UnboundPartitionSpec,
@@ -498,14 +496,10 @@ mod tests {
         };
         let by_day = UnboundPartitionSpec::builder().add_partition_field(1, "day", Transform::Identity);
         let (plain, by_day) = (table(UnboundPartitionSpec::default()), table(by_day.unwrap().build()));
-        let cases = [(0, 0, 0, 0), (1, 1, 1, 1), (1, 2, 1, 1), (1, 32, 16, 8), (3, 6, 6, 3)];
-        for (workers, slots, copied, partitioned) in cases {
+        for (workers, slots, partitioned) in [(0, 0, 0), (1, 2, 1), (1, 32, 8), (3, 6, 3)] {
             let fleet = Fleet { workers, slots };
-            assert_eq!(fleet.for_table(&plain, false), fleet);
-            assert_eq!(fleet.for_table(&plain, true), Fleet { workers, slots: copied });
-            for copies_columns in [false, true] {
-                assert_eq!(fleet.for_table(&by_day, copies_columns), Fleet { workers, slots: partitioned });
-            }
+            assert_eq!(fleet.for_table(&plain), fleet);
+            assert_eq!(fleet.for_table(&by_day), Fleet { workers, slots: partitioned });
         }
     }
 

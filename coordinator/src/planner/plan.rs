@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_common::file_format::FileFormat;
 use stevedore_common::ids::{JobId, StreamId, TableId};
 use stevedore_common::storage::Store;
 use stevedore_common::{Error, Result};
@@ -51,13 +51,6 @@ pub struct CopyPlan {
     /// `field_ids` or not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evolution: Option<EvolutionPlan>,
-}
-
-impl CopyPlan {
-    /// Whether row groups of its files may go into a table column by column.
-    pub fn copies_columns(&self) -> bool {
-        self.format.kind == FormatKind::Parquet && self.transform.is_none()
-    }
 }
 
 /// How the columns are found that a load brings. Files that say their columns are all looked at.

@@ -41,7 +41,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: Fleet) -> Result<()> {
             }
             let fleet = match claimed.is_empty() {
                 true => fleet,
-                false => fleet.for_table(&*columns::metadata_of(context, job).await?, plan.copies_columns()),
+                false => fleet.for_table(&*columns::metadata_of(context, job).await?),
             };
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }

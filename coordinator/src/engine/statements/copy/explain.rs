@@ -174,7 +174,7 @@ impl Engine {
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
         let metadata = self.committer.head(&bound.table.metadata_location).await;
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
-        self.files_section(&mut report, &found, &group, &metadata, bound.plan.copies_columns()).await;
+        self.files_section(&mut report, &found, &group, &metadata).await;
         self.columns_section(&mut report, &bound, copy, schema, &columns, &found.first).await;
         report.finish()
     }
@@ -229,7 +229,6 @@ impl Engine {
         found: &Found,
         group: &WorkerGroup,
         table: &TableMetadata,
-        copies_columns: bool,
     ) {
         let (files, bytes) = found.counts.get("new").copied().unwrap_or_default();
         report.fact("files", Some(files), Some("to load".to_owned()));
@@ -241,8 +240,7 @@ impl Engine {
                 (0, 0)
             }
         };
-        let fleet = Fleet { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots };
-        let fleet = fleet.for_table(table, copies_columns);
+        let fleet = Fleet { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots }.for_table(table);
         let slices = pack(&found.packed, pack_rule(&self.scheduling, fleet)).len();
         report.fact("slices", Some(slices as u64), Some("units of work that a worker takes".to_owned()));
         let of_group = if group.is_default() { String::new() } else { format!(", warehouse {group}") };
