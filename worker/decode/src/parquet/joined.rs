@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use ::parquet::file::metadata::ParquetMetaData;
+use arrow::datatypes::DataType;
 use bytes::Bytes;
 
 use super::batch_memory::BatchMeter;
@@ -27,7 +28,10 @@ pub fn decode_joined(files: &[Bytes], spec: &DecodeSpec, most_bytes: usize) -> O
         footers.push(footer);
     }
     let first = ParquetFile::open(Arc::clone(footers.first()?), spec).ok()?;
-    if first.columns.read.is_empty() || !footers.iter().all(|footer| first.is_read_like(footer)) {
+    if first.columns.read.is_empty()
+        || first.has_short_keys()
+        || !footers.iter().all(|footer| first.is_read_like(footer))
+    {
         return None;
     }
     let mut groups = Vec::with_capacity(files.len());
@@ -54,6 +58,14 @@ pub fn decode_joined(files: &[Bytes], spec: &DecodeSpec, most_bytes: usize) -> O
 }
 
 impl ParquetFile {
+    /// Whether a column is a dictionary with keys of 8 or 16 bits, as pandas writes categories. The library would put the entries
+    /// of all files into one dictionary, and panic when the keys run out.
+    fn has_short_keys(&self) -> bool {
+        self.reader.schema().flattened_fields().iter().any(|field| {
+            matches!(field.data_type(), DataType::Dictionary(keys, _) if keys.primitive_width() < Some(4))
+        })
+    }
+
     /// Whether the pages of another file become the same values as they would in this one.
     fn is_read_like(&self, other: &Arc<ParquetMetaData>) -> bool {
         let (ours, theirs) = (self.metadata.file_metadata(), other.file_metadata());

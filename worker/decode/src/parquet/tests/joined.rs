@@ -56,6 +56,15 @@ fn files_that_have_something_to_be_told_or_are_large_go_by_themselves() {
 }
 
 #[test]
+fn dictionaries_go_together_only_if_their_keys_cannot_run_out() {
+    let (wanted, texts) = (spec(vec![column("a", Some("VARCHAR"))]), [["x", "y"], ["z", "x"]]);
+    let long = texts.map(|texts| of_column(DictionaryArray::<Int32Type>::from_iter(texts), &[]));
+    assert!(go_together(&long, &wanted));
+    let short = texts.map(|texts| of_column(DictionaryArray::<Int8Type>::from_iter(texts), &[]));
+    assert!(!go_together(&short, &wanted));
+}
+
+#[test]
 fn a_file_never_gets_the_rows_of_its_neighbour() {
     let claiming = |file: Bytes, rows: i64| {
         let footer = metadata(&file).unwrap();
