@@ -90,13 +90,7 @@ pub(super) async fn decode(
 
 fn decode_parquet(files: &[Bytes], spec: &DecodeSpec, room: usize) -> Option<Decoded> {
     let JoinedRows { batches, rows } = parquet::decode_joined(files, spec, room)?;
-    let totals = |(file, rows): (&Bytes, u64)| FileTotals {
-        lines: rows,
-        rows,
-        bytes: file.len() as u64,
-        note: String::new(),
-    };
-    Some((batches, files.iter().zip(rows).map(totals).collect()))
+    Some((batches, files.iter().zip(rows).map(|(file, rows)| FileTotals::of_binary(file, rows)).collect()))
 }
 
 fn decode_text(

@@ -128,6 +128,13 @@ pub struct FileTotals {
     pub note: String,
 }
 
+impl FileTotals {
+    /// Of a whole file that has no lines.
+    fn of_binary(file: &[u8], rows: u64) -> Self {
+        Self { lines: rows, rows, bytes: file.len() as u64, note: String::new() }
+    }
+}
+
 /// Whether a failure lies in the file itself (its bytes, its absence, its change), so that ON_ERROR
 /// decides about it; anything else fails the attempt, and another one may succeed.
 pub fn is_fault_of_file(error: &Error) -> bool {

@@ -158,8 +158,7 @@ fn decode_binary(
         rows += (batch.batch.num_rows() + batch.errors.len()) as u64;
         batches.push(batch);
     }
-    let totals = FileTotals { lines: rows, rows, bytes: bytes.len() as u64, note: String::new() };
-    Some(Decoded { batches, end: Ok(totals) })
+    Some(Decoded { batches, end: Ok(FileTotals::of_binary(bytes, rows)) })
 }
 
 /// Decodes a whole file of text; `None` where it becomes larger than what is left of `room`.

@@ -19,7 +19,7 @@ use arrow::error::ArrowError;
 use super::chunks::GroupBytes;
 use super::file::ParquetFile;
 use super::page_index::PageIndex;
-use super::reader::{Reading, rows_of};
+use super::reader::{Reading, rows_in, rows_of};
 use super::value_counts::{delta_lengths, page_encoding, values_of};
 use crate::spec::DecodeSpec;
 
@@ -181,7 +181,7 @@ impl GroupReader {
     /// Reads some columns, in the order of the file.
     pub(super) fn new(file: &ParquetFile, reading: &Reading<'_>, columns: &[usize]) -> Result<Self> {
         let group = file.metadata.row_groups().get(reading.row_group);
-        let all = group.map_or(0, |group| usize::try_from(group.num_rows()).unwrap_or_default());
+        let all = group.map_or(0, rows_in);
         let leaves: Vec<usize> =
             columns.iter().filter_map(|column| file.leaves.get(*column)).cloned().flatten().collect();
         let chunks = leaves.iter().filter_map(|leaf| group?.columns().get(*leaf));

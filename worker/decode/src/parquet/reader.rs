@@ -121,7 +121,7 @@ impl Groups<'_> {
     }
 }
 
-fn rows_in(group: &RowGroupMetaData) -> usize {
+pub(super) fn rows_in(group: &RowGroupMetaData) -> usize {
     usize::try_from(group.num_rows()).unwrap_or_default()
 }
 

@@ -120,7 +120,7 @@ impl FlatReader {
                 }
                 match (dictionary, places.first()) {
                     // Values that never repeat stand in the dictionary as they do in the rows.
-                    (Entries::Array(array), Some(first)) if places.is_sorted_by(|a, b| a + 1 == *b) => {
+                    (Entries::Array(array), Some(first)) if count_up(&places) => {
                         (Some(Entries::Array(array.slice(*first as usize, count))), None)
                     }
                     _ => (None, Some(UInt32Array::from(places))),
@@ -173,6 +173,12 @@ impl Iterator for FlatReader {
         }
         Some(self.next_batch())
     }
+}
+
+/// Whether each place is the one after that before it. Without a branch for each, so that many are compared at once.
+fn count_up(places: &[u32]) -> bool {
+    let steps = places.iter().zip(places.get(1..).unwrap_or_default());
+    steps.fold(true, |all, (place, next)| all & (place.wrapping_add(1) == *next))
 }
 
 /// A place for each row, of those for the rows that are not NULL; `None`: these are 0, 1, 2 and so on.
