@@ -5,7 +5,8 @@
 //! a compressor that all columns share. Nested and rare types go through the Parquet library's writers. Before that,
 //! [`scatter()`] deals rows out to the files of their partitions, and a [`Packer`] where each gets only a few.
 //!
-//! Must never: do I/O, or hold more of a column than its compressed pages, its dictionary and one page of values.
+//! Must never: do I/O, or hold more of a column than its compressed pages, its dictionary, one page of values, and the few
+//! [`RawPages`] that its caller asked for.
 
 mod bit_packing;
 mod booleans;
@@ -24,6 +25,7 @@ mod workspace;
 
 pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible, is_text_in_dictionary};
 pub use packer::Packer;
+pub use pages::{Page, RawPages};
 pub use scatter::scatter;
 
 #[cfg(test)]

@@ -1,30 +1,33 @@
-//! A compressor and buffers, lent for one page at a time. There are as many as threads have encoded at once.
+//! Compressors and buffers, lent for one page at a time. There are as many as were in use at once.
 
 use parking_lot::Mutex;
 
 use crate::compress::Compressor;
 
-/// A workspace that a large value has grown beyond this is not kept.
-const KEPT_BYTES: usize = 6 << 20;
+/// What a large value has grown beyond this is not kept.
+const KEPT_BYTES: usize = 3 << 20;
 
-static IDLE: Mutex<Vec<Workspace>> = Mutex::new(Vec::new());
+static COMPRESSORS: Mutex<Vec<Compressor>> = Mutex::new(Vec::new());
+static BUFFERS: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
-#[derive(Default)]
-pub(crate) struct Workspace {
-    /// Empty when it is lent.
-    pub(crate) page: Vec<u8>,
-    pub(crate) compressor: Compressor,
+pub(crate) fn with_compressor<T>(work: impl FnOnce(&mut Compressor) -> T) -> T {
+    let idle = COMPRESSORS.lock().pop();
+    let mut compressor = idle.unwrap_or_default();
+    let done = work(&mut compressor);
+    if compressor.output_bytes() <= KEPT_BYTES {
+        COMPRESSORS.lock().push(compressor);
+    }
+    done
 }
 
-impl Workspace {
-    pub(crate) fn lend<T>(work: impl FnOnce(&mut Self) -> T) -> T {
-        let idle = IDLE.lock().pop();
-        let mut workspace = idle.unwrap_or_default();
-        let done = work(&mut workspace);
-        if workspace.page.capacity() + workspace.compressor.output_bytes() <= KEPT_BYTES {
-            workspace.page.clear();
-            IDLE.lock().push(workspace);
-        }
-        done
+/// An empty one.
+pub(crate) fn lend_buffer() -> Vec<u8> {
+    BUFFERS.lock().pop().unwrap_or_default()
+}
+
+pub(crate) fn return_buffer(mut buffer: Vec<u8>) {
+    if buffer.capacity() <= KEPT_BYTES {
+        buffer.clear();
+        BUFFERS.lock().push(buffer);
     }
 }

@@ -133,6 +133,11 @@ impl CpuPool {
         .await
     }
 
+    /// The same for a job that nobody waits for. It must not panic.
+    pub(crate) fn offer_writing(&self, job: impl FnOnce() + Send + 'static) {
+        self.queue_in(|jobs| &mut jobs.writing, Box::new(job));
+    }
+
     async fn run_in<T: Send + 'static>(
         &self,
         line: fn(&mut Jobs) -> &mut Line,
@@ -155,6 +160,11 @@ impl CpuPool {
             });
             let _ = answer.send(outcome);
         });
+        self.queue_in(line, job);
+        result.await.unwrap_or_else(|_| Err(Error::cancelled("the worker is shutting down")))
+    }
+
+    fn queue_in(&self, line: fn(&mut Jobs) -> &mut Line, job: Job) {
         let queue = &self.queue.0;
         {
             let mut jobs = queue.state.lock();
@@ -162,7 +172,6 @@ impl CpuPool {
             line.insert(line.partition_point(|(other, _)| *other <= since), (since, job));
         }
         queue.ready.notify_one();
-        result.await.unwrap_or_else(|_| Err(Error::cancelled("the worker is shutting down")))
     }
 }
 

@@ -3,6 +3,7 @@
 //! A chunk of batches is given to all threads for CPU work; each
 //! takes the next column that nobody has, so that one expensive column does not hold up the others. Nor does it
 //! hold up the next chunk: that one waits column by column, and no thread is idle at a chunk's end.
+//! Where one column is most of the work, a thread compresses its pages of one chunk while another makes those of the next.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +14,7 @@ use arrow::array::{ArrayRef, RecordBatch};
 use parking_lot::Mutex;
 use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{ColumnEncoder, StoredColumn};
-use stevedore_encode::FileLayout;
+use stevedore_encode::{FileLayout, Page, RawPages};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -65,9 +66,15 @@ impl Encoders {
 
 /// A row group that is being encoded.
 pub(super) struct RowGroup {
-    layout: Arc<FileLayout>,
-    columns: Arc<Vec<Mutex<Column>>>,
+    columns: Arc<Columns>,
     pub(super) rows: usize,
+}
+
+/// What the threads that encode it share.
+struct Columns {
+    layout: Arc<FileLayout>,
+    cpu: CpuPool,
+    each: Vec<Mutex<Column>>,
 }
 
 /// A column of it, with the chunks that were not encoded yet.
@@ -78,8 +85,12 @@ struct Column {
     /// While a thread encodes it, and for good once that failed.
     is_taken: bool,
     waiting: VecDeque<Arc<Chunk>>,
+    /// Of the encoder.
     bytes: usize,
     held: usize,
+    /// Those that were compressed apart from it.
+    pages: Vec<Page>,
+    page_bytes: usize,
 }
 
 type Turn = (Option<Box<TableColumn>>, Arc<Chunk>);
@@ -95,11 +106,21 @@ impl Column {
         Some((self.encoder.take(), chunk))
     }
 
-    /// The same after a chunk.
-    fn go_on(&mut self, encoder: Box<TableColumn>) -> Option<Turn> {
+    /// Lets any thread take the next chunk. Says whether one waits.
+    fn release(&mut self, encoder: Box<TableColumn>) -> bool {
         (self.bytes, self.held) = encoder.sizes();
         (self.encoder, self.is_taken) = (Some(encoder), false);
-        self.begin()
+        !self.waiting.is_empty()
+    }
+
+    fn add_pages(&mut self, pages: Vec<Page>) {
+        self.page_bytes += pages.iter().map(Page::bytes).sum::<usize>();
+        self.pages.extend(pages);
+    }
+
+    /// What it is closed with, unless a thread has it.
+    fn take(&mut self) -> Option<(Box<TableColumn>, Vec<Page>)> {
+        Some((self.encoder.take()?, std::mem::take(&mut self.pages)))
     }
 }
 
@@ -141,38 +162,37 @@ impl Encoding {
 }
 
 impl RowGroup {
-    pub(super) fn new(layout: Arc<FileLayout>) -> Self {
-        let columns = layout.schema().fields().iter().map(|_| Mutex::default()).collect();
-        Self { layout, columns: Arc::new(columns), rows: 0 }
+    pub(super) fn new(layout: Arc<FileLayout>, encoders: &Encoders) -> Self {
+        let each = layout.schema().fields().iter().map(|_| Mutex::default()).collect();
+        Self { columns: Arc::new(Columns { layout, cpu: encoders.cpu.clone(), each }), rows: 0 }
     }
 
     /// Starts encoding a chunk, which need not wait for the one before: each column takes its chunks in turn.
-    pub(super) fn encode(&mut self, batches: Vec<RecordBatch>, encoders: &Encoders) -> Encoding {
+    pub(super) fn encode(&mut self, batches: Vec<RecordBatch>) -> Encoding {
         self.rows += batches.iter().map(RecordBatch::num_rows).sum::<usize>();
         let (answer, done) = oneshot::channel();
-        let left = AtomicUsize::new(self.columns.len());
+        let left = AtomicUsize::new(self.columns.each.len());
         let chunk = Arc::new(Chunk { batches, left, answer: Mutex::new(Some(answer)) });
-        for column in self.columns.iter() {
+        for column in &self.columns.each {
             column.lock().waiting.push_back(chunk.clone());
         }
         drop(chunk);
         let next = Arc::new(AtomicUsize::new(0));
         let mut tasks = JoinSet::new();
-        for _ in 0..encoders.cpu.threads().min(self.columns.len()) {
-            let (columns, next, encoders) = (self.columns.clone(), next.clone(), encoders.clone());
-            let layout = self.layout.clone();
+        for _ in 0..self.columns.cpu.threads().min(self.columns.each.len()) {
+            let (columns, next, cpu) = (self.columns.clone(), next.clone(), self.columns.cpu.clone());
             tasks.spawn(async move {
                 let work = move || {
                     loop {
                         let index = next.fetch_add(1, Ordering::Relaxed);
-                        let Some(column) = columns.get(index) else {
+                        if index >= columns.each.len() {
                             return Ok(());
-                        };
-                        encode_waiting(column, index, &layout);
+                        }
+                        columns.encode_waiting(index);
                     }
                 };
                 // A chunk answers for itself.
-                let _ = encoders.run(work).await;
+                let _ = cpu.run_writing(work).await;
             });
         }
         Encoding { _tasks: tasks, done }
@@ -180,24 +200,25 @@ impl RowGroup {
 
     /// Bytes of the row group as encoded so far, and those of the memory that it takes.
     pub(super) fn bytes(&self) -> (usize, usize) {
-        self.columns.iter().fold((0, 0), |(bytes, held), column| {
+        self.columns.each.iter().fold((0, 0), |(bytes, held), column| {
             let column = column.lock();
-            (bytes + column.bytes, held + column.held)
+            (bytes + column.bytes + column.page_bytes, held + column.held + column.page_bytes)
         })
     }
 
     /// Ends all columns, whose chunks are all encoded.
-    pub(super) async fn close(self, encoders: &Encoders) -> Result<Vec<StoredColumn>> {
-        let columns: Option<Vec<_>> =
-            self.columns.iter().map(|column| column.lock().encoder.take()).collect();
+    pub(super) async fn close(self) -> Result<Vec<StoredColumn>> {
+        let Columns { cpu, each, .. } = &*self.columns;
+        let columns: Option<Vec<_>> = each.iter().map(|column| column.lock().take()).collect();
         let columns = columns.ok_or_else(|| Error::internal("a column was closed before its last rows"))?;
-        let threads = encoders.cpu.threads().min(columns.len());
+        let threads = cpu.threads().min(columns.len());
         let open = Arc::new(Mutex::new(columns.into_iter().enumerate()));
         let closing = (0..threads).map(|_| {
             let open = open.clone();
-            encoders.run(move || {
+            cpu.run_writing(move || {
                 let taken = std::iter::from_fn(|| open.lock().next());
-                taken.map(|(index, column)| Ok((index, column.finish()?))).collect::<Result<Vec<_>>>()
+                let closed = taken.map(|(index, (column, pages))| Ok((index, column.finish_with(pages)?)));
+                closed.collect::<Result<Vec<_>>>()
             })
         });
         let mut closed: Vec<_> =
@@ -209,8 +230,8 @@ impl RowGroup {
 
 /// All columns of a small row group, on this thread.
 pub(super) fn encode_at_once(batches: &[RecordBatch], layout: &FileLayout) -> Result<Vec<StoredColumn>> {
-    let column = |index| Ok(StoredColumn::Encoded(encode_column(None, batches, index, layout)?.finish()?));
-    (0..layout.schema().fields().len()).map(column).collect()
+    let column = |index| encode_column(None, batches, index, layout, None)?.finish();
+    (0..layout.schema().fields().len()).map(|index| column(index).map(StoredColumn::Encoded)).collect()
 }
 
 /// Encodes a column of some batches; these are the first of their row group if it has no encoder yet.
@@ -219,28 +240,50 @@ fn encode_column(
     batches: &[RecordBatch],
     index: usize,
     layout: &FileLayout,
+    mut raw: Option<&mut RawPages>,
 ) -> Result<Box<TableColumn>> {
     let arrays: Vec<ArrayRef> = batches.iter().map(|batch| batch.column(index).clone()).collect();
     let mut encoder = encoder.map_or_else(|| TableColumn::begin(layout, index, &arrays), Ok)?;
-    arrays.iter().try_for_each(|array| encoder.encode(array)).map(|()| encoder)
+    arrays.iter().try_for_each(|array| encoder.encode_leaving(array, raw.as_deref_mut())).map(|()| encoder)
 }
 
-/// Encodes what waits for a column, unless another thread does: that one takes what came meanwhile too.
-fn encode_waiting(column: &Mutex<Column>, index: usize, layout: &FileLayout) {
-    let mut next = column.lock().begin();
-    while let Some((encoder, chunk)) = next {
-        // A panic must not leave those waiting who wait for the chunk.
-        let encoded =
-            catch_unwind(AssertUnwindSafe(|| encode_column(encoder, &chunk.batches, index, layout)));
-        match encoded.unwrap_or_else(|_| Err(Error::internal("encoding a column panicked"))) {
-            Ok(encoder) => next = column.lock().go_on(encoder),
-            Err(error) => {
+impl Columns {
+    /// Encodes what waits for a column, unless another thread has it: that one sees to what came meanwhile too.
+    fn encode_waiting(self: &Arc<Self>, index: usize) {
+        let column = &self.each[index];
+        for (encoder, chunk) in std::iter::from_fn(|| column.lock().begin()) {
+            // A panic must not leave those waiting who wait for the chunk.
+            let encoded = catch_unwind(AssertUnwindSafe(|| self.encode_chunk(index, encoder, &chunk)));
+            if let Err(error) = encoded.unwrap_or_else(|_| Err(Error::internal("encoding a column panicked")))
+            {
                 // The chunks behind it will not be encoded either; whoever waits for one learns of this one first.
                 column.lock().waiting.clear();
                 return chunk.answer(Err(error));
             }
+            // Only now: the row group may end when its last chunk is done, and then the column must be whole.
+            chunk.column_done();
         }
-        // Only now: the row group may end when its last chunk is done, and then the column must be there.
-        chunk.column_done();
+    }
+
+    /// Makes the pages of a chunk, and compresses them once the column is free for the next one.
+    fn encode_chunk(
+        self: &Arc<Self>,
+        index: usize,
+        encoder: Option<Box<TableColumn>>,
+        chunk: &Chunk,
+    ) -> Result<()> {
+        let (column, mut raw) = (&self.each[index], RawPages::default());
+        let encoder = encode_column(encoder, &chunk.batches, index, &self.layout, Some(&mut raw))?;
+        let is_awaited = column.lock().release(encoder);
+        if raw.is_empty() {
+            return Ok(());
+        }
+        if is_awaited {
+            let columns = self.clone();
+            self.cpu.offer_writing(move || columns.encode_waiting(index));
+        }
+        let pages = raw.compress()?;
+        column.lock().add_pages(pages);
+        Ok(())
     }
 }

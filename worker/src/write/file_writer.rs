@@ -143,7 +143,7 @@ impl FileWriter {
     pub(super) async fn flush(&mut self) -> Result<bool> {
         self.encode_chunk().await?;
         let Some(open) = &mut self.open else { return Ok(false) };
-        open.end_row_group(&self.context).await?;
+        open.end_row_group().await?;
         open.writer = Writer::Idle(open.idle_writer().await?);
         let full = open.bytes() >= self.context.target_file_bytes;
         self.count_held();
@@ -177,10 +177,11 @@ impl FileWriter {
         let too_much =
             context.encoders.memory().is_exceeded() && encoded >= context.row_group_bytes / LEAST_PART;
         if !file_full && (rows >= context.row_group_rows || encoded >= context.row_group_bytes || too_much) {
-            open.end_row_group(&context).await?;
+            open.end_row_group().await?;
         }
-        let group = open.group.get_or_insert_with(|| RowGroup::new(context.file_layout.clone()));
-        open.encoding.push_back((group.encode(chunk, &context.encoders), chunk_bytes));
+        let group =
+            open.group.get_or_insert_with(|| RowGroup::new(context.file_layout.clone(), &context.encoders));
+        open.encoding.push_back((group.encode(chunk), chunk_bytes));
         self.count_held();
         Ok(file_full)
     }
@@ -195,7 +196,7 @@ impl FileWriter {
             self.open = Some(self.start()?);
         }
         let open = self.open.as_mut().ok_or_else(closed)?;
-        open.end_row_group(&context).await?;
+        open.end_row_group().await?;
         open.append(group).await?;
         let full = open.bytes() >= context.target_file_bytes;
         self.count_held();
@@ -239,7 +240,7 @@ impl FileWriter {
         let Some(mut open) = self.open.take() else {
             return Ok(None);
         };
-        open.end_row_group(&context).await?;
+        open.end_row_group().await?;
         let mut parquet = open.idle_writer().await?;
         let (OpenFile { upload, mut nans, .. }, rows) = (open, self.rows);
         nans.add(&nans_of(only_group.as_deref().unwrap_or_default()));
@@ -335,7 +336,7 @@ impl OpenFile {
     }
 
     /// Lets the row group under way leave, once the one before it has.
-    async fn end_row_group(&mut self, context: &WriteContext) -> Result<()> {
+    async fn end_row_group(&mut self) -> Result<()> {
         let Some(group) = self.group.take() else {
             return Ok(());
         };
@@ -343,13 +344,13 @@ impl OpenFile {
         let chunks = std::mem::take(&mut self.encoding);
         self.ended_groups += 1;
         (self.leaving_bytes, self.leaving_held) = group.bytes();
-        let (encoders, rows) = (context.encoders.clone(), group.rows as u64);
+        let rows = group.rows as u64;
         let task = async move {
             let closed = async {
                 for (chunk, _) in chunks {
                     chunk.done().await?;
                 }
-                group.close(&encoders).await
+                group.close().await
             };
             write_row_group(writer, closed.await.map_err(NotWritten::Rows)?, rows).await
         };

@@ -421,6 +421,26 @@ async fn a_writer_begins_a_new_file_when_one_is_full() {
     assert!(ids.into_iter().eq(0..400_000));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_that_threads_compress_side_by_side_stay_in_order_and_count_for_the_size_of_a_file() {
+    let table = Table::new(&["VARCHAR"]);
+    let mut numbers = Numbers(7);
+    let mut text = || (0..100).map(|_| format!("{:x}", numbers.next())).collect::<Vec<_>>().join(" ");
+    // Chunks of one page and of several, so that a later one may be done first.
+    let batch = |n: usize| {
+        let texts = StringArray::from_iter_values((0..1400 + n % 2 * 2000).map(|_| text()));
+        RecordBatch::try_new(table.schema.to_arrow(), vec![Arc::new(texts)]).unwrap()
+    };
+    let batches: Vec<RecordBatch> = (0..12).map(batch).collect();
+    let files = table.write(&batches, 6 << 20).await;
+    assert!(files.len() >= 2, "{}", files.len());
+    let mut read = Vec::new();
+    for file in &files {
+        read.extend(table.read(file).await);
+    }
+    assert!(texts(&read, 0) == texts(&batches, 0));
+}
+
 #[tokio::test]
 async fn an_aborted_writer_leaves_no_files() {
     use futures::TryStreamExt as _;
