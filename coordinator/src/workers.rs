@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use iceberg::spec::TableMetadata;
 use parking_lot::Mutex;
 use stevedore_common::clock::UnixMillis;
 use stevedore_common::ids::{AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
@@ -23,19 +22,6 @@ pub struct Fleet {
     pub workers: u32,
     /// Slices that they run at a time.
     pub slots: u32,
-}
-
-impl Fleet {
-    /// What counts for a table. Each slice writes a file for each partition, so a partitioned table gets fewer slices, each of
-    /// which works on several cores.
-    #[must_use]
-    pub fn for_table(self, table: &TableMetadata) -> Self {
-        const SLOTS_A_PARTITIONED_SLICE: u32 = 4;
-        if table.default_partition_spec().is_unpartitioned() {
-            return self;
-        }
-        Self { slots: (self.slots / SLOTS_A_PARTITIONED_SLICE).max(self.workers), ..self }
-    }
 }
 
 /// A worker as those see it who give out work.
@@ -477,29 +463,6 @@ mod tests {
             flight_token: Secret::new(String::new()),
             has_own_token: false,
             token_key: String::new(),
-        }
-    }
-
-    #[test]
-    fn a_partitioned_table_gets_a_slice_for_four_slots_and_one_for_each_worker() {
-        use iceberg::spec::{
-            FormatVersion, NestedField, PrimitiveType, Schema, SortOrder, TableMetadataBuilder, Transform,
-            UnboundPartitionSpec,
-        };
-        let table = |spec: UnboundPartitionSpec| {
-            let day = NestedField::optional(1, "day", PrimitiveType::Date.into());
-            let schema = Schema::builder().with_fields([day.into()]).build().unwrap();
-            let (order, location) = (SortOrder::unsorted_order(), "memory:///t".to_owned());
-            let builder =
-                TableMetadataBuilder::new(schema, spec, order, location, FormatVersion::V2, [].into());
-            builder.unwrap().build().unwrap().metadata
-        };
-        let by_day = UnboundPartitionSpec::builder().add_partition_field(1, "day", Transform::Identity);
-        let (plain, by_day) = (table(UnboundPartitionSpec::default()), table(by_day.unwrap().build()));
-        for (workers, slots, partitioned) in [(0, 0, 0), (1, 2, 1), (1, 32, 8), (3, 6, 3)] {
-            let fleet = Fleet { workers, slots };
-            assert_eq!(fleet.for_table(&plain), fleet);
-            assert_eq!(fleet.for_table(&by_day), Fleet { workers, slots: partitioned });
         }
     }
 

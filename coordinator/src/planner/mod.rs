@@ -13,5 +13,6 @@ pub mod planning;
 pub mod relations;
 pub mod slice_commands;
 pub mod slices;
+pub mod slots;
 pub mod spec;
 pub mod splitting;

@@ -11,8 +11,8 @@
 //!
 //! Files that are not cut make lanes where that is allowed: slices so large that their data files are of a good size.
 //! One that several workers could work at is read by all of them (see `worker/src/slice/lane.rs`), so it needs no
-//! slice for each. A single worker reads the files of a slice on all its cores; but slices on all its slots overlap
-//! the end of one with the middle of another, so it gets no fewer than those.
+//! slice for each. A single worker reads the files of a slice on all its cores; but a slice does not keep many cores
+//! busy, so it gets no fewer slices than the [slots that count](super::slots) for the load.
 
 use std::convert::Infallible;
 

@@ -18,7 +18,7 @@ use crate::committer::{Append, Committer, Evolution, INSERTED_ROWS, Prepared, Ro
 use crate::context::Context;
 use crate::planner::copy;
 use crate::planner::plan::{JobPlan, NewTablePlan};
-use crate::planner::{planning, slice_commands};
+use crate::planner::{planning, slice_commands, slots};
 use crate::workers::Fleet;
 
 /// Files deleted between two records of it.
@@ -41,7 +41,10 @@ pub async fn claim(context: &Context, job: JobId, fleet: Fleet) -> Result<()> {
             }
             let fleet = match claimed.is_empty() {
                 true => fleet,
-                false => fleet.for_table(&*columns::metadata_of(context, job).await?),
+                false => {
+                    let table = columns::metadata_of(context, job).await?;
+                    slots::for_load(fleet, &table, source.store.root().storage_type(), plan.format.kind)
+                }
             };
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
-use iceberg::spec::TableMetadata;
 use stevedore_common::file_identity::FileEntry;
 use stevedore_common::ids::FileIndex;
 use stevedore_common::schema::{Column, TableSchema};
+use stevedore_common::storage_type::StorageType;
 use stevedore_common::worker_group::WorkerGroup;
 use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{ColumnRef, CopyInto, CopySource, TransformItem};
@@ -32,6 +32,7 @@ use crate::planner::copy_questions::CopyQuestion;
 use crate::planner::plan::{CopyPlan, TransformPlan};
 use crate::planner::planning::pack_rule;
 use crate::planner::slices::{PackFile, pack};
+use crate::planner::slots;
 use crate::planner::splitting::can_split;
 use crate::results::Value;
 use crate::stores::{PlacePlan, SourcePlan};
@@ -170,16 +171,18 @@ impl Engine {
         let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
         let bound = BoundCopy { table_name: format!("{database}.{}", table.name), table, options, plan };
         let found = self.listed(&bound).await;
-        let Some(found) = report.check("files", found) else { return report.finish() };
+        let Some((found, source)) = report.check("files", found) else { return report.finish() };
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
         let metadata = self.committer.head(&bound.table.metadata_location).await;
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
-        self.files_section(&mut report, &found, &group, &metadata).await;
+        let for_load = |fleet| slots::for_load(fleet, &metadata, source, bound.plan.format.kind);
+        self.files_section(&mut report, &found, &group, for_load).await;
         self.columns_section(&mut report, &bound, copy, schema, &columns, &found.first).await;
         report.finish()
     }
 
-    async fn listed(&self, bound: &BoundCopy) -> Result<Found> {
+    /// The files, and the type of their store.
+    async fn listed(&self, bound: &BoundCopy) -> Result<(Found, StorageType)> {
         let view = self.replica.read().await?;
         let source = self.stores.resolve(&*view, &bound.plan.source)?;
         let rule = ClaimRule { force: bound.options.force(), max_files: bound.options.max_files };
@@ -220,7 +223,7 @@ impl Engine {
             }
         }
         found.notes = source.notes(&listing);
-        Ok(found)
+        Ok((found, source.store.root().storage_type()))
     }
 
     async fn files_section(
@@ -228,7 +231,7 @@ impl Engine {
         report: &mut Report,
         found: &Found,
         group: &WorkerGroup,
-        table: &TableMetadata,
+        for_load: impl FnOnce(Fleet) -> Fleet,
     ) {
         let (files, bytes) = found.counts.get("new").copied().unwrap_or_default();
         report.fact("files", Some(files), Some("to load".to_owned()));
@@ -240,7 +243,7 @@ impl Engine {
                 (0, 0)
             }
         };
-        let fleet = Fleet { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots }.for_table(table);
+        let fleet = for_load(Fleet { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots });
         let slices = pack(&found.packed, pack_rule(&self.scheduling, fleet)).len();
         report.fact("slices", Some(slices as u64), Some("units of work that a worker takes".to_owned()));
         let of_group = if group.is_default() { String::new() } else { format!(", warehouse {group}") };
