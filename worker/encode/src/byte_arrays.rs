@@ -174,6 +174,7 @@ impl Values for ByteArrays {
 
     fn end_page(&mut self, page: &mut Vec<u8>, _: &mut Facts) -> (Encoding, Content) {
         if !self.indexed {
+            // A buffer that doubled would take the room of two raw pages.
             page.reserve_exact(self.plain.len());
             page.append(&mut self.plain);
             return (Encoding::PLAIN, if self.is_long_text() { Content::LongText } else { Content::Text });

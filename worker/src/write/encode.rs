@@ -82,7 +82,7 @@ struct Columns {
 struct Column {
     /// From its first chunk on, unless a thread has it.
     encoder: Option<Box<TableColumn>>,
-    /// While a thread encodes it, and for good once that failed.
+    /// While a thread makes its pages, and for good once that failed.
     is_taken: bool,
     waiting: VecDeque<Arc<Chunk>>,
     /// Of the encoder.
@@ -256,7 +256,7 @@ impl Columns {
             let encoded = catch_unwind(AssertUnwindSafe(|| self.encode_chunk(index, encoder, &chunk)));
             if let Err(error) = encoded.unwrap_or_else(|_| Err(Error::internal("encoding a column panicked")))
             {
-                // The chunks behind it will not be encoded either; whoever waits for one learns of this one first.
+                // The chunks that wait behind it are given up; whoever waits for one learns of this one first.
                 column.lock().waiting.clear();
                 return chunk.answer(Err(error));
             }

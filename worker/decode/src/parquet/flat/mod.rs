@@ -175,7 +175,7 @@ impl Iterator for FlatReader {
     }
 }
 
-/// Whether each place is the one after that before it. Without a branch for each, so that many are compared at once.
+/// Whether the places rise by one each. It does not stop at the first that does not, so that many are compared at once.
 fn count_up(places: &[u32]) -> bool {
     let steps = places.iter().zip(places.get(1..).unwrap_or_default());
     steps.fold(true, |all, (place, next)| all & (place.wrapping_add(1) == *next))
