@@ -1,6 +1,4 @@
-//! Arrow IPC files and streams: whatever is in them, an error or rows.
+//! The libFuzzer entry point of `stevedore_fuzz::targets::arrow_ipc`.
 #![no_main]
 
-use libfuzzer_sys::fuzz_target;
-
-fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::columnar::arrow_ipc(input)));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::targets::arrow_ipc(input)));

@@ -1,7 +1,4 @@
-//! CSV files under any options: the rows do not depend on how the bytes come.
+//! The libFuzzer entry point of `stevedore_fuzz::targets::csv`.
 #![no_main]
 
-use libfuzzer_sys::fuzz_target;
-use stevedore_common::file_format::FormatKind;
-
-fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::text::target(FormatKind::Csv, input)));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::targets::csv(input)));

@@ -1,6 +1,4 @@
-//! Parquet files: whatever is in them, an error or rows.
+//! The libFuzzer entry point of `stevedore_fuzz::targets::parquet`.
 #![no_main]
 
-use libfuzzer_sys::fuzz_target;
-
-fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::columnar::parquet(input)));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::targets::parquet(input)));

@@ -1,7 +1,4 @@
-//! TSV files under any options: the rows do not depend on how the bytes come.
+//! The libFuzzer entry point of `stevedore_fuzz::targets::tsv`.
 #![no_main]
 
-use libfuzzer_sys::fuzz_target;
-use stevedore_common::file_format::FormatKind;
-
-fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::text::target(FormatKind::Tsv, input)));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| stevedore_fuzz::run(|| stevedore_fuzz::targets::tsv(input)));

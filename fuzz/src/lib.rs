@@ -5,9 +5,14 @@
 //! by a panic that reaches it (panics of libraries that the decoders guard do not), by a broken property,
 //! by memory above the limits of [`memory`], or by the fuzzer's time-out.
 
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic is how a target fails")]
+
 pub mod columnar;
 pub mod knobs;
+#[allow(unsafe_code, reason = "implements `GlobalAlloc`")]
 pub mod memory;
+pub mod seeds;
+pub mod targets;
 pub mod text;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

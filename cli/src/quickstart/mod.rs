@@ -68,6 +68,11 @@ pub async fn run(data_dir: PathBuf) -> Result<()> {
     stopped.context(|| "stopping the instance".to_owned())?;
     println!("{}", report::farewell(&folder)?);
     println!("The tour took {:.1} s.", started.elapsed().as_secs_f64());
+    if cfg!(debug_assertions) {
+        println!(
+            "These times are from a debug build. For real speeds, run `cargo run --release -- quickstart`."
+        );
+    }
     Ok(())
 }
 

@@ -1,0 +1,13 @@
+//! Statements: any text is answered.
+
+use stevedore_sql::script::{completeness, split_script};
+
+/// Checks one input.
+pub fn check(input: &[u8]) {
+    let text = String::from_utf8_lossy(input);
+    let _ = stevedore_sql::parse(&text);
+    let _ = stevedore_sql::parse_script(&text);
+    let _ = split_script(&text);
+    let _ = completeness(&text);
+    let _ = stevedore_sql::mask_secrets(&text);
+}
