@@ -5,8 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::Message;
 use stevedore_common::ids::NodeId;
 use stevedore_common::{Error, Result};
 use tokio::sync::oneshot;
@@ -195,26 +194,4 @@ impl<M: StateMachine> Driver<M> {
         }
         Ok(())
     }
-}
-
-/// Decodes messages from the network and refuses those that are not for this node.
-pub(crate) fn decode(messages: &[Bytes], me: u64) -> Result<Vec<Message>> {
-    use protobuf::Message as _;
-    messages
-        .iter()
-        .map(|bytes| {
-            let message = Message::parse_from_carllerche_bytes(bytes)
-                .map_err(|e| Error::invalid(format!("a raft message cannot be read: {e}")))?;
-            // A question for the leader is handed on with its origin: it may come back to where it began,
-            // if that leads by then.
-            let own = message.from == me && message.msg_type != MessageType::MsgReadIndex;
-            if message.to != me || message.from == 0 || own {
-                return Err(Error::invalid(format!(
-                    "a raft message from node {} to node {} reached node {me}",
-                    message.from, message.to
-                )));
-            }
-            Ok(message)
-        })
-        .collect()
 }

@@ -282,7 +282,7 @@ impl RaftHandle {
     /// # Errors
     /// Invalid input, if one cannot be read or is not for this node; unavailable, if the node has ended.
     pub fn step(&self, messages: &[Bytes]) -> Result<()> {
-        let decoded = driver::decode(messages, self.shared.id.0)?;
+        let decoded = crate::wire::decode(messages, self.shared.id.0)?;
         let queued = self.shared.queued_messages.fetch_add(decoded.len(), Ordering::Relaxed);
         if queued > MAX_QUEUED_MESSAGES {
             self.shared.queued_messages.fetch_sub(decoded.len(), Ordering::Relaxed);
@@ -332,7 +332,7 @@ impl RaftHandle {
     /// # Errors
     /// Invalid input, if the message is no snapshot for this node; storage, if the file cannot be made.
     pub fn begin_snapshot(&self, message: &Bytes) -> Result<SnapshotReceiver> {
-        let decoded = driver::decode(std::slice::from_ref(message), self.shared.id.0)?;
+        let decoded = crate::wire::decode(std::slice::from_ref(message), self.shared.id.0)?;
         let (_, partial) = self.shared.snapshots.receive(message)?;
         let message = decoded.into_iter().next().unwrap_or_default();
         Ok(SnapshotReceiver { partial, message, inputs: self.shared.inputs.clone() })

@@ -18,6 +18,7 @@ mod driver;
 mod handle;
 pub mod identity;
 pub mod log_store;
+#[doc(hidden)]
 pub mod memory_network;
 pub mod node;
 mod proposals;
@@ -31,6 +32,7 @@ pub mod state_store;
 mod status;
 mod storage;
 mod transport;
+mod wire;
 
 pub use config::{NodeConfig, Start};
 pub use handle::{RaftHandle, RaftNode, SnapshotReceiver};

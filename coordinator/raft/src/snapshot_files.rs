@@ -11,8 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protobuf::Message as _;
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::MessageType;
 use serde::{Deserialize, Serialize};
 use stevedore_common::error::ResultExt as _;
 use stevedore_common::{Error, Result};
@@ -214,8 +213,7 @@ impl SnapshotFolder {
     /// # Errors
     /// Invalid input, if the message is not a snapshot; storage, if the file cannot be made.
     pub(crate) fn receive(&self, message: &Bytes) -> Result<(SnapshotManifest, PartialSnapshot)> {
-        let message = Message::parse_from_carllerche_bytes(message)
-            .map_err(|e| Error::invalid(format!("a snapshot message cannot be read: {e}")))?;
+        let message = crate::wire::parse(message)?;
         if message.msg_type != MessageType::MsgSnapshot {
             return Err(Error::invalid("a snapshot was announced by another kind of message"));
         }
@@ -480,6 +478,8 @@ impl Iterator for SnapshotPieces {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
+    use protobuf::Message as _;
+    use raft::eraftpb::Message;
     use stevedore_state::view::WriteBatch;
 
     use super::*;

@@ -48,6 +48,7 @@ impl MemoryLogStore {
     }
 
     /// Makes every later write fail (or work again), as a broken disk would.
+    #[doc(hidden)]
     pub fn fail_writes(&self, reason: Option<&str>) {
         self.content.lock().failing = reason.map(str::to_owned);
     }

@@ -260,8 +260,7 @@ impl<M: StateMachine> NodeCore<M> {
             partial.write(piece.offset, &piece.data)?;
         }
         partial.finish()?;
-        let message = Message::parse_from_carllerche_bytes(message)
-            .map_err(|e| Error::invalid(format!("a snapshot message cannot be read: {e}")))?;
+        let message = crate::wire::parse(message)?;
         self.step_snapshot(message);
         Ok(())
     }
@@ -271,7 +270,7 @@ impl<M: StateMachine> NodeCore<M> {
     /// # Errors
     /// Invalid input, if one cannot be read or is not for this node; then none is stepped.
     pub fn step_bytes(&mut self, messages: &[Bytes]) -> Result<()> {
-        for message in crate::driver::decode(messages, self.config.id.0)? {
+        for message in crate::wire::decode(messages, self.config.id.0)? {
             self.step(message);
         }
         Ok(())
