@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
+#[allow(deprecated)]
+pub use crate::compat::FileTaskKey;
 use crate::error::{Error, Result};
 
 macro_rules! number_ids {
@@ -119,15 +121,6 @@ impl fmt::Display for WorkerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
-}
-
-/// One file of one job: the unit of errors and of the ledger.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct FileTaskKey {
-    /// The job.
-    pub job: JobId,
-    /// The file within it.
-    pub file: FileIndex,
 }
 
 /// One slice of one job: the unit that a worker leases.

@@ -7,6 +7,7 @@
 
 pub mod buffers;
 pub mod clock;
+mod compat;
 pub mod container;
 pub mod data_file_json;
 pub mod error;

@@ -10,6 +10,7 @@ pub mod api;
 pub mod audit;
 pub mod backup;
 pub mod committer;
+mod compat;
 pub mod config;
 pub mod context;
 pub mod cron;

@@ -36,7 +36,7 @@ use futures::{StreamExt, stream};
 use iceberg::MetadataLocation;
 use iceberg::compression::CompressionCodec;
 use iceberg::io::FileIO;
-use iceberg::spec::{FormatVersion, SnapshotRef, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
+use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
 use stevedore_common::metadata_cache::MetadataCache;
 use stevedore_common::table_metadata::History;
 use stevedore_common::{Error, ErrorKind, Result, table_metadata};
@@ -53,6 +53,9 @@ use merges::Merges;
 pub use rewrite::Rows;
 pub use snapshot::Totals;
 pub use stevedore_common::row_lineage::JOB_ID;
+
+#[allow(deprecated)]
+pub use crate::compat::find_commit;
 use unused::Unused;
 pub use unused::UnusedJournal;
 
@@ -257,13 +260,6 @@ impl Committer {
         written.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
         Ok((metadata, location.to_string()))
     }
-}
-
-/// The snapshot that a job committed, if it did: a commit that is tried again answers with it.
-pub fn find_commit<'a>(metadata: &'a TableMetadata, job_id: &str) -> Option<&'a SnapshotRef> {
-    metadata
-        .snapshots()
-        .find(|snapshot| snapshot.summary().additional_properties.get(JOB_ID).is_some_and(|id| id == job_id))
 }
 
 /// Tables of other format versions are read, not written.

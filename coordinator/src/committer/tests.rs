@@ -215,7 +215,7 @@ async fn appends_add_up_and_a_lost_race_is_rebased() {
     assert_eq!((rebased.rows_total, rebased.bytes_total), (7, 70));
 
     let read = committer.load(&rebased.metadata_location).await.unwrap();
-    let snapshot = find_commit(&read, "job-1").unwrap();
+    let snapshot = read.current_snapshot().unwrap();
     assert_eq!(Some(snapshot.snapshot_id()), rebased.snapshot_id);
     assert_eq!(snapshot.parent_snapshot_id(), won.snapshot_id);
     assert_eq!(snapshot.sequence_number(), 2);
@@ -234,7 +234,8 @@ async fn appends_add_up_and_a_lost_race_is_rebased() {
         assert_eq!(summary[key], value, "{key}");
     }
     assert_eq!(read.metadata_log().len(), 2);
-    assert!(find_commit(&read, "job-3").is_none());
+    let jobs = read.snapshots().map(|snapshot| snapshot.summary().additional_properties[JOB_ID].as_str());
+    assert_eq!(jobs.collect::<std::collections::BTreeSet<_>>(), ["job-1", "job-2"].into());
 
     committer.discard(&lost).await;
     for location in &lost.written {

@@ -1,0 +1,12 @@
+//! Functions of released versions that Stevedore no longer uses, kept so that programs which call them still compile.
+
+use iceberg::spec::{SnapshotRef, TableMetadata};
+use stevedore_common::row_lineage::JOB_ID;
+
+/// The snapshot that a job committed on its own.
+#[deprecated(since = "0.3.0", note = "does not find group commits; read the job's record instead")]
+pub fn find_commit<'a>(metadata: &'a TableMetadata, job_id: &str) -> Option<&'a SnapshotRef> {
+    metadata
+        .snapshots()
+        .find(|snapshot| snapshot.summary().additional_properties.get(JOB_ID).is_some_and(|id| id == job_id))
+}
