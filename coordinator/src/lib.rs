@@ -22,6 +22,7 @@ mod measures;
 mod members;
 mod message_levels;
 pub mod node;
+mod pause_point;
 mod peers;
 pub mod planner;
 pub mod progress;

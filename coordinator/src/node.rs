@@ -108,12 +108,27 @@ impl Coordinator {
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
+        Self::start_with_raft_tick(config, None, metrics, asked)
+    }
+
+    /// [`Coordinator::start`] with another Raft tick than the default of 100 ms. Heartbeats and elections scale
+    /// with it, so all coordinators of a cluster need the same value.
+    ///
+    /// # Errors
+    /// As for [`Coordinator::start`].
+    pub fn start_with_raft_tick(
+        config: CoordinatorConfig,
+        raft_tick: Option<Duration>,
+        metrics: Metrics,
+        asked: CancellationToken,
+    ) -> BoxFuture<'static, Result<Self>> {
         // Else all that it starts would be compiled in the caller's crate, which waits for all others.
-        Box::pin(Self::started(config, metrics, asked))
+        Box::pin(Self::started(config, raft_tick, metrics, asked))
     }
 
     async fn started(
         mut config: CoordinatorConfig,
+        raft_tick: Option<Duration>,
         metrics: Metrics,
         asked: CancellationToken,
     ) -> Result<Self> {
@@ -157,7 +172,7 @@ impl Coordinator {
             peers.heard(other.id, &other.cluster_address);
         }
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
-        let replica = Self::start_raft(&config, &place, &peers, clock.clone()).await?;
+        let replica = Self::start_raft(&config, raft_tick, &place, &peers, clock.clone()).await?;
         members::founding::is_founded(&config.data_dir)?;
         if config.join.is_some() {
             // Only its own state says who the others are.
@@ -374,6 +389,7 @@ impl Coordinator {
 
     async fn start_raft(
         config: &CoordinatorConfig,
+        tick: Option<Duration>,
         place: &Place,
         peers: &Arc<Peers>,
         clock: Arc<dyn Clock>,
@@ -386,6 +402,9 @@ impl Coordinator {
         node.incarnation.clone_from(&place.incarnation);
         node.data_dir = Some(config.data_dir.join("raft"));
         node.state_cache_bytes = config.state_cache_bytes.unwrap_or(node.state_cache_bytes);
+        if let Some(tick) = tick {
+            node.set_tick(tick);
+        }
         let start = place.start;
         let transport =
             Arc::new(PeerTransport { peers: peers.clone(), runtime: tokio::runtime::Handle::current() });

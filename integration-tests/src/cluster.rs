@@ -20,6 +20,9 @@ use crate::server::{self, Process};
 /// How long a cluster may take to answer, whatever was done to it.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Half the default, so that elections take 0.5 to 1 s. A busy machine would miss the heartbeats of a shorter one.
+const RAFT_TICK_MS: u64 = 50;
+
 /// How a cluster is cut.
 #[derive(Debug, Clone)]
 pub struct ClusterConfig {
@@ -217,7 +220,11 @@ impl Cluster {
                 node.answer_http(port);
             }
         }
-        let environment = config.environment;
+        let mut environment = config.environment;
+        // Released programs have a fixed tick, and all coordinators need the same one.
+        if config.binary.is_none() {
+            environment.insert(0, ("STEVEDORE_RAFT_TICK_MS", RAFT_TICK_MS.to_string()));
+        }
         let mut cluster = Self {
             coordinators,
             workers,

@@ -20,5 +20,7 @@ pub mod objectstore;
 pub mod oracle;
 pub mod script;
 pub mod server;
+pub mod settings;
 pub mod show;
+pub mod wait;
 pub mod web;

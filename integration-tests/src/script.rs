@@ -259,12 +259,47 @@ fn over(script: &str, url: &str, connection: &str) -> String {
     text
 }
 
+/// The servers of a script, which stop when they are dropped.
+#[derive(Default)]
+struct Servers {
+    s3: Option<S3Server>,
+    web: Option<WebServer>,
+    hub: Option<HubServer>,
+    ipfs: Option<IpfsGateway>,
+}
+
+/// Starts the servers that a script names, over its files, and replaces its variables.
+async fn start_servers(mut text: String, files: &Path) -> (String, Servers) {
+    let mut servers = Servers::default();
+    if text.contains("${S3}") {
+        let s3 = servers.s3.insert(S3Server::start(&[]).await);
+        // The bucket is the very folder that the fs stages see.
+        std::os::unix::fs::symlink(files, s3.root().join("bucket")).unwrap();
+        text = text.replace("${S3}", &s3.endpoint());
+    }
+    if text.contains("${HTTP}") {
+        text = text.replace("${HTTP}", &servers.web.insert(WebServer::start(files.to_owned()).await).url());
+    }
+    if text.contains("${HUB}") {
+        text = text.replace("${HUB}", &servers.hub.insert(HubServer::start(files.to_owned()).await).url());
+    }
+    if text.contains("${IPFS}") || text.contains("${CID}") {
+        let ipfs = servers.ipfs.insert(IpfsGateway::start(files).await);
+        text = text.replace("${IPFS}", &ipfs.url()).replace("${CID}", ipfs.root());
+    }
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let text = text
+        .replace("${FILES}", files.to_str().unwrap())
+        .replace("${KEY}", ACCESS_KEY)
+        .replace("${SECRET}", SECRET_KEY)
+        .replace("${HUB_TOKEN}", hub::TOKEN)
+        .replace("${CLOSED}", &format!("http://{closed}"));
+    (text, servers)
+}
+
 /// Runs one script from beginning to end, and answers what did not hold.
 async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
     let instance = TestInstance::start().await;
-    let s3 = S3Server::start(&[]).await;
-    // The bucket is the very folder that the fs stages see.
-    std::os::unix::fs::symlink(instance.files(), s3.root().join("bucket")).unwrap();
     let text = std::fs::read_to_string(&path).unwrap();
     write_files(&text, instance.files());
     let text = match &medium {
@@ -283,21 +318,7 @@ async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
             over(&text, &format!("azblob://{name}/{prefix}"), &connection)
         }
     };
-    let web = WebServer::start(instance.files().to_owned()).await;
-    let hub = HubServer::start(instance.files().to_owned()).await;
-    let ipfs = IpfsGateway::start(instance.files()).await;
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let text = text
-        .replace("${FILES}", instance.files().to_str().unwrap())
-        .replace("${S3}", &s3.endpoint())
-        .replace("${KEY}", ACCESS_KEY)
-        .replace("${SECRET}", SECRET_KEY)
-        .replace("${HTTP}", &web.url())
-        .replace("${HUB}", &hub.url())
-        .replace("${HUB_TOKEN}", hub::TOKEN)
-        .replace("${IPFS}", &ipfs.url())
-        .replace("${CID}", ipfs.root())
-        .replace("${CLOSED}", &format!("http://{closed}"));
+    let (text, _servers) = start_servers(text, instance.files()).await;
     let name: Arc<str> = format!("{}{}", path.file_name().unwrap().to_string_lossy(), medium.shown()).into();
     let records: Vec<Record<DefaultColumnType>> = sqllogictest::parse_with_name(&text, name.clone()).unwrap();
     let mut runner =

@@ -3,6 +3,8 @@
 //!
 //! The middle is no matter of luck: the files lie in an S3 server of the test, which answers some requests
 //! and holds the next ones of their kind until the test has done its worst.
+//!
+//! The fast tier kills the leader once in each phase of a job, and a worker once. The others are slow tests.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -14,7 +16,7 @@ use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::large_bucket::LargeBucket;
 use stevedore_integration_tests::objectstore::{Operation, S3Server};
 use stevedore_integration_tests::oracle::Oracle;
-use stevedore_integration_tests::{files, show};
+use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1;
 use stevedore_proto::v1::JobPhase;
 use tokio::time::{sleep, timeout};
@@ -157,6 +159,7 @@ async fn the_leader_is_killed_during_a_copy() {
 /// Two slices of a hundred files: none of them is accepted while the readers are held, so that only the
 /// leader, to which the workers talk, knows of any progress.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_coordinator_tells_how_far_running_slices_are() {
     let s3 = S3Server::start(&["bucket"]).await;
     let config = ClusterConfig { slice_bytes: 1 << 30, ..ClusterConfig::default() };
@@ -195,6 +198,7 @@ async fn a_worker_is_killed_during_a_slice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn everything_is_killed_at_once_and_started_again() {
     let (mut cluster, s3) = cluster_with_files().await;
     let (leader, _) = cluster.leader().await;
@@ -207,6 +211,7 @@ async fn everything_is_killed_at_once_and_started_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_that_was_frozen_past_its_lease_doubles_nothing() {
     let (cluster, s3) = cluster_with_files().await;
     let (leader, _) = cluster.leader().await;
@@ -223,6 +228,7 @@ async fn a_worker_that_was_frozen_past_its_lease_doubles_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_waits_for_its_coordinator_to_come_back_and_its_statement_runs_once() {
     let (mut cluster, s3) = cluster_with_files().await;
     let (leader, _) = cluster.leader().await;
@@ -239,6 +245,7 @@ async fn a_client_waits_for_its_coordinator_to_come_back_and_its_statement_runs_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_coordinator_that_is_asked_to_stop_hands_over_and_waits_for_nobody() {
     let mut cluster = Cluster::start(ClusterConfig::default()).await;
     let (leader, _) = cluster.leader().await;
@@ -254,6 +261,7 @@ async fn a_coordinator_that_is_asked_to_stop_hands_over_and_waits_for_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_coordinator_with_another_sealing_key_does_not_start() {
     let mut cluster = Cluster::start(ClusterConfig::default()).await;
     let (leader, _) = cluster.leader().await;
@@ -267,6 +275,7 @@ async fn a_coordinator_with_another_sealing_key_does_not_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn queries_go_to_workers_that_answer() {
     let (cluster, _s3) = cluster_with_files().await;
     let (leader, _) = cluster.leader().await;
@@ -317,56 +326,49 @@ async fn the_leader_is_killed_while_it_lists_and_claims_files() {
 
 /// Each coordinator would make slices of another size, and one of the two workers goes with the leader.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_is_killed_while_it_plans_slices_and_its_successor_plans_otherwise() {
+    // The first command plans slices for about 500 files, and the leader pauses before the second.
     const MANY: usize = 10_000;
     const SEALED: &str = "listed, claimed and planned";
     let bucket = LargeBucket::start(MANY, 1).await;
+    let pauses = tempfile::tempdir().unwrap();
+    let pause = pauses.path().join("plan-more-slices");
+    files::write(&pause, "");
     let config = ClusterConfig {
         slice_bytes: 500,
         slice_bytes_step: 700,
-        environment: vec![("RUST_LOG", "info,stevedore_coordinator::planner=debug".to_owned())],
+        environment: vec![
+            ("RUST_LOG", "info,stevedore_coordinator::planner=debug".to_owned()),
+            ("STEVEDORE_TEST_PAUSE_DIR", pauses.path().display().to_string()),
+        ],
         ..ClusterConfig::default()
     };
     let mut cluster = Cluster::start(config).await;
-    let client = cluster.client(cluster.leader().await.0).await;
+    let (leader, _) = cluster.leader().await;
+    let client = cluster.client(leader).await;
     run(&client, &bucket.create_stage("s")).await;
-    // Planning may be over before the leader is dead: then once more.
-    for round in 0..5 {
-        let (leader, _) = cluster.leader().await;
-        let client = cluster.client(leader).await;
-        let (table, key) = (format!("t{round}"), format!("load-{round}"));
-        run(&client, &format!("CREATE TABLE {table} (file INT, row INT, payload STRING)")).await;
-        let job = cluster.submit((leader + 1) % 3, &format!("COPY INTO {table} FROM @s/in/"), &key).await;
-        let start = Instant::now();
-        let says = |cluster: &Cluster, coordinator: usize, what: &str| {
-            cluster
-                .coordinator_log(coordinator)
-                .lines()
-                .any(|line| line.contains(what) && line.contains(&job))
-        };
-        while !says(&cluster, leader, "planned slices") {
-            assert!(start.elapsed() < PATIENCE, "no slices are planned");
-            sleep(Duration::from_millis(1)).await;
-        }
-        cluster.kill_coordinator(leader);
-        cluster.kill_worker(1);
-        let was_in_time = !says(&cluster, leader, SEALED);
-        let ended = cluster.find_job_until(&key, PATIENCE, "ended", has_ended).await;
-        assert_eq!((ended.job_id.as_str(), ended.phase()), (job.as_str(), JobPhase::Committed), "{ended:?}");
-        assert_eq!(ended.rows_loaded, MANY as u64);
-        let (successor, _) = cluster.leader().await;
-        Oracle::new(cluster.url(successor)).assert_exactly_once(&table, MANY, 1).await;
-        if was_in_time {
-            assert!(says(&cluster, successor, SEALED), "the successor has sealed the job");
-            return;
-        }
-        cluster.restart_all();
-        cluster.ready().await;
-    }
-    panic!("the leader was never killed while it planned slices");
+    run(&client, "CREATE TABLE t (file INT, row INT, payload STRING)").await;
+    let job = submit(&cluster, (leader + 1) % 3, COPY).await;
+    let has_logged = |cluster: &Cluster, coordinator: usize, what: &str| {
+        cluster.coordinator_log(coordinator).lines().any(|line| line.contains(what) && line.contains(&job))
+    };
+    wait::until("slices are planned", || async { has_logged(&cluster, leader, "planned slices") }).await;
+    cluster.kill_coordinator(leader);
+    cluster.kill_worker(1);
+    assert!(!has_logged(&cluster, leader, SEALED), "the leader finished planning");
+    std::fs::remove_file(&pause).unwrap();
+
+    let ended = find_until(&cluster, "ended", has_ended).await;
+    assert_eq!((ended.job_id.as_str(), ended.phase()), (job.as_str(), JobPhase::Committed), "{ended:?}");
+    assert_eq!(ended.rows_loaded, MANY as u64);
+    let (successor, _) = cluster.leader().await;
+    Oracle::new(cluster.url(successor)).assert_exactly_once("t", MANY, 1).await;
+    assert!(has_logged(&cluster, successor, SEALED), "the successor has sealed the job");
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     /// Files that are looked into for new columns.
     const SAMPLED: usize = 64;
@@ -451,6 +453,7 @@ async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_is_killed_over_a_warehouse_in_s3() {
     let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(1).await;
     let (leader, _) = cluster.leader().await;
@@ -480,6 +483,7 @@ fn versions_written(s3: &S3Server) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_is_killed_before_its_commit_is_written() {
     let (mut cluster, s3) = cluster_with_files_and_warehouse_in_s3(64 << 10).await;
     let (leader, _) = cluster.leader().await;

@@ -1,6 +1,7 @@
 //! The tests with real processes, as one program: linked once, they build in a fraction of the time.
 //!
-//! `cargo test --workspace --test integration faults::` runs those of one module.
+//! `cargo test --workspace --test integration faults::` runs those of one module; add `-- --include-ignored` for its
+//! slow tests.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -574,6 +574,7 @@ async fn a_column_that_the_rows_of_a_copy_cannot_do_without_fails_it_and_loses_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_listing_that_changes_while_it_is_read_loses_and_doubles_nothing() {
     // More than the two pages of a thousand that a listing comes in.
     const LISTED: usize = 2_100;

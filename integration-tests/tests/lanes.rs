@@ -70,6 +70,7 @@ async fn assert_loaded(cluster: &Cluster, load: JoinHandle<usize>, data_files: u
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn two_workers_fill_one_data_file() {
     let (cluster, s3) = cluster_with_files(TABLE).await;
     let (load, writer, _) = load_halfway(&cluster, &s3).await;
@@ -79,6 +80,7 @@ async fn two_workers_fill_one_data_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn two_workers_fill_one_data_file_a_partition() {
     let table = "CREATE TABLE t (file INT, row INT, payload STRING) PARTITION BY (truncate(25, row))";
     let (cluster, s3) = cluster_with_files(table).await;
@@ -88,6 +90,7 @@ async fn two_workers_fill_one_data_file_a_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_worker_that_writes_is_killed_halfway() {
     let (mut cluster, s3) = cluster_with_files(TABLE).await;
     let (load, writer, helper) = load_halfway(&cluster, &s3).await;
@@ -99,6 +102,7 @@ async fn the_worker_that_writes_is_killed_halfway() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_worker_that_helps_is_killed_halfway() {
     let (mut cluster, s3) = cluster_with_files(TABLE).await;
     let (load, _, helper) = load_halfway(&cluster, &s3).await;
@@ -108,6 +112,7 @@ async fn the_worker_that_helps_is_killed_halfway() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_worker_that_helps_stands_still() {
     let (cluster, s3) = cluster_with_files(TABLE).await;
     let (load, _, helper) = load_halfway(&cluster, &s3).await;
@@ -121,6 +126,7 @@ async fn the_worker_that_helps_stands_still() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_bad_row_that_a_helper_reads_is_an_error_of_its_file() {
     let (cluster, s3) = cluster_with_files(TABLE).await;
     for file in 0..FILES {

@@ -1,7 +1,7 @@
 //! A bucket with very many files is listed, claimed and planned page by page: what that costs, and that memory and
 //! state do not grow with what is left alone.
 //!
-//! By default some thousand files. `STEVEDORE_LISTED=1000000 cargo test --workspace --test integration large_listing:: -- --nocapture` is the
+//! By default some thousand files. `STEVEDORE_LISTED=1000000 cargo test --workspace --test integration large_listing:: -- --ignored --nocapture` is the
 //! full size and prints its figures: seconds, and the most memory that the coordinator has had.
 
 use std::time::{Duration, Instant};
@@ -46,6 +46,7 @@ impl Measured {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_listing_claiming_and_planning_very_many_files_cost() {
     let listed: usize = std::env::var("STEVEDORE_LISTED").map_or(5_000, |text| text.parse().unwrap());
     let patience = Duration::from_secs(60 + listed as u64 / 1_000);

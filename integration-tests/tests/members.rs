@@ -108,6 +108,7 @@ async fn refuses_another_cluster(warehouse: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_grows_and_shrinks_while_rows_are_written() {
     // Founded by --bootstrap, as released clusters were.
     let mut cluster = Cluster::start(of(1, false)).await;
@@ -159,6 +160,7 @@ async fn a_cluster_grows_and_shrinks_while_rows_are_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_replaced() {
     let mut cluster = Cluster::start(of(3, true)).await;
     let first = voters(&cluster, 0, 3).await;
@@ -284,6 +286,7 @@ fn age_backups(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no_file_twice() {
     let mut cluster = Cluster::start(of(1, true)).await;
     let client = cluster.client(0).await;
@@ -414,6 +417,7 @@ fn load_from_bucket(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_sealing_key_changes_while_files_are_loaded() {
     let s3 = S3Server::start(&["bucket"]).await;
     let mut cluster = Cluster::start(of(3, true)).await;

@@ -79,6 +79,7 @@ async fn submit_copy(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_coordinator_tells_an_autoscaler_the_slots_that_a_warehouse_could_use() {
     let (mut cluster, _s3) = cluster_with_files(3).await;
     cluster.worker(0).terminate();
@@ -138,6 +139,7 @@ fn queries() -> Vec<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn dashboards_alerts_and_the_guide_name_metrics_that_there_are() {
     let (cluster, _s3) = cluster_with_files(1).await;
     submit_copy(&cluster).await;

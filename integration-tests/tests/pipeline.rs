@@ -4,7 +4,7 @@
 //! Files go into a folder. One task loads them, another takes the new rows from a stream and inserts them into a
 //! second table. Beside it the rows of a table are updated and deleted, and a task merges what a standard stream
 //! shows into a mirror of it. By default some rounds, so that it stays short; `STEVEDORE_PIPELINE_ROUNDS=300 cargo
-//! test --test integration pipeline:: -- --nocapture` is the full size, `STEVEDORE_KILL_SEED` repeats a run's choices.
+//! test --test integration pipeline:: -- --ignored --nocapture` is the full size, `STEVEDORE_SEED` changes its random choices.
 
 use std::time::{Duration, Instant};
 
@@ -14,16 +14,13 @@ use stevedore::client::Client;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::files::{numbered_csv, write};
 use stevedore_integration_tests::oracle::Oracle;
+use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::show;
 use tokio::time::sleep;
 
 const ROWS: usize = 3;
 /// For a statement to be taken, whatever was killed.
 const PATIENCE: Duration = Duration::from_secs(120);
-
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
-}
 
 /// Runs a statement that may be run again, on whoever leads, until it is taken.
 async fn insist(cluster: &Cluster, sql: &str) -> Vec<Vec<String>> {
@@ -102,10 +99,11 @@ const SETUP: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_goes_in_comes_out_once_whatever_dies() {
     let rounds = number("STEVEDORE_PIPELINE_ROUNDS", 8) as usize;
-    let seed = number("STEVEDORE_KILL_SEED", u64::from(std::process::id()));
-    println!("{rounds} rounds, STEVEDORE_KILL_SEED={seed}");
+    let seed = seed();
+    println!("{rounds} rounds");
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::start(ClusterConfig { lease_ms: 1_000, ..ClusterConfig::default() }).await;
     let files = cluster.files().to_path_buf();

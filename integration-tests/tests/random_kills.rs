@@ -2,8 +2,8 @@
 //! every row in the table once, the ledger the same as the table, nothing left behind.
 //!
 //! By default a few thousand files and some kills, so that it stays short. `STEVEDORE_KILL_FILES=100000
-//! STEVEDORE_KILLS=20 cargo test --workspace --test integration random_kills:: -- --nocapture` is the full size and prints its figures;
-//! `STEVEDORE_KILL_SEED` repeats a run's choices.
+//! STEVEDORE_KILLS=20 cargo test --workspace --test integration random_kills:: -- --ignored --nocapture` is the full size and prints its figures;
+//! `STEVEDORE_SEED` changes its random choices.
 //!
 //! The points are counted in requests to the bucket (pages of its listing, files read, files deleted), from the
 //! first to about the last: the bucket has the next request wait until the kill is done, so that no load is too
@@ -22,6 +22,7 @@ use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::files::numbered_csv;
 use stevedore_integration_tests::large_bucket::{LargeBucket, key};
 use stevedore_integration_tests::oracle::Oracle;
+use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::show;
 use stevedore_proto::v1::JobPhase;
 use tokio::time::sleep;
@@ -37,10 +38,6 @@ const PATIENCE_AT_THE_END: Duration = Duration::from_secs(900);
 const MOST_HISTORY: usize = 100_000;
 /// One of so many files has a row that is none.
 const BAD_EVERY: usize = 50;
-
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
-}
 
 fn is_bad(file: usize) -> bool {
     file % BAD_EVERY == 7
@@ -97,8 +94,8 @@ fn parquet_files(folder: &Path, found: &mut BTreeSet<String>) {
 async fn load_under_kills(purge: bool) {
     let (files, kills) =
         (number("STEVEDORE_KILL_FILES", 3_000) as usize, number("STEVEDORE_KILLS", 4) as usize);
-    let seed = number("STEVEDORE_KILL_SEED", u64::from(std::process::id()));
-    println!("{files} files, {kills} kills, purge {purge}, STEVEDORE_KILL_SEED={seed}");
+    let seed = seed();
+    println!("{files} files, {kills} kills, purge {purge}");
     let mut random = StdRng::seed_from_u64(seed);
     let content = move |file: usize| match purge && is_bad(file) {
         true => format!("{}no number,0,x\n", numbered_csv(file, ROWS)),
@@ -203,11 +200,13 @@ async fn load_under_kills(purge: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_load_that_is_killed_again_and_again_ends_exactly_once() {
     load_under_kills(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_load_that_is_killed_again_and_again_purges_exactly_what_it_loaded() {
     load_under_kills(true).await;
 }

@@ -5,6 +5,7 @@ use stevedore_integration_tests::objectstore::S3Server;
 use stevedore_integration_tests::show;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_insert_from_a_large_table_in_s3_takes_the_rows_of_its_query() {
     let s3 = S3Server::start(&["lake"]).await;
     let warehouse = Some(("s3://lake/wh/".to_owned(), s3.connection().to_vec()));

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use stevedore_integration_tests::instance::TestInstance;
-use stevedore_integration_tests::server;
+use stevedore_integration_tests::{server, show, wait};
 
 const WIDTH: usize = 60;
 
@@ -98,6 +98,7 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
     let instance = TestInstance::start().await;
     instance.client().await.query("CREATE TABLE harbours (id INT, mooring VARCHAR)").await.unwrap();
     let home = tempfile::tempdir().unwrap();
+    let (watcher, runtime) = (instance.client().await, tokio::runtime::Handle::current());
     let mut terminal = Terminal::open(&instance, home.path());
     let used = tokio::task::spawn_blocking(move || {
         terminal.answer("", "stevedore> ");
@@ -126,7 +127,10 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
         terminal.answer("\r", "mooring");
         // Nothing that runs keeps the shell.
         terminal.answer("SELECT count(*) FROM range(0, 1000000000000) AS r WHERE value % 7 = 9;\r", "= 9;");
-        std::thread::sleep(Duration::from_millis(500));
+        runtime.block_on(wait::until("the query runs", || async {
+            let running = watcher.query("SHOW PROCESSLIST LIKE '%1000000000000%'").await.unwrap();
+            !show::rows(&running).is_empty()
+        }));
         terminal.answer("\x03", "the statement was cancelled");
         terminal.answer("SELECT 50 + 5 AS still;\r", "still │ 55");
         terminal.answer("exit\r", "");

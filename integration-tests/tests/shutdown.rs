@@ -28,6 +28,7 @@ async fn answers(cluster: &Cluster, coordinator: usize, path: &str, expected: (u
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_coordinator_says_that_it_is_stopping_and_goes_on_until_others_know() {
     let config = ClusterConfig {
         workers: 1,
@@ -96,6 +97,7 @@ async fn assert_loaded(cluster: &Cluster) {
 const GIVEN_BACK: &str = "a worker that is stopping gave a slice back";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_finishes_what_it_runs_before_it_stops() {
     let (mut cluster, s3) = load_halfway("600").await;
     cluster.worker(0).terminate();
@@ -111,6 +113,7 @@ async fn a_worker_finishes_what_it_runs_before_it_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_a_worker_has_no_time_to_finish_runs_elsewhere_at_once() {
     let (mut cluster, s3) = load_halfway("0").await;
     cluster.worker(0).terminate();

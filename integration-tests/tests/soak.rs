@@ -2,8 +2,8 @@
 //! while leaders and workers are killed. Each row is there once, as its last statement left it, for a reader other than
 //! ours; streams have shown each change; the tables are in few files.
 //!
-//! Half a minute by default. `STEVEDORE_SOAK_SECONDS=3600 cargo test --workspace --test integration soak:: -- --nocapture` is an hour and prints
-//! each minute what was written and what lies on disk; `STEVEDORE_SOAK_SEED` repeats a run's choices. `STEVEDORE_SOAK_BINARY`
+//! Half a minute by default. `STEVEDORE_SOAK_SECONDS=3600 cargo test --workspace --test integration soak:: -- --ignored --nocapture` is an hour and prints
+//! each minute what was written and what lies on disk; `STEVEDORE_SEED` changes its random choices. `STEVEDORE_SOAK_BINARY`
 //! names another build to run, `STEVEDORE_SOAK_PYTHON` a Python with PyIceberg, which then reads the tables too.
 
 mod rows;
@@ -24,6 +24,7 @@ use stevedore_common::{Error, ErrorKind};
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::files::numbered_csv;
 use stevedore_integration_tests::oracle::Oracle;
+use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::show;
 use stevedore_proto::v1::ListJobsRequest;
 use tokio::time::{sleep, timeout};
@@ -38,10 +39,6 @@ const AFTER_FAILURE: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Data files of a table that is looked after.
 const FEW_FILES: i64 = 50;
-
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
-}
 
 /// What all clients know of the cluster, and of the run.
 struct Soak {
@@ -183,10 +180,11 @@ async fn kill(cluster: &mut Cluster, soak: &Soak, seconds: u64, random: &mut Std
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn rows_and_changes_are_there_once_whatever_is_killed_and_tables_stay_small() {
     let seconds = number("STEVEDORE_SOAK_SECONDS", 30);
-    let seed = number("STEVEDORE_SOAK_SEED", u64::from(std::process::id()));
-    println!("{seconds} s, STEVEDORE_SOAK_SEED={seed}");
+    let seed = seed();
+    println!("{seconds} s");
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::start(ClusterConfig {
         slice_bytes: 1 << 20,

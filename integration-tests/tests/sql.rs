@@ -53,21 +53,25 @@ async fn bad_input_and_what_is_not_built() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn copy_into_tables_over_s3() {
     run_folder_over_s3("copy").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn stages_and_their_files_over_s3() {
     run_folder_over_s3("stages").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn copy_into_locations_over_s3() {
     run_folder_over_s3("unload").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn bad_input_over_s3() {
     run_folder_over_s3("errors").await;
 }

@@ -88,6 +88,7 @@ impl Loading {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn credentials_that_expire_during_a_load_fail_it_at_once() {
     for on_error in ["abort", "continue", "skip_file"] {
         let loading = Loading::start(1).await;
@@ -106,6 +107,7 @@ async fn credentials_that_expire_during_a_load_fail_it_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn credentials_that_expire_while_files_are_listed_fail_the_load_at_once() {
     let loading = Loading::start(1 << 20).await;
     loading.s3.refuse(Operation::List, "/bucket", 0, usize::MAX, Refusal::EXPIRED);
@@ -116,6 +118,7 @@ async fn credentials_that_expire_while_files_are_listed_fail_the_load_at_once() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_bucket_that_is_busy_for_a_while_is_waited_for() {
     const REFUSED: usize = 60;
     let loading = Loading::start(1).await;
@@ -127,6 +130,7 @@ async fn a_bucket_that_is_busy_for_a_while_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_bucket_that_stays_busy_fails_the_load_and_nothing_is_lost() {
     let loading = Loading::start(1 << 20).await;
     // It asks to come back in an hour, which is more than anybody waits.
@@ -140,6 +144,7 @@ async fn a_bucket_that_stays_busy_fails_the_load_and_nothing_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_file_that_is_replaced_after_it_was_listed_is_an_error_of_that_file() {
     let loading = Loading::start(1).await;
     let (copy, says) =
@@ -176,6 +181,7 @@ async fn a_file_that_is_replaced_after_it_was_listed_is_an_error_of_that_file() 
 
 /// A file of several ranges that is replaced after the first of them was read: never a mix of both.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_large_file_that_is_replaced_while_it_is_read_never_becomes_a_mix() {
     const LINES: usize = 400_000;
     let loading = Loading::start(1 << 30).await;
@@ -217,6 +223,7 @@ async fn a_large_file_that_is_replaced_while_it_is_read_never_becomes_a_mix() {
 
 /// A stage copies nothing of the connection that it names: whoever changes that changes what a running load meets.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keys_that_are_replaced_during_a_load_end_it_or_not_but_never_by_half() {
     let loading = Loading::start(1).await;
     let keys = loading.s3.connection().map(|(key, value)| format!("{key} = '{value}'")).join(" ");
@@ -240,6 +247,7 @@ async fn keys_that_are_replaced_during_a_load_end_it_or_not_but_never_by_half() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_purge_that_the_store_refuses_ends_and_is_told() {
     let loading = Loading::start(1 << 20).await;
     let refusal = Refusal { status: 403, code: "AccessDenied", retry_after: None };

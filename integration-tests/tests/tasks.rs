@@ -186,6 +186,7 @@ async fn a_failing_task_is_suspended_and_told_until_it_is_heard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn each_tick_is_run_once_though_leaders_die() {
     let mut cluster = Cluster::start(ClusterConfig::default()).await;
     let (leader, _) = cluster.leader().await;

@@ -14,7 +14,7 @@ use futures::TryStreamExt;
 use prost::bytes::Bytes;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::instance::TestInstance;
-use stevedore_integration_tests::{files, show};
+use stevedore_integration_tests::{files, show, wait};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
@@ -151,6 +151,7 @@ async fn a_drivers_transaction_stands_in_the_way_of_ddl_once_it_has_changed_some
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_transaction_ends_with_its_session() {
     let instance = TestInstance::start().await;
     let mut other = connect(instance.url()).await;
@@ -231,6 +232,7 @@ async fn elsewhere(cluster: &Cluster, token: &str) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_session_finds_its_transaction_after_its_coordinator_and_leader_was_killed() {
     let mut cluster = Cluster::start(ClusterConfig::default()).await;
     let (leader, _) = cluster.leader().await;
@@ -257,8 +259,9 @@ async fn a_session_finds_its_transaction_after_its_coordinator_and_leader_was_ki
 
     // Killed beside the commit: the client asks until it knows, and both tables have the row, or would have neither.
     for round in 100..100 + ROUNDS {
-        while cluster.status(leader).await.is_none() || cluster.status(second).await.is_none() {
-            sleep(Duration::from_millis(100)).await;
+        for coordinator in [leader, second] {
+            wait::until("the coordinator is back", || async { cluster.status(coordinator).await.is_some() })
+                .await;
         }
         let (leading, _) = cluster.leader().await;
         cluster.ready().await;

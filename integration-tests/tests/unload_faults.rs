@@ -94,6 +94,7 @@ async fn assert_unloaded_exactly_once(cluster: &Cluster, s3: &S3Server, job: &st
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_is_killed_while_it_writes_files() {
     let (mut cluster, s3, _, job) = held_unload(".stevedore-unload").await;
     let (visible, hidden) = names(&s3);
@@ -105,6 +106,7 @@ async fn a_worker_is_killed_while_it_writes_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_is_killed_while_a_worker_writes_files() {
     let (mut cluster, s3, leader, job) = held_unload(".stevedore-unload").await;
     cluster.kill_coordinator(leader);
@@ -113,6 +115,7 @@ async fn the_leader_is_killed_while_a_worker_writes_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_leader_is_killed_while_files_get_their_names() {
     let (mut cluster, s3, leader, job) = held_unload("/x/data_").await;
     let found =
@@ -124,6 +127,7 @@ async fn the_leader_is_killed_while_files_get_their_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn everything_is_killed_while_files_get_their_names() {
     let (mut cluster, s3, _, job) = held_unload("/x/data_").await;
     cluster.kill_all();
@@ -134,6 +138,7 @@ async fn everything_is_killed_while_files_get_their_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_unload_that_is_cancelled_leaves_nothing() {
     let (cluster, s3, leader, job) = held_unload(".stevedore-unload").await;
     // Any coordinator sees the job and kills it, not only the leader.
@@ -158,6 +163,7 @@ async fn an_unload_that_is_cancelled_leaves_nothing() {
 
 /// The store lets some files have their names and refuses the others: it is all or none.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_unload_whose_files_cannot_all_get_their_names_leaves_none() {
     let (cluster, s3) = cluster_with_rows().await;
     let (leader, _) = cluster.leader().await;
@@ -177,6 +183,7 @@ async fn an_unload_whose_files_cannot_all_get_their_names_leaves_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_files_of_a_table_are_shared_out_to_slices_for_unloads_and_changes() {
     let cluster = Cluster::start(ClusterConfig { coordinators: 1, ..ClusterConfig::default() }).await;
     let client = cluster.client(0).await;

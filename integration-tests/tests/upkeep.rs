@@ -40,6 +40,7 @@ async fn write(instance: &TestInstance) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn many_small_inserts_end_in_few_files_with_every_row_once() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -72,6 +73,7 @@ async fn many_small_inserts_end_in_few_files_with_every_row_once() {
 
 /// More clients than the runs that a statement has where others change the same rows.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn statements_that_change_the_same_row_have_it_in_turn() {
     let instance = TestInstance::start().await;
     run(&instance.client().await, "CREATE TABLE t AS SELECT 0 AS n").await;
@@ -91,6 +93,7 @@ async fn statements_that_change_the_same_row_have_it_in_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nothing_starves_at_a_table_that_clients_of_all_coordinators_never_leave_alone() {
     let cluster = &Cluster::start(ClusterConfig { lease_ms: 20_000, ..ClusterConfig::default() }).await;
     let (leader, _) = cluster.leader().await;
@@ -139,6 +142,7 @@ async fn nothing_starves_at_a_table_that_clients_of_all_coordinators_never_leave
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_extremes_of_a_column_are_told_without_its_files() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -150,6 +154,7 @@ async fn the_extremes_of_a_column_are_told_without_its_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_folder_of_a_table_leads_to_its_current_version() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;

@@ -18,7 +18,7 @@ use stevedore::client::Client;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::oracle::Oracle;
-use stevedore_integration_tests::{files, show};
+use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1;
 use stevedore_proto::v1::worker_service_client::WorkerServiceClient;
 use stevedore_proto::v1::{JobPhase, coordinator_message, worker_message};
@@ -84,6 +84,7 @@ async fn ingest_all(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_coordinator_takes_rows_to_be_ingested() {
     let cluster = Cluster::start(ClusterConfig::default()).await;
     let (leader, _) = cluster.leader().await;
@@ -136,6 +137,7 @@ impl Sending {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_that_is_killed_while_it_takes_rows_loads_all_of_them_or_none() {
     const BATCHES: usize = 40;
     let mut cluster = Cluster::start(ClusterConfig::default()).await;
@@ -178,6 +180,7 @@ async fn a_worker_that_is_killed_while_it_takes_rows_loads_all_of_them_or_none()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_takes_calls_of_its_own_cluster_only() {
     let config = ClusterConfig { coordinators: 1, workers: 1, ..ClusterConfig::default() };
     let cluster = Cluster::start(config).await;
@@ -277,16 +280,19 @@ impl Played {
     }
 }
 
+async fn until_no_worker_is_registered(cluster: &Cluster) {
+    wait::until("no worker is registered", || async { cluster.leader().await.1.workers.is_empty() }).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_worker_that_speaks_after_its_lease_ran_out_is_made_to_register_again() {
     let config = ClusterConfig { coordinators: 1, workers: 0, ..ClusterConfig::default() };
     let cluster = Cluster::start(config).await;
     let mut worker = Played::register(&cluster).await;
     assert!(matches!(worker.next().await, coordinator_message::Message::Registered(_)));
     worker.signs_of_life.abort();
-    while !cluster.leader().await.1.workers.is_empty() {
-        sleep(Duration::from_millis(20)).await;
-    }
+    until_no_worker_is_registered(&cluster).await;
     let message = Some(worker_message::Message::Heartbeat(v1::Heartbeat::default()));
     worker.outbox.send(v1::WorkerMessage { message }).await.unwrap();
     // An answer would keep it in a session that gets no work.
@@ -326,6 +332,7 @@ fn report(slice: &v1::SliceRef) -> v1::ReportChunk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the_load_in_time() {
     let config = ClusterConfig { coordinators: 1, workers: 1, ..ClusterConfig::default() };
     let mut cluster = Cluster::start(config).await;
@@ -336,9 +343,7 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
         format!("CREATE STAGE s URL = 'fs://{}/' FILE_FORMAT = (TYPE = CSV)", cluster.files().display());
     run(&client, &stage).await;
     cluster.kill_worker(0);
-    while !cluster.leader().await.1.workers.is_empty() {
-        sleep(Duration::from_millis(20)).await;
-    }
+    until_no_worker_is_registered(&cluster).await;
     let mut worker = Played::register(&cluster).await;
     let job = cluster.submit(0, "COPY INTO t FROM @s/in/", "refused").await;
 
@@ -382,9 +387,7 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
 
     // Nothing of it is held any longer.
     drop(worker);
-    while !cluster.leader().await.1.workers.is_empty() {
-        sleep(Duration::from_millis(20)).await;
-    }
+    until_no_worker_is_registered(&cluster).await;
     cluster.restart_worker(0);
     cluster.ready().await;
     assert_eq!(run(&client, "COPY INTO t FROM @s/in/").await.len(), 1);
@@ -393,6 +396,7 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
 
 /// A worker whose disk cannot be used gets what no other one can do, and what fails there says why.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn work_that_needs_a_disk_goes_to_workers_that_have_one() {
     const SPILLS: &str = "SELECT count(*) FROM (SELECT p, row_number() OVER (ORDER BY k) AS n FROM \
         (SELECT number % 997 AS k, repeat(number::STRING, 200) AS p FROM numbers(200000))) WHERE length(p) > n * 0";

@@ -1,6 +1,7 @@
 //! `stevedore coordinator`: one coordinator of a group of 1, 3 or 5.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use stevedore_common::ids::NodeId;
@@ -96,6 +97,9 @@ pub(super) struct CoordinatorArgs {
     /// Then give open calls so long to end (5).
     #[arg(long, env = "STEVEDORE_STOP_GRACE_SECONDS")]
     stop_grace_seconds: Option<u32>,
+    /// For tests: the Raft tick in milliseconds (100). An election begins after 10 to 20 ticks without a leader.
+    #[arg(long, env = "STEVEDORE_RAFT_TICK_MS", hide = true, value_parser = clap::value_parser!(u64).range(10..=1000))]
+    raft_tick_ms: Option<u64>,
 }
 
 pub(super) async fn assemble(args: CoordinatorArgs) -> Result<CoordinatorConfig> {
@@ -244,6 +248,7 @@ fn host_name() -> Result<String> {
 }
 
 pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
+    let raft_tick = args.raft_tick_ms.map(Duration::from_millis);
     let config = assemble(args).await?;
     let scheme = scheme(config.tls.as_ref());
     let shutdown = CancellationToken::new();
@@ -254,7 +259,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
     });
     // One that waits to join a cluster has nothing to hand over yet.
     let coordinator = tokio::select! {
-        started = Coordinator::start(config, metrics()?, shutdown.clone()) => started?,
+        started = Coordinator::start_with_raft_tick(config, raft_tick, metrics()?, shutdown.clone()) => started?,
         () = shutdown.cancelled() => return Ok(()),
     };
     println!("Stevedore coordinator: {scheme}://{}", coordinator.client_address);

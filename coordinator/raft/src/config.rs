@@ -92,6 +92,13 @@ impl NodeConfig {
         }
     }
 
+    /// Changes the tick, and with it the heartbeat interval and the election timeout. The read timeout keeps its duration.
+    pub fn set_tick(&mut self, tick: Duration) {
+        let read_timeout = self.tick.as_secs_f64() * self.read_timeout_ticks as f64;
+        self.read_timeout_ticks = (read_timeout / tick.as_secs_f64()).ceil() as u64;
+        self.tick = tick;
+    }
+
     /// Checks what can be checked without the disk.
     ///
     /// # Errors
@@ -150,5 +157,20 @@ impl NodeConfig {
             max_committed_size_per_ready: 8 * 1024 * 1024,
             ..raft::Config::default()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shorter_tick_keeps_the_duration_of_the_read_timeout() {
+        let mut config = NodeConfig::new(NodeId(1), "test", vec![NodeId(1)]);
+        config.set_tick(Duration::from_millis(50));
+        assert_eq!(
+            (config.tick.as_millis(), config.election_ticks, config.read_timeout_ticks),
+            (50, 10, 100)
+        );
     }
 }

@@ -287,7 +287,9 @@ mod tests {
 
     /// As the driver of jobs does it: what may be tried again is.
     async fn plan_at_last(replica: &Replica, job: JobId, fleet: Fleet) {
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
         while let Err(error) = plan(replica, job, fleet).await {
+            assert!(std::time::Instant::now() < deadline, "planning keeps failing: {error}");
             if record_of(&*replica.local(), job).unwrap().phase > JobPhase::Claiming {
                 return;
             }

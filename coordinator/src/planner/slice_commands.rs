@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::copy::PROPOSED_AT_ONCE;
+use crate::pause_point::pause_point;
 use crate::replica::Replica;
 
 /// Most file parts in one slice command (each is a few dozen bytes).
@@ -37,6 +38,13 @@ pub(super) async fn propose_in_order(
     commands: impl Stream<Item = Command>,
 ) -> Result<()> {
     commands
+        .enumerate()
+        .then(|(number, command)| async move {
+            if number > 0 {
+                pause_point("plan-more-slices").await;
+            }
+            command
+        })
         .map(|command| replica.propose(command))
         .buffered(PROPOSED_AT_ONCE)
         .try_for_each(|answer| {

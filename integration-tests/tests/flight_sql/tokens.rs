@@ -3,13 +3,12 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use arrow_flight::sql::client::FlightSqlServiceClient;
 use stevedore::client::Client;
 use stevedore_common::ErrorKind;
 use stevedore_integration_tests::instance::TestInstance;
-use stevedore_integration_tests::server;
+use stevedore_integration_tests::{server, wait};
 use stevedore_proto::v1;
 use tonic::transport::Endpoint;
 
@@ -96,7 +95,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
     let bob = signed_in(url, "bob", "another password").await;
     let short = new_token(&bob, "CREATE TOKEN etl WITH EXPIRES_IN = '1 second'").await;
     assert!(why_not(url, &token).await.contains("was dropped"));
-    tokio::time::sleep(Duration::from_millis(1_100)).await;
+    wait::until("the token expires", || async { rows(&bob, tokens).await[0].contains("EXPIRED") }).await;
     assert!(why_not(url, &short).await.contains("token 'etl' of user 'bob' expired at 20"));
     assert!(rows(&bob, tokens).await[0].starts_with("etl | bob | EXPIRED | "));
     let newest = new_token(&bob, "CREATE TOKEN etl").await;

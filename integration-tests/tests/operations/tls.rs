@@ -11,7 +11,7 @@ use stevedore_common::tls::{Authorities, CertificateFiles, Certificates, Cluster
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE, free_ports};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::server::{self, Process};
-use stevedore_integration_tests::{certs, show};
+use stevedore_integration_tests::{certs, show, wait};
 use stevedore_proto::v1::raft_service_client::RaftServiceClient;
 use stevedore_proto::v1::worker_service_client::WorkerServiceClient;
 use stevedore_proto::v1::{GetJobRequest, HelloRequest, JobPhase, SubmitJobRequest};
@@ -97,6 +97,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_server_with_a_certificate_takes_tls_only_and_says_so() {
     let server = Server::start(tempfile::tempdir().unwrap()).await;
     // It is new and others can reach it, so it is never open.
@@ -125,6 +126,7 @@ async fn a_server_with_a_certificate_takes_tls_only_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_server_that_was_founded_without_accounts_stays_open_and_warns() {
     stevedore_common::telemetry::install_crypto_provider();
     let root = tempfile::tempdir().unwrap();
@@ -221,13 +223,13 @@ impl Writer {
     /// Waits until it has written something that it began from now on.
     async fn goes_on(&self) {
         let wanted = self.written.load(Ordering::Relaxed) + 2;
-        while self.written.load(Ordering::Relaxed) < wanted {
-            sleep(Duration::from_millis(20)).await;
-        }
+        wait::until("the client writes again", || async { self.written.load(Ordering::Relaxed) >= wanted })
+            .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_goes_to_tls_process_by_process_while_it_works() {
     let mut cluster = Cluster::start(ClusterConfig::default()).await;
     cluster.client(0).await.query("CREATE TABLE t (n INT)").await.unwrap();

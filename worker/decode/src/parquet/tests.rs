@@ -469,16 +469,27 @@ fn a_damaged_page_names_its_row_group() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..Default::default() })]
 
-    /// Bytes changed anywhere: rows or an error, never a panic that leaves the decoder.
+    /// Bytes changed anywhere: rows or an error, never a panic that leaves the decoder. Without checksums, a changed value
+    /// cannot be detected.
     #[test]
-    fn damage_is_an_error(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
+    fn a_damaged_file_gives_an_error_about_the_file_or_numbered_rows(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
         let mut bytes = write(&people(), 2).to_vec();
         for (at, value) in changes {
             let at = at.index(bytes.len());
             bytes[at] = value;
         }
         let file = Bytes::from(bytes);
-        let _ = decode(&file, &spec(vec![column("id", Some("INT")), column("name", None), whole_row()]));
+        match decode(&file, &spec(vec![column("id", Some("INT")), column("name", None), whole_row()])) {
+            Err(error) => prop_assert_ne!(error.kind(), stevedore_common::ErrorKind::Internal, "{}", error),
+            Ok(batches) => {
+                for decoded in &batches {
+                    prop_assert_eq!(decoded.batch.num_columns(), 3);
+                    prop_assert_eq!(decoded.batch.num_rows(), decoded.row_numbers.len());
+                }
+                let numbers = batches.iter().flat_map(|decoded| &decoded.row_numbers);
+                prop_assert!(numbers.is_sorted_by(|one, next| one < next));
+            }
+        }
     }
 }
 

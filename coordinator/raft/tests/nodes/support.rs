@@ -1,7 +1,6 @@
 //! A small state machine and a cluster of real nodes on a network in memory.
-#![allow(dead_code, reason = "each test binary uses its part")]
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use stevedore_common::Result;
@@ -159,7 +158,9 @@ impl Cluster {
     /// Proposes on whoever leads until it is certain that it was applied; counts nothing twice, since a
     /// proposal of unknown outcome is looked up first.
     pub async fn propose_surely(&self, ids: &[u64], command: &str) {
+        let deadline = Instant::now() + Duration::from_secs(120);
         loop {
+            assert!(Instant::now() < deadline, "'{command}' was never applied");
             let leader = self.leader_among(ids).await;
             match leader.propose(Bytes::from(command.to_owned())).await {
                 Ok(_) => return,

@@ -1,19 +1,16 @@
 //! One node on a real disk: what is answered is durable, and a wrong or damaged folder never opens.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
-mod support;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
+use crate::support::{Counting, TOO_NEW, bytes, config, count_of, status_where};
 use bytes::Bytes;
 use stevedore_common::ErrorKind;
 use stevedore_common::ids::NodeId;
 use stevedore_raft::{
     Event, MAX_COMMAND_BYTES, NoTransport, NodeConfig, ProposeError, RaftHandle, RaftNode, Start,
 };
-use support::{Counting, TOO_NEW, bytes, config, count_of, status_where};
 
 fn on_disk(folder: &Path) -> NodeConfig {
     NodeConfig { data_dir: Some(folder.to_owned()), ..config(1, &[1]) }
@@ -254,7 +251,7 @@ fn what_was_answered_survives_the_death_of_the_process() {
     let mut answered = Vec::new();
     for _ in 0..3 {
         let output = std::process::Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "a_process_that_dies", "--ignored", "--nocapture"])
+            .args(["--exact", "single_node::a_process_that_dies", "--ignored", "--nocapture"])
             .env(DYING_IN, folder.path())
             .output()
             .unwrap();
@@ -280,63 +277,25 @@ fn size_of(folder: &Path) -> u64 {
     files.map(|f| if f.path().is_dir() { size_of(&f.path()) } else { f.metadata().unwrap().len() }).sum()
 }
 
-/// What a log that is written and cut off again takes on disk. Run with `-- --ignored --nocapture`.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement"]
+#[ignore = "slow"]
 async fn a_log_that_is_cut_off_gives_its_space_back() {
-    let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let node = start(on_disk(folder.path()), Start::Bootstrap).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let mut config = on_disk(folder.path());
+    (config.compact_after_entries, config.log_tail_entries) = (1_000, 100);
+    let node = start(config, Start::Bootstrap).unwrap();
     status_where(&node, "leading", |s| s.leads_with_current_state).await;
-    for round in 0..12 {
-        let proposals = (0..5_000).map(|i| {
-            let mut command = format!("{}/", (round * 5_000 + i) % 7_000).into_bytes();
-            command.resize(40.max(i % 16_000), b'.');
+    let (rounds, commands, command_bytes) = (40, 1_000, 8_000);
+    for _ in 0..rounds {
+        let proposals = (0..commands).map(|i| {
+            let mut command = format!("{i}/").into_bytes();
+            command.resize(command_bytes, b'.');
             node.propose(command.into())
         });
-        for outcome in futures::future::join_all(proposals).await {
-            outcome.unwrap();
-        }
-        let status = node.status().borrow().clone();
-        println!(
-            "entries {}..{}: log {} MiB, state {} MiB",
-            status.first_index,
-            status.last_index,
-            size_of(&folder.path().join("log")) >> 20,
-            size_of(&folder.path().join("state")) >> 20
-        );
+        futures::future::try_join_all(proposals).await.unwrap();
     }
     stop(node).await;
-}
-
-/// 20,000 claims arrive as about 150 commands of 40 KB. Run with `--release -- --ignored --nocapture`.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement"]
-async fn pipelined_commands_share_their_syncs() {
-    let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-    let node = start(on_disk(folder.path()), Start::Bootstrap).unwrap();
-    status_where(&node, "leading", |s| s.leads_with_current_state).await;
-    for round in 0..3 {
-        let begun = std::time::Instant::now();
-        let proposals = (0..150).map(|i| {
-            let mut command = format!("{round}/{i}/").into_bytes();
-            command.resize(40_000, b'x');
-            node.propose(command.into())
-        });
-        for outcome in futures::future::join_all(proposals).await {
-            outcome.unwrap();
-        }
-        println!("150 commands of 40 KB: {:?}", begun.elapsed());
-        let begun = std::time::Instant::now();
-        for i in 0..100 {
-            node.propose(bytes(&format!("{round}/{i}"))).await.unwrap();
-        }
-        println!("100 small commands one after another: {:?}", begun.elapsed());
-        let begun = std::time::Instant::now();
-        let proposals = (0..20_000).map(|i| node.propose(bytes(&format!("{round}/{i}"))));
-        for outcome in futures::future::join_all(proposals).await {
-            outcome.unwrap();
-        }
-        println!("20000 small commands at once: {:?}", begun.elapsed());
-    }
-    stop(node).await;
+    let (written, kept) = (rounds * commands * command_bytes as u64, size_of(&folder.path().join("log")));
+    println!("{} MiB written, {} MiB kept", written >> 20, kept >> 20);
+    assert!(kept < written / 2);
 }

@@ -1,12 +1,9 @@
 //! Several nodes: elections, losses, partitions, snapshots, linearizable reads, membership.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod support;
-
+use crate::support::{Cluster, bytes, count_of, status_where};
 use stevedore_common::ErrorKind;
 use stevedore_common::ids::NodeId;
 use stevedore_raft::{Event, MembershipChange, ProposeError, Role, Start};
-use support::{Cluster, bytes, count_of, status_where};
 
 const ALL: [u64; 3] = [1, 2, 3];
 

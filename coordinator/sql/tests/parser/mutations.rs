@@ -1,5 +1,4 @@
 //! DELETE, UPDATE and MERGE INTO: what they say, taken to pieces.
-#![allow(clippy::unwrap_used, missing_docs)]
 
 use stevedore_sql::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, RelationTarget, Statement};
 use stevedore_sql::parse;

@@ -1,5 +1,4 @@
 //! Every statement of the dialect but queries: what it says, and what is said about mistakes.
-#![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use stevedore_common::file_format::{Compression, FormatKind};
 use stevedore_sql::ast::{

@@ -1,5 +1,4 @@
 //! Nothing that can be typed makes the parser panic, hang or show a secret.
-#![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use proptest::prelude::*;
 use stevedore_sql::ast::Statement;
@@ -225,7 +224,7 @@ proptest! {
 }
 
 #[test]
-fn nested_beginnings_do_not_take_long() {
+fn deeply_nested_unfinished_statements_are_rejected_without_hanging() {
     for piece in [
         "(",
         "SELECT * FROM (",
@@ -238,7 +237,16 @@ fn nested_beginnings_do_not_take_long() {
         "ARRAY[",
         "{'a': ",
     ] {
-        all(&format!("SELECT {}", piece.repeat(60)));
-        all(&format!("SELECT * FROM {}", piece.repeat(60)));
+        for start in ["SELECT", "SELECT * FROM"] {
+            let text = format!("{start} {}", piece.repeat(60));
+            let (sender, result) = std::sync::mpsc::channel();
+            std::thread::spawn(move || {
+                all(&text);
+                sender.send(parse(&text).is_err())
+            });
+            // Exponential backtracking would take years at this depth.
+            let is_rejected = result.recv_timeout(std::time::Duration::from_secs(60));
+            assert_eq!(is_rejected, Ok(true), "{start} {piece}…");
+        }
     }
 }

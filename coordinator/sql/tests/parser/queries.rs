@@ -1,5 +1,4 @@
 //! Queries: the relations they read and the SQL that a worker gets.
-#![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use stevedore_sql::ast::{
     AnalyzedQuery, ColumnRef, CopySource, FileFormatRef, FunctionArg, LocationRef, ObjectRef, RelationTarget,

@@ -1,5 +1,4 @@
 //! Spellings of statements that scripts written for Databend have.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use stevedore_sql::ast::{ObjectRef, RelationTarget, Statement, TaskSchedule};
 use stevedore_sql::variables::{Variables, text_literal};

@@ -10,15 +10,13 @@
 //! Gaps: membership does not change; the log never loses an unsynced write.
 //!
 //! `STEVEDORE_SEEDS=1000` runs more seeds, `STEVEDORE_SEED=7` one.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
-mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::support::{Counting, count_of};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use stevedore_common::ids::NodeId;
@@ -28,7 +26,6 @@ use stevedore_raft::{
     Stores, Transport,
 };
 use stevedore_state::view::ReadView;
-use support::{Counting, count_of};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 struct Chance(u64);

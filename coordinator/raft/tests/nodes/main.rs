@@ -1,0 +1,7 @@
+//! Tests of whole nodes, linked as one program.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod cluster;
+mod simulation;
+mod single_node;
+mod support;

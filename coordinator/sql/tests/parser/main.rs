@@ -1,0 +1,8 @@
+//! Tests of the parser's public functions, linked as one program.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod databend;
+mod mutations;
+mod queries;
+mod robustness;
+mod statements;
