@@ -5,10 +5,13 @@
 //! what is above a worker's level is not asked of that worker. Level 0 is what members know that name none.
 
 /// The highest level that this version knows.
-pub const KNOWN_LEVEL: u32 = 1;
+pub const KNOWN_LEVEL: u32 = 2;
+
+/// The highest level that a release has shipped. Its commands, their effects and its recorded log never change.
+pub const RELEASED_LEVEL: u32 = 1;
 
 /// The first version that knows each level, from level 1 on.
-const FIRST_VERSIONS: [&str; KNOWN_LEVEL as usize] = ["0.2.0"];
+const FIRST_VERSIONS: [&str; KNOWN_LEVEL as usize] = ["0.2.0", "0.3.0"];
 
 /// The first version of Stevedore that knows a level.
 pub fn first_version(level: u32) -> &'static str {

@@ -1,24 +1,23 @@
 //! Records what a version writes into the replicated log and state, for `coordinator/state/tests/released_logs.rs`.
 //!
-//! With the program of a release, or without the variable with today's:
-//!
 //! ```sh
-//! STEVEDORE_RELEASED=/path/to/stevedore cargo test --workspace --test integration record_level:: -- --ignored
+//! cargo test --workspace --test integration record_level:: -- --ignored
 //! ```
 //!
-//! It runs the workload below on a cluster of its own, stops it, and writes `released_logs/level-<n>.zst`, where n is the
-//! feature level that the state came to. Statements that use what a new level brings belong to the end of the workload, as
-//! those that an older version refuses.
+//! It runs the workload below on a cluster of its own, stops it, and writes `released_logs/level-<n>.zst` for the open
+//! feature level. It refuses to replace the log of a released level. Add statements that use a new command or field at the
+//! end of the workload.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
+use stevedore_common::feature_level::RELEASED_LEVEL;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE};
 use stevedore_integration_tests::cluster_jobs::has_ended;
-use stevedore_integration_tests::{files, show};
+use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1::{Job, JobPhase};
 use stevedore_raft::log_store::{LogStore, SledLogStore};
 use stevedore_raft::state_store::StateStore;
@@ -29,7 +28,7 @@ use stevedore_state::view::ReadView;
 /// Of a coordinator that keeps no history of jobs.
 const FORGETS: &str = "job_history_days = 0";
 
-/// A statement a line; `{F}` is the folder of files. Those behind `!` are refused, those behind `?` by some versions;
+/// A statement a line; `{F}` is the folder of files. Those behind `!` are refused, those behind `?` may be;
 /// `wait` lets tasks run.
 const WORKLOAD: &str = "
 CREATE DATABASE shop
@@ -223,17 +222,11 @@ async fn record_reopening(cluster: &Cluster, client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "writes a file of the repository: run it when a level is released"]
+#[ignore = "writes a file of the repository: run it when the open level changes"]
 async fn record() {
-    let binary = std::env::var_os("STEVEDORE_RELEASED").map(PathBuf::from);
     let groups = vec!["default", "etl"];
-    let config = ClusterConfig {
-        coordinators: 1,
-        groups,
-        binary,
-        coordinator_options: FORGETS,
-        ..ClusterConfig::default()
-    };
+    let config =
+        ClusterConfig { coordinators: 1, groups, coordinator_options: FORGETS, ..ClusterConfig::default() };
     let mut cluster = Cluster::start(config).await;
     record_trimming(&mut cluster).await;
     let folder = cluster.files().to_owned();
@@ -266,13 +259,13 @@ async fn record() {
     record_reopening(&cluster, &client).await;
     // Its worker is away for good.
     cluster.kill_worker(1);
-    while client.query("DROP WAREHOUSE etl").await.is_err() {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    wait::until("the warehouse is dropped", || async { client.query("DROP WAREHOUSE etl").await.is_ok() })
+        .await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.stop_coordinator(0).await;
 
     let (level, text, names) = recorded(&cluster.coordinator_folder(0).join("raft"));
+    assert!(level > RELEASED_LEVEL, "level {level} is released and its log is frozen: raise KNOWN_LEVEL");
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../coordinator/state/tests/released_logs");
     std::fs::create_dir_all(&released).unwrap();
     let path = released.join(format!("level-{level}.zst"));

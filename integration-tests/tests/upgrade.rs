@@ -1,4 +1,4 @@
-//! A cluster of the last release goes to the version under test, one process at a time, while clients work: nothing is
+//! A cluster of a release goes to the version under test, one process at a time, while clients work: nothing is
 //! lost, nothing is done twice, nobody is kept waiting for longer than a new leader takes.
 //!
 //! The program of the release is not in the repository:
@@ -216,21 +216,29 @@ async fn end(cluster: &Cluster, work: Work) {
 
 /// The leader goes first, and back again; then whoever leads goes each time, workers between.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the program of the last release: STEVEDORE_RELEASED"]
+#[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn leaders_first_and_back_again() {
     let released = released();
     let (mut cluster, work) = begin(&released).await;
-    let (first, _) = cluster.leader().await;
+    let (first, status) = cluster.leader().await;
+    let released_level = status.feature_level;
+    assert!(released_level < KNOWN_LEVEL);
     cluster.change_coordinator(first, None).await;
     work.goes_on().await;
     cluster.change_worker(0, None).await;
     work.goes_on().await;
     // Nothing is written yet that the release does not know.
-    assert_eq!(cluster.leader().await.1.feature_level, 0);
+    assert_eq!(cluster.leader().await.1.feature_level, released_level);
+    // These options belong to level 1.
     for option in ["LOSSLESS", "HIVE_PARTITIONING"] {
-        let stage = format!("CREATE STAGE refused COPY_OPTIONS = ({option} = TRUE)");
-        let error = cluster.client(first).await.query(&stage).await.unwrap_err().to_string();
-        assert!(error.contains(&format!("{option} is new in")), "{error}");
+        let stage = format!("CREATE OR REPLACE STAGE newer COPY_OPTIONS = ({option} = TRUE)");
+        let result = cluster.client(first).await.query(&stage).await;
+        if released_level == 0 {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains(&format!("{option} is new in")), "{error}");
+        } else {
+            result.unwrap();
+        }
     }
     cluster.change_coordinator(first, Some(&released)).await;
     cluster.change_worker(0, Some(&released)).await;
@@ -262,7 +270,7 @@ async fn leaders_first_and_back_again() {
 
 /// Workers first, then the coordinators that follow, the leader last, as was advised for the release.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the program of the last release: STEVEDORE_RELEASED"]
+#[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn workers_first_and_the_leader_last() {
     let released = released();
     let (mut cluster, work) = begin(&released).await;

@@ -13,7 +13,7 @@
 //!
 //! A field is added so, here a `priority` to [`Command::BeginCommit`]:
 //!
-//! 1. The first change after a release raises `KNOWN_LEVEL`, say to 2, and names the version that is to come.
+//! 1. It belongs to the open level, `KNOWN_LEVEL` (2). Levels up to `RELEASED_LEVEL` are frozen.
 //! 2. The field has a default that means what was meant without it, and is not written then:
 //!    `#[serde(default, skip_serializing_if = "is_zero")] priority: u32`. The same goes for a new field of a record.
 //! 3. [`Command::level`] no longer compiles: `Self::BeginCommit { job: _, priority } => unless(*priority == 0, 2)`.
@@ -63,7 +63,7 @@ pub struct Envelope {
     pub proposer: String,
     /// Counts the proposer's commands; the same number is the same command.
     pub sequence: u64,
-    /// The leader's clock when it proposed.
+    /// The clock of the coordinator that proposed it.
     pub time_ms: UnixMillis,
     /// The command.
     pub command: Command,

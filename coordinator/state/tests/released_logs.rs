@@ -3,20 +3,31 @@
 //!
 //! Where this fails, members of two versions would come to different states during an upgrade. A new effect or field is of
 //! a new feature level: the module `stevedore_state::command` says how. `released_logs/level-<n>.zst` is recorded by
-//! `integration-tests/tests/record_level.rs`: once a release has brought a level, with that release, and never again. While
-//! a level is not released, its log is recorded anew whenever the level changes.
+//! `integration-tests/tests/record_level.rs`. The log of a released level is frozen by its checksum. The log of the open
+//! level is recorded again whenever that level changes.
 
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 
-use stevedore_common::feature_level::KNOWN_LEVEL;
+use sha2::{Digest, Sha256};
+use stevedore_common::feature_level::{KNOWN_LEVEL, RELEASED_LEVEL};
 use stevedore_state::level::feature_level;
 use stevedore_state::{Envelope, MemoryState, apply};
 
-fn replay(level: u32) {
+/// SHA-256 of the log of each released level.
+const FROZEN: [&str; RELEASED_LEVEL as usize + 1] = [
+    "2dbb95a8f82c92ad7b450a0b9d9f9db4120e860410233c80e670cdad3672dec9",
+    "40d7e090e5b4a75cbe7c2886fec2a720cf6214f9e64c98256f54bf3922d76d26",
+];
+
+fn recorded(level: u32) -> Vec<u8> {
     let path = format!("{}/tests/released_logs/level-{level}.zst", env!("CARGO_MANIFEST_DIR"));
-    let packed = std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}; record it"));
+    std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}; record it"))
+}
+
+fn replay(level: u32) {
+    let packed = recorded(level);
     let text = String::from_utf8(zstd::decode_all(&*packed).unwrap()).unwrap();
     let mut lines = text.lines();
     let mut state = MemoryState::default();
@@ -53,4 +64,15 @@ fn replay(level: u32) {
 #[test]
 fn every_released_level_comes_to_the_state_that_it_came_to() {
     (0..=KNOWN_LEVEL).for_each(replay);
+}
+
+#[test]
+fn logs_of_released_levels_never_change() {
+    for (level, frozen) in (0..).zip(FROZEN) {
+        let found = format!("{:x}", Sha256::digest(recorded(level)));
+        assert_eq!(
+            found, frozen,
+            "level {level} is released: restore its log, and change level {KNOWN_LEVEL}"
+        );
+    }
 }
