@@ -579,7 +579,7 @@ def arrow_file(kind, table, **options):
     return out.getvalue()
 
 
-def lying_arrow(kind, scale):
+def lying_arrow(kind, scale, value_mib):
     rows = 12_345
     table = pa.table({
         "id": pa.array([1] * rows, pa.int64()), "name": pa.array(["x"] * rows), "amount": pa.array([1.0] * rows),
@@ -610,7 +610,7 @@ def lying_arrow(kind, scale):
     text = pa.DictionaryArray.from_arrays(pa.array([0] * 40_000 * scale, pa.int32()), pa.array(["x" * (4 << 10)]))
     yield "one-text-in-all-rows", arrow_file(kind, pa.table({"id": [1] * len(text), "name": text})), "either"
     for codec in ("zstd", "lz4"):
-        text = pa.array(["x" * (80 * scale * MIB)], pa.large_string())
+        text = pa.array(["x" * (value_mib * MIB)], pa.large_string())
         yield f"bomb-{codec}", arrow_file(kind, pa.table({"id": [1], "name": text}), compression=codec), "either"
     # As deep as pyarrow writes.
     deep = pa.int64()
@@ -622,8 +622,11 @@ def lying_arrow(kind, scale):
 # ------------------------------------------------------------------------------------------------- all
 
 
-def bad_files(folder, kind, seed, scale):
-    """All bad files of a format; `scale` is 1 for what is quick, 12 and more for what is asked of a release."""
+def bad_files(folder, kind, seed, scale, value_mib):
+    """All bad files of a format; `scale` is 1 for what is quick, 12 and more for what is asked of a release.
+
+    `value_mib` is the size of the largest single value.
+    """
     chosen = random.Random(f"{seed}/{kind}")
 
     def made(name, data, expect, suffix=""):
@@ -639,7 +642,7 @@ def bad_files(folder, kind, seed, scale):
         for name, data, expect in odd_json() if kind == "json" else odd_text(kind, scale):
             yield made(name, data, expect)
         path = folder / f"huge-field.{kind}"
-        huge_field(kind, path, 80 * scale)
+        huge_field(kind, path, value_mib)
         yield Bad("huge-field", kind, path)
     if kind == "csv":
         # Bombs of lines take a while in a binary that is not optimised.
@@ -649,7 +652,7 @@ def bad_files(folder, kind, seed, scale):
     if kind == "parquet":
         for name, lies, expect in lying_parquet():
             yield made(f"lie-{name}", parquet_by_hand(lies), expect)
-        yield made("bomb", parquet_bomb(80 * scale), "either")
+        yield made("bomb", parquet_bomb(value_mib), "either")
         for name, data in rows_of_long_texts(kind, 400 * scale):
             yield made(f"long-texts-{name}", data, "either")
         yield made("long-lists", rows_of_long_lists(kind), "either")
@@ -658,7 +661,7 @@ def bad_files(folder, kind, seed, scale):
         for name, data, expect in lying_orc():
             yield made(f"lie-{name}", data, expect)
         out = io.BytesIO()
-        text = "x" * (80 * scale * MIB)
+        text = "x" * (value_mib * MIB)
         pa.orc.write_table(pa.table({"id": [1], "name": [text], "amount": [1.0], "note": ["x"]}), out, compression="zstd")
         yield made("bomb", out.getvalue(), "either")
         for name, data in rows_of_long_texts(kind, 400 * scale):
@@ -666,9 +669,9 @@ def bad_files(folder, kind, seed, scale):
         yield made("long-lists", rows_of_long_lists(kind), "either")
         yield made("columns-many", wide_table(kind, 2000 if scale == 1 else 20_000), "either")
     if kind in ("arrow", "arrow_stream"):
-        for name, data, expect in lying_arrow(kind, scale):
+        for name, data, expect in lying_arrow(kind, scale, value_mib):
             yield made(f"lie-{name}", data, expect)
         yield made("columns-many", wide_table(kind, 2000 if scale == 1 else 100_000), "either")
     if kind == "avro":
-        for name, data, expect in lying_avro(80 * scale):
+        for name, data, expect in lying_avro(value_mib):
             yield made(f"lie-{name}", data, expect)

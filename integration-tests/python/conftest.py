@@ -7,6 +7,14 @@ from stevedore_server import Server, run
 numbers = itertools.count(1)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """With `--dist loadgroup`, keeps a file's tests on one worker, where they share its servers."""
+    for item in items:
+        if not item.get_closest_marker("own_server"):
+            item.add_marker(pytest.mark.xdist_group(item.path.stem))
+
+
 @pytest.fixture(scope="session")
 def folder(tmp_path_factory):
     """The local folder that stages may name."""

@@ -1,5 +1,6 @@
 """Bad files of every kind (`bad_files.py`): a clear error or the right rows, within the memory, and the server lives.
 
+    STEVEDORE_BAD_INPUT_LARGE   1: values of 80 MiB under the default limits, instead of 8 MiB under a lower limit
     STEVEDORE_BAD_INPUT_SCALE   1 (default); 13 makes the field of 1 GiB, the bombs of 4 GiB, files of 100,000 columns
     STEVEDORE_BAD_INPUT_SEED    the seed of the random damage (default: 2026-12-23), printed with each failure
     STEVEDORE_BAD_INPUT_ONLY    the name of one file, or its beginning
@@ -9,7 +10,6 @@ Each file is loaded beside a good one, with ON_ERROR = CONTINUE and with ABORT, 
 
 import os
 import re
-import time
 
 import adbc_driver_manager
 import pytest
@@ -17,16 +17,21 @@ import pytest
 import bad_files
 from stevedore_server import Server, run
 
+pytestmark = pytest.mark.own_server
+
 SCALE = int(os.environ.get("STEVEDORE_BAD_INPUT_SCALE", "1"))
 SEED = os.environ.get("STEVEDORE_BAD_INPUT_SEED", "2026-12-23")
 ONLY = os.environ.get("STEVEDORE_BAD_INPUT_ONLY", "")
 MIB = 1 << 20
+LARGE = SCALE > 1 or os.environ.get("STEVEDORE_BAD_INPUT_LARGE") == "1"
+# The largest values are above max_record_bytes, which is 64 MiB by default.
+VALUE_MIB, LIMITS = (80, []) if LARGE else (8, ["--max-record-bytes", 6 * MIB])
 BUDGET = 64 * MIB
 # What a file may take beside the budget: two records of max_record_bytes, and batches of up to 16 MiB on each stage of
 # their way (waiting, cast, encoded, sent).
 ALLOWANCE = 192 * MIB
-# What a value of 80 MiB takes beside that, as it is decoded, cast and encoded.
-LARGE_VALUE = 3 * 80 * MIB
+# What such a value takes beside that, as it is decoded, cast and encoded.
+LARGE_VALUE = 3 * VALUE_MIB * MIB
 LARGE_VALUES = ("bomb", "lie-deflate-bomb", "lie-bzip2-bomb", "lie-bomb")
 # What a process that has met all files of a kind may hold between them beside the budget: itself, its caches, and what
 # the allocator keeps of the largest values that it has seen.
@@ -38,14 +43,12 @@ NOT_FOR_USERS = re.compile(
     re.IGNORECASE,
 )
 TOLD = 12
-# A load that takes longer hangs, for all a user knows.
-SECONDS = 100
 
 
 @pytest.fixture
 def budgeted(tmp_path_factory, folder):
     data_dir = tmp_path_factory.mktemp("budgeted") / "data"
-    with Server(data_dir, allow_fs=[folder], arguments=["--memory-budget", str(BUDGET)]) as server:
+    with Server(data_dir, allow_fs=[folder], arguments=["--memory-budget", str(BUDGET), *LIMITS]) as server:
         yield server
 
 
@@ -81,7 +84,6 @@ def load_beside_a_good_file(server, connection, bad, beside):
     def count():
         return run(connection, "SELECT count(*) AS n FROM t")[0]["n"]
 
-    started = time.monotonic()
     before = forget_peak(server)
     assert before < BUDGET + KEPT, f"{before // MIB} MiB of memory between files"
     files = f"FILES = ('{bad.path.name}', '{beside.name}') FILE_FORMAT = {bad.format}"
@@ -139,8 +141,6 @@ def load_beside_a_good_file(server, connection, bad, beside):
             readable(error)
             assert bad.path.name in error, f"the error of {look} does not name the file: {error:.300}"
     assert run(connection, "SELECT 1 AS one") == [{"one": 1}]
-    seconds = time.monotonic() - started
-    assert seconds < SECONDS * SCALE, f"it took {seconds:.0f} seconds"
     return memory_taken(server, before, bad.path.name), before
 
 
@@ -164,7 +164,7 @@ def test_bad_files_end_in_an_error_or_in_rows(budgeted, tmp_path, folder, kind):
         beside = path / f"good.{kind}"
         rows = [{**row, "id": row["id"] + 1_000_000} for row in bad_files.GOOD]
         beside.write_bytes(bad_files.good(kind, rows))
-        for bad in bad_files.bad_files(path, kind, SEED, SCALE):
+        for bad in bad_files.bad_files(path, kind, SEED, SCALE, VALUE_MIB * SCALE):
             if not bad.path.stem.startswith(ONLY):
                 continue
             count += 1

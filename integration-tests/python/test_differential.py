@@ -75,6 +75,7 @@ def read_back(server, random, database, table, columns):
 
 
 def run_case(server, connection, database, stage, folder, kind, number):
+    """Returns False, having checked nothing, if the other library cannot write the case's files."""
     chosen = random.Random(f"{SEED}/{kind}/{number}")
     writer = WRITERS[kind](chosen)
     columns = random_table(chosen, writer.fits, writer.alphabet)
@@ -84,7 +85,7 @@ def run_case(server, connection, database, stage, folder, kind, number):
     try:
         files = writer.write(folder, columns, batches)
     except Unwritable:
-        return
+        return False
 
     table = f"{kind}_{number}".lower()
     order = columns[:1] + chosen.sample(columns[1:], len(columns) - 1) if kind not in ("CSV", "TSV") else columns
@@ -123,18 +124,25 @@ def run_case(server, connection, database, stage, folder, kind, number):
         raise AssertionError(f"case {number}, files {folder}\n{copy}\n{error}") from error
     run(connection, f"DROP TABLE {table}")
     shutil.rmtree(folder)
+    return True
 
 
 @pytest.mark.parametrize("kind", list(WRITERS))
 def test_others_see_the_same_rows(server, connection, database, files, kind):
     folder = (files / "marker").parent
-    numbers = [int(ONLY)] if ONLY else range(CASES)
-    failures = []
+    wanted = 1 if ONLY else CASES
+    # A case that cannot be written is replaced by a later one.
+    numbers = [int(ONLY)] if ONLY else range(2 * CASES)
+    failures, checked = [], 0
     for number in numbers:
         try:
-            run_case(server, connection, database, files.stage, folder / f"case_{number}", kind, number)
+            checked += run_case(server, connection, database, files.stage, folder / f"case_{number}", kind, number)
         except Exception:
+            checked += 1
             failures.append(traceback.format_exc(limit=-1))
+        if checked == wanted:
+            break
+    assert checked == wanted, f"only {checked} of {wanted} cases could be written (STEVEDORE_DIFFERENTIAL_SEED={SEED})"
     assert not failures, (
-        f"{len(failures)} of {len(numbers)} cases differ (STEVEDORE_DIFFERENTIAL_SEED={SEED}):\n\n" + "\n\n".join(failures[:TOLD])
+        f"{len(failures)} of {checked} cases differ (STEVEDORE_DIFFERENTIAL_SEED={SEED}):\n\n" + "\n\n".join(failures[:TOLD])
     )

@@ -96,7 +96,7 @@ def test_the_quickstart_has_the_same_statements_in_both_languages():
 
 
 def test_links_within_the_documents_lead_somewhere():
-    pages = [*DOCS.rglob("*.md"), README, DOCS.parent / "CHANGELOG.md"]
+    pages = [*DOCS.rglob("*.md"), *DOCS.parent.glob("*.md")]
     dead = [
         f"{page.relative_to(DOCS.parent)}: {target}"
         for page in pages
@@ -149,6 +149,8 @@ def test_the_tour_of_quickstart_comes_to_its_end(tour):
     printed, _ = tour
     for step in ("LIST @drive_data", "COPY INTO frame_events", "CREATE STREAM", "EXECUTE TASK", "The tour took"):
         assert step in printed
+    if "debug" in Path(binary()).parts:
+        assert "These times are from a debug build" in printed
 
 
 @pytest.fixture

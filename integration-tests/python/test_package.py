@@ -38,7 +38,8 @@ def python(tmp_path_factory):
     (wheel,) = folder.glob("*.whl")
     uv = [sys.executable, "-m", "uv"]
     run(*uv, "venv", "--python", sys.executable, environment)
-    run(*uv, "pip", "install", "--python", environment / "bin/python", f"{wheel}[pandas,polars]")
+    pinned = ["--constraints", Path(__file__).with_name("requirements.txt")]
+    run(*uv, "pip", "install", "--python", environment / "bin/python", *pinned, f"{wheel}[pandas,polars]")
     return environment / "bin/python"
 
 
