@@ -1,0 +1,93 @@
+# Publishes a version when its tag is pushed. It needs:
+# - the repository variable REGISTRY, an OCI registry and namespace (as in registry.example.com/team), and the secrets
+#   REGISTRY_USER and REGISTRY_TOKEN;
+# - an environment named `release`, which PyPI trusts as the publisher of `stevedore-load`.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+
+  build:
+    # The oldest C library that the packages support.
+    runs-on: ubuntu-22.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the tag is the version, and take its notes from the changelog
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          grep -Fx "version = \"$version\"" Cargo.toml
+          grep -Fx "version: $version" deploy/helm/stevedore/Chart.yaml
+          grep -Fx "appVersion: $version" deploy/helm/stevedore/Chart.yaml
+          awk -v version="$version" '/^## / { inside = $2 == version && !/unreleased/; next } inside' CHANGELOG.md >notes.md
+          test -s notes.md
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - uses: azure/setup-helm@v4
+      - run: deploy/release
+      - run: target/release/stevedore quickstart --data-dir "$RUNNER_TEMP/quickstart"
+      - run: helm package deploy/helm/stevedore --destination target/dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: |
+            notes.md
+            target/dist
+
+  publish:
+    needs: [ci, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      contents: write
+      id-token: write
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - uses: azure/setup-helm@v4
+      - name: Sign in to the registry
+        env:
+          REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
+          REGISTRY_TOKEN: ${{ secrets.REGISTRY_TOKEN }}
+        run: |
+          host="${REGISTRY:?set the repository variable REGISTRY}" && host="${host%%/*}"
+          docker login "$host" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_TOKEN"
+          helm registry login "$host" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_TOKEN"
+      - name: Image, from the binary in the archive
+        run: |
+          image="$REGISTRY/stevedore:${GITHUB_REF_NAME#v}"
+          mkdir context
+          tar -xzf target/dist/stevedore-*-linux.tar.gz -C context --strip-components 1
+          docker build --tag "$image" --file deploy/docker/Dockerfile --build-arg PROGRAM=stevedore context
+          docker run --rm "$image" --version
+          docker push "$image"
+      - name: Chart
+        run: helm push target/dist/stevedore-*.tgz "oci://$REGISTRY/charts"
+      - run: mkdir wheels && cp target/dist/*.whl wheels
+      - name: Wheel
+        uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          packages-dir: wheels
+      - name: Archive, Debian package and checksums
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md target/dist/*
