@@ -149,6 +149,7 @@ def test_the_tour_of_quickstart_comes_to_its_end(tour):
     printed, _ = tour
     for step in ("LIST @drive_data", "COPY INTO frame_events", "CREATE STREAM", "EXECUTE TASK", "The tour took"):
         assert step in printed
+    assert f"{binary()} local --data-dir" in printed
     if "debug" in Path(binary()).parts:
         assert "These times are from a debug build" in printed
 

@@ -359,15 +359,24 @@ pub async fn run_folder_over_azure(folder: &str) {
     run_scripts(folder, medium, |text| may_move(text) && !shared(text)).await;
 }
 
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = std::fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+    entries.map(|entry| entry.unwrap().path())
+}
+
 async fn run_scripts(folder: &str, medium: Medium, is_meant: impl Fn(&str) -> bool) {
     use futures::StreamExt;
     let wanted = std::env::var("SLT").unwrap_or_default();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("slt").join(folder);
-    let mut scripts: Vec<PathBuf> = std::fs::read_dir(&folder)
-        .unwrap_or_else(|e| panic!("{}: {e}", folder.display()))
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "slt"))
-        .filter(|path| path.to_string_lossy().contains(&wanted))
+    let is_wanted = |path: &PathBuf| {
+        path.extension().is_some_and(|extension| extension == "slt")
+            && path.to_string_lossy().contains(&wanted)
+    };
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("slt");
+    let mut all = entries(&root).filter(|path| path.is_dir()).flat_map(|folder| entries(&folder));
+    assert!(all.any(|path| is_wanted(&path)), "SLT={wanted} matches no script");
+    let folder = root.join(folder);
+    let mut scripts: Vec<PathBuf> = entries(&folder)
+        .filter(is_wanted)
         .filter(|path| is_meant(&std::fs::read_to_string(path).unwrap()))
         .collect();
     scripts.sort();

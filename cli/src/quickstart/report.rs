@@ -28,6 +28,8 @@ pub(super) fn farewell(folder: &TourFolder) -> Result<String> {
     let sql_quoted = metadata.display().to_string().replace('\'', "''");
     let instance = shell_word(&folder.instance());
     let files = shell_word(&folder.files());
+    // The program as it was started: after `cargo run`, it is not on the PATH.
+    let program = shell_word(std::env::args_os().next().unwrap_or_else(|| "stevedore".into()).as_ref());
     Ok(format!(
         r#"── Where the tables lie, and how to go on
 
@@ -40,10 +42,10 @@ and other engines read the table from it:
               SELECT count(*) FROM iceberg_scan('{sql_quoted}');
 
 A server over the same data, and a shell for it:
-  stevedore local --data-dir {instance} --allow-fs {files}
-  stevedore sql
+  {program} local --data-dir {instance} --allow-fs {files}
+  {program} sql
 or the shell alone, without a server:
-  stevedore sql --data-dir {instance} --allow-fs {files}
+  {program} sql --data-dir {instance} --allow-fs {files}
 From Python, with the server running (pip install adbc-driver-flightsql pyarrow):
   import adbc_driver_flightsql.dbapi as flightsql
   with flightsql.connect("grpc://127.0.0.1:8900") as connection, connection.cursor() as cursor:
