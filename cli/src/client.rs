@@ -21,6 +21,7 @@ use stevedore_coordinator::api::flight_sql::{DEFERRED, GET_QUERY_PROGRESS};
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::v1::job_service_client::JobServiceClient;
+use stevedore_proto::v1::ledger_service_client::LedgerServiceClient;
 use stevedore_proto::v1::stage_service_client::StageServiceClient;
 use stevedore_status::{dial, error_of_status, is_broken};
 use tonic::metadata::{Ascii, MetadataValue};
@@ -201,6 +202,11 @@ impl Client {
     /// The jobs of the cluster.
     pub fn jobs(&self) -> JobServiceClient<Session> {
         JobServiceClient::new(self.session.clone())
+    }
+
+    /// What tables have loaded.
+    pub(crate) fn ledgers(&self) -> LedgerServiceClient<Session> {
+        LedgerServiceClient::new(self.session.clone())
     }
 
     /// The files of stages.

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
+use stevedore_common::location::refuse_table_directory;
 use stevedore_common::{Error, Result};
 
 use crate::load::Source;
@@ -37,24 +38,29 @@ fn described(path: PathBuf) -> Result<Option<LocalFile>> {
 /// # Errors
 /// Not found for a path or folder that is not there; invalid input for a source that is not local.
 pub(crate) fn find(source: &Source, most: usize) -> Result<Vec<LocalFile>> {
-    find_where(source, most, |_| true)
+    find_where(source, most, |_| Ok(true))
 }
 
 /// [`find`] without what is no data: names and folders that begin with `_` or `.`, unless the source spells them
 /// out.
 ///
 /// # Errors
-/// As [`find`].
+/// As [`find`]; not supported for a folder that is or contains the directory of a table.
 pub(crate) fn find_data(source: &Source, most: usize) -> Result<Vec<LocalFile>> {
     find_where(source, most, |below| {
+        if source.pattern.is_none() {
+            // `below` is a file or a folder.
+            let (prefix, path) = (&source.url, format!("{}{below}", source.url));
+            refuse_table_directory(prefix, &path).and(refuse_table_directory(prefix, &format!("{path}/")))?;
+        }
         let rest = below.strip_prefix(source.path.as_str()).unwrap_or(below);
         let spelled = usize::from(!source.path.is_empty());
-        !rest.split('/').skip(spelled).any(|part| part.starts_with(['_', '.']))
+        Ok(!rest.split('/').skip(spelled).any(|part| part.starts_with(['_', '.'])))
     })
 }
 
 /// `may` is asked for files and folders by their path below the source's folder.
-fn find_where(source: &Source, most: usize, may: impl Fn(&str) -> bool) -> Result<Vec<LocalFile>> {
+fn find_where(source: &Source, most: usize, may: impl Fn(&str) -> Result<bool>) -> Result<Vec<LocalFile>> {
     let folder = source
         .local
         .as_deref()
@@ -93,7 +99,7 @@ fn find_where(source: &Source, most: usize, may: impl Fn(&str) -> bool) -> Resul
                 Ok(metadata) if metadata.is_dir() => deep && !path.is_symlink(),
                 Ok(metadata) => metadata.is_file() && pattern.is_match(below),
                 Err(_) => false,
-            } && may(below);
+            } && may(below)?;
             if wanted {
                 waiting.insert(path);
             }

@@ -35,6 +35,7 @@ pub mod telemetry;
 pub mod tls;
 pub mod types;
 pub mod unloaded_file;
+pub mod uploaded_file;
 pub mod worker_group;
 
 pub use error::{Error, ErrorKind, Result};

@@ -7,9 +7,11 @@
 //! later layer might decode into a way out (`..`, `%2e%2e`, backslashes, NUL) is refused here.
 //! Does no I/O. Fails with errors that quote the text and say which part is wrong.
 
+pub mod aliases;
 pub mod folders;
 mod glob;
 mod hidden;
+mod table_directory;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +25,7 @@ use crate::file_identity::StoreIdentity;
 use crate::storage_type::{Authority, StorageType};
 
 pub use hidden::is_hidden;
+pub use table_directory::refuse_table_directory;
 
 /// The longest path accepted, in bytes (S3's limit for a key).
 pub const MAX_PATH_BYTES: usize = 1024;

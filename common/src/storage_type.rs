@@ -126,6 +126,7 @@ const fn secret(names: &'static [&'static str]) -> ConnectionKey {
 }
 
 const ENDPOINT: ConnectionKey = open(&["ENDPOINT_URL"], KeyValue::HttpUrl);
+const ALIASES: ConnectionKey = open(&["ENDPOINT_ALIASES"], KeyValue::Text);
 
 /// A store of buckets, which users reach by keys.
 const BUCKETS: StorageTraits = StorageTraits {
@@ -155,6 +156,7 @@ const S3: StorageTraits = StorageTraits {
         secret(&["MASTER_KEY"]),
         open(&["ROLE_ARN", "AWS_ROLE_ARN"], KeyValue::Text),
         secret(&["EXTERNAL_ID", "AWS_EXTERNAL_ID"]),
+        ALIASES,
     ],
     credentials: Some(("access_key_id", "secret_access_key")),
     ..BUCKETS
@@ -162,7 +164,7 @@ const S3: StorageTraits = StorageTraits {
 const AZBLOB: StorageTraits = StorageTraits {
     name: "azblob",
     other_types: Some(&["azure"]),
-    keys: &[ENDPOINT, open(&["ACCOUNT_NAME"], KeyValue::Text), secret(&["ACCOUNT_KEY"])],
+    keys: &[ENDPOINT, open(&["ACCOUNT_NAME"], KeyValue::Text), secret(&["ACCOUNT_KEY"]), ALIASES],
     required: Some("account_name"),
     credentials: Some(("account_name", "account_key")),
     ..BUCKETS
@@ -171,7 +173,7 @@ const GCS: StorageTraits = StorageTraits {
     name: "gcs",
     other_schemes: &["gs"],
     other_types: Some(&["gs"]),
-    keys: &[secret(&["CREDENTIAL"]), ENDPOINT],
+    keys: &[secret(&["CREDENTIAL"]), ENDPOINT, ALIASES],
     ..BUCKETS
 };
 const OSS: StorageTraits = StorageTraits {
@@ -182,6 +184,7 @@ const OSS: StorageTraits = StorageTraits {
         secret(&["ACCESS_KEY_SECRET"]),
         open(&["PRESIGN_ENDPOINT_URL"], KeyValue::HttpUrl),
         open(&["CUSTOM_DOMAIN"], KeyValue::HttpUrl),
+        ALIASES,
     ],
     required: Some("endpoint_url"),
     credentials: Some(("access_key_id", "access_key_secret")),
@@ -189,7 +192,7 @@ const OSS: StorageTraits = StorageTraits {
 };
 const COS: StorageTraits = StorageTraits {
     name: "cos",
-    keys: &[ENDPOINT, open(&["SECRET_ID"], KeyValue::Text), secret(&["SECRET_KEY"])],
+    keys: &[ENDPOINT, open(&["SECRET_ID"], KeyValue::Text), secret(&["SECRET_KEY"]), ALIASES],
     required: Some("endpoint_url"),
     credentials: Some(("secret_id", "secret_key")),
     ..BUCKETS
@@ -208,6 +211,7 @@ const HF: StorageTraits = StorageTraits {
         open(&["REPO_TYPE"], KeyValue::OneOf(&["dataset", "model"])),
         open(&["REVISION"], KeyValue::Text),
         secret(&["TOKEN"]),
+        ALIASES,
     ],
     ..PUBLISHED
 };

@@ -14,6 +14,7 @@ use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::admin_service_server::AdminServiceServer;
 use stevedore_proto::v1::job_service_server::JobServiceServer;
+use stevedore_proto::v1::ledger_service_server::LedgerServiceServer;
 use stevedore_proto::v1::raft_service_server::RaftServiceServer;
 use stevedore_proto::v1::stage_service_server::StageServiceServer;
 use stevedore_proto::v1::worker_service_server::WorkerServiceServer;
@@ -33,6 +34,7 @@ use crate::api::databend;
 use crate::api::doors::{Doors, Porter};
 use crate::api::flight_sql::{FlightSql, FlightSqlServer, Locations};
 use crate::api::job_service::Jobs;
+use crate::api::ledger_service::Ledgers;
 use crate::api::probes::Readiness;
 use crate::api::raft_service::RaftMessages;
 use crate::api::scaling;
@@ -333,6 +335,10 @@ impl Coordinator {
             )
             .add_service(
                 JobServiceServer::new(Jobs::new(engine.clone()))
+                    .max_decoding_message_size(config.limits.message_bytes),
+            )
+            .add_service(
+                LedgerServiceServer::new(Ledgers { engine: engine.clone() })
                     .max_decoding_message_size(config.limits.message_bytes),
             )
             .add_service(

@@ -12,6 +12,7 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use stevedore_common::file_identity::{FileEntry, StoreIdentity};
 use stevedore_common::ids::StageId;
+use stevedore_common::location::aliases::ENDPOINT_ALIASES;
 use stevedore_common::location::{Location, internal_identity};
 use stevedore_common::secret::{Sealed, Secret};
 use stevedore_common::storage::egress::EgressPolicy;
@@ -155,6 +156,8 @@ pub struct ResolvedSource {
     base: Location,
     /// For the ledger.
     pub identity: StoreIdentity,
+    /// The identities of its ENDPOINT_ALIASES.
+    aliases: Vec<StoreIdentity>,
     /// Bytes of a path before the folders that are columns; none: no folder is.
     pub folders_from: Option<u32>,
     files: Option<Vec<String>>,
@@ -203,6 +206,51 @@ impl ResolvedSource {
     /// What a user should know of the files that a listing has given so far.
     pub fn notes(&self, files: &DataFiles) -> Vec<String> {
         files.notes(|path| self.name_of(path).to_owned())
+    }
+
+    /// The note of a COPY whose listing has no data file.
+    pub(crate) async fn no_match_note(&self) -> String {
+        let storage_type = self.store.root().storage_type();
+        let hint = if !storage_type.is_http() && self.prefix.contains(['*', '?']) {
+            "; a path is a prefix and has no wildcards: use PATTERN, as in PATTERN = '.*[.]csv'"
+        } else if self.is_missing_folder().await {
+            "; its folder does not exist"
+        } else if self.pattern.is_some() {
+            "; PATTERN is a regular expression that must match all of the path after the location"
+        } else if self.prefix.starts_with(&format!("{}/", self.identity.container)) {
+            "; the path repeats the name of the bucket"
+        } else {
+            ""
+        };
+        // The query of a URL may be a signature.
+        let path = if storage_type.is_http() { self.prefix.split('?').next() } else { None };
+        let root = if self.is_internal() { String::new() } else { self.store.root().to_string() };
+        format!("no file matches '{root}{}'{hint}", path.unwrap_or(&self.prefix))
+    }
+
+    async fn is_missing_folder(&self) -> bool {
+        let folder = self.prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
+        self.identity.kind == StorageType::Fs.as_str()
+            && matches!(tokio::fs::try_exists(format!("/{folder}")).await, Ok(false))
+    }
+
+    /// Whether the files are in the cluster's own storage.
+    pub(crate) fn is_internal(&self) -> bool {
+        self.identity.kind == internal_identity("").kind
+    }
+
+    /// The identities of the connection's ENDPOINT_ALIASES.
+    pub(crate) fn declared_aliases(&self) -> &[StoreIdentity] {
+        &self.aliases
+    }
+
+    /// The endpoint of an identity that has none.
+    pub(crate) fn default_endpoint(&self) -> &'static str {
+        match self.store.root().storage_type() {
+            StorageType::Gcs => "https://storage.googleapis.com",
+            StorageType::Hf => "https://huggingface.co",
+            _ => "https://s3.amazonaws.com",
+        }
     }
 
     /// What a worker needs to reach the store.
@@ -392,7 +440,7 @@ impl Stores {
     /// # Errors
     /// Not found, when the connection is gone; denied by the policy; invalid paths.
     pub fn resolve(&self, view: &dyn ReadView, plan: &SourcePlan) -> Result<ResolvedSource> {
-        let (url, params, secrets) = match &plan.place {
+        let (url, mut params, secrets) = match &plan.place {
             PlacePlan::Internal(stage) => return self.resolve_internal(stage, plan),
             PlacePlan::User(user) => return self.resolve_internal(user_folder(user, None), plan),
             PlacePlan::LaterUser { user, stage } => {
@@ -410,6 +458,14 @@ impl Stores {
         let base = Location::parse(url)?;
         let full = if plan.path.is_empty() { base.clone() } else { base.join(&plan.path)? };
         let identity = base.identity(&params);
+        let declared = params.remove(ENDPOINT_ALIASES).unwrap_or_default();
+        let alias = |endpoint: &str| {
+            let mut params = params.clone();
+            params.insert("endpoint_url".to_owned(), endpoint.to_owned());
+            base.identity(&params)
+        };
+        let aliases =
+            declared.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(alias).collect();
         let spec = StorageSpec { root: base.store_root(), params, secrets, policy: self.policy.clone() };
         let folders_from = plan.folder_columns.map(|from| match from {
             FolderColumns::BelowBucket => 0,
@@ -420,6 +476,7 @@ impl Stores {
             prefix: full.path().to_owned(),
             base,
             identity,
+            aliases,
             folders_from,
             spec,
             files: plan.files.clone(),
@@ -439,6 +496,7 @@ impl Stores {
             // Paths are relative to the stage already.
             base: Location::parse("fs:///")?,
             identity: internal_identity(folder),
+            aliases: Vec::new(),
             // Paths begin in the stage.
             folders_from: plan.folder_columns.map(|_| 0),
             spec,

@@ -22,6 +22,7 @@ mod pipeline;
 mod random_kills;
 mod record_level;
 mod remote_warehouse;
+mod repeated_loads;
 mod shell;
 mod shutdown;
 mod soak;

@@ -2,6 +2,7 @@
 
 mod as_saved;
 mod command;
+mod routes;
 
 use stevedore::client::Client;
 use stevedore::load::{Header, Load, run};

@@ -12,6 +12,7 @@ mod format;
 mod input;
 mod interrupt;
 mod job;
+mod loaded_files;
 mod plan;
 mod report;
 mod scratch;

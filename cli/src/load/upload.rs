@@ -9,38 +9,35 @@
 //! nothing is loaded, and the file has to be sent again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::ops::Bound::{Included, Unbounded};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use futures::{StreamExt, TryStreamExt};
-use sha2::{Digest, Sha256};
+use stevedore_common::storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+use stevedore_common::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
 use stevedore_common::{Error, ErrorKind, Result};
-use stevedore_proto::v1;
+use stevedore_proto::v1::{self, LocalFileStatus};
 use stevedore_status::error_of_status;
 
 use super::files::{Choice, Files, MOST_NAMES};
+use super::loaded_files::LoadedFiles;
 use super::{rows_of, unplaced};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::sql_text::literal;
 use crate::transfer::{self, Progress, Upload};
 
-/// The folder of the user's own stage that files wait in.
-const FOLDER: &str = "stevedore-load/";
 /// Files on their way at a time.
 const PARALLEL: usize = 4;
 /// How often a file is tried that changes while it is sent.
 const ATTEMPTS: u32 = 3;
-/// The newest files of a table's history that are looked through.
-const HISTORY: usize = 100_000;
+/// Files that are looked up in the ledger at a time.
+const CHECKED_AT_ONCE: usize = 200;
 /// Names of removed files that a pattern holds.
 const REMOVED_AT_ONCE: usize = 50;
 /// Bytes of a name in a statement beside the file's own.
 const OTHER_BYTES: usize = 60;
-/// The longest part of a file's own name that is kept, bytes.
-const MOST_NAME: usize = 150;
 
 /// A file that is to be sent.
 #[derive(Debug, Clone)]
@@ -66,54 +63,34 @@ pub(super) struct Ready {
     pub(super) names: BTreeMap<String, String>,
     /// Files that the table has loaded before.
     pub(super) known: u64,
-    /// Files of which the table has loaded another content.
-    pub(super) changed: Vec<String>,
+    /// Those of them that were loaded with errors.
+    partial: FileTally,
+    /// Files that the server has read in place before, and that have changed since. They are skipped.
+    pub(super) skipped_changed: FileTally,
+    /// Files of which the table has loaded an upload with other content. They are loaded as new files.
+    reloaded: Vec<String>,
 }
 
-/// What tells files apart that are sent: place and content.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Name {
-    /// The folders that say something of the rows (`year=2024/`), and the place as a number.
-    place: String,
-    content: String,
-    own: String,
+/// The name of an upload below [`FOLDER`].
+fn upload_name(sending: &Sending, sha256: &[u8]) -> String {
+    upload_path(&sending.known_as, sha256).split_off(FOLDER.len())
 }
 
-impl Name {
-    fn new(known_as: &str, sha256: &[u8]) -> Self {
-        let (folder, own) = known_as.rsplit_once('/').unwrap_or(("", known_as));
-        let plain = |c: char| !c.is_control() && !matches!(c, '\\' | '%' | '/');
-        let mut place = String::new();
-        for part in folder.split('/').filter(|part| part.contains('=') && part.chars().all(plain)) {
-            let _ = write!(place, "{part}/");
-        }
-        let _ = write!(place, "{}", hex::encode(&Sha256::digest(known_as)[..8]));
-        let own: String = own.chars().map(|c| if plain(c) { c } else { '_' }).collect();
-        // The end has the extensions.
-        let cut = own.char_indices().map(|(at, _)| at).find(|at| own.len() - at <= MOST_NAME).unwrap_or(0);
-        Self { place, content: hex::encode(&sha256[..sha256.len().min(16)]), own: own[cut..].to_owned() }
+impl Sending {
+    fn about(&self, error: Error) -> Error {
+        error.context(format!("local file '{}'", self.shown))
     }
 
-    fn text(&self) -> String {
-        format!("{}.{}.{}", self.place, self.content, self.own)
+    async fn hashed(&self) -> Result<v1::LocalFile> {
+        let LocalFile { path, size, modified_ms } = &self.file;
+        Ok(v1::LocalFile {
+            path: self.known_as.clone(),
+            given_path: path.to_string_lossy().into_owned(),
+            size: *size,
+            last_modified_ms: *modified_ms,
+            sha256: transfer::sha256_of(path, u64::MAX).await.map_err(|error| self.about(error))?,
+        })
     }
-}
-
-/// What the table has loaded of files that were sent, by name, as far as its history tells.
-async fn loaded(client: &Client, table: &str) -> Result<BTreeSet<String>> {
-    let sql = format!(
-        "SELECT file_name FROM copy_history({}, result_limit => {HISTORY}) \
-         WHERE status IN ('loaded', 'partially_loaded') AND file_name LIKE '{FOLDER}%'",
-        literal(table)
-    );
-    let rows = match client.query(&sql).await {
-        Ok(batches) => rows_of(&batches)?,
-        // A history too long to be read: the ledger knows the files all the same, once they are sent.
-        Err(error) if error.kind() == ErrorKind::ResourceExhausted => Vec::new(),
-        Err(error) => return Err(unplaced(error)),
-    };
-    let names = rows.into_iter().filter_map(|row| row.into_iter().next());
-    Ok(names.filter_map(|name| name.strip_prefix(FOLDER).map(str::to_owned)).collect())
 }
 
 impl<'a> Uploads<'a> {
@@ -126,10 +103,6 @@ impl<'a> Uploads<'a> {
     /// # Errors
     /// What a file or the server says.
     pub(super) async fn send(&self, files: &[Sending], table: Option<&str>, bar: &Progress) -> Result<Ready> {
-        let loaded = match table {
-            Some(table) => loaded(self.client, table).await?,
-            None => BTreeSet::new(),
-        };
         let bytes = |file: &Sending| OTHER_BYTES + file.known_as.rsplit('/').next().map_or(0, str::len);
         if files.iter().map(bytes).sum::<usize>() > MOST_NAMES {
             return Err(Error::exhausted(format!(
@@ -139,53 +112,50 @@ impl<'a> Uploads<'a> {
             .hint("load them in parts, from a bucket, or let the server read the folder (--allow-fs)"));
         }
         bar.expect(files.len(), files.iter().map(|file| file.file.size).sum());
-        let names: Vec<Name> = futures::stream::iter(files)
-            .map(|file| self.send_one(file, &loaded, bar))
-            .buffered(PARALLEL)
-            .try_collect()
-            .await?;
-        let mut ready = Ready::default();
-        for (file, name) in files.iter().zip(names) {
-            let text = name.text();
-            if loaded.contains(&text) {
-                ready.known += 1;
-                continue;
+        let (mut ready, mut loaded) = (Ready::default(), LoadedFiles::new(self.client, table));
+        for files in files.chunks(CHECKED_AT_ONCE) {
+            let hashed = futures::stream::iter(files).map(Sending::hashed).buffered(PARALLEL);
+            let hashed: Vec<v1::LocalFile> = hashed.try_collect().await?;
+            let statuses = loaded.statuses(&hashed).await?;
+            let mut uploads = Vec::new();
+            for ((file, hashed), status) in files.iter().zip(hashed).zip(statuses) {
+                match ready.note(file, status) {
+                    true => uploads.push(self.send_one(file, hashed.sha256, bar)),
+                    false => bar.add(file.file.size),
+                }
             }
-            if loaded
-                .range(format!("{}.", name.place)..)
-                .next()
-                .is_some_and(|other| other.starts_with(&name.place))
-            {
-                ready.changed.push(file.shown.clone());
-            }
-            ready.names.insert(text, file.shown.clone());
+            let names: Vec<_> = futures::stream::iter(uploads).buffered(PARALLEL).try_collect().await?;
+            ready.names.extend(names);
         }
         Ok(ready)
     }
 
-    async fn send_one(&self, sending: &Sending, loaded: &BTreeSet<String>, bar: &Progress) -> Result<Name> {
+    /// Returns the name of the upload, and what the user calls the file.
+    async fn send_one(
+        &self,
+        sending: &Sending,
+        mut sha256: Vec<u8>,
+        bar: &Progress,
+    ) -> Result<(String, String)> {
         let LocalFile { path, size, .. } = &sending.file;
-        let about = |error: Error| error.context(format!("local file '{}'", sending.shown));
         let mut attempt = 1;
         loop {
-            let sha256 = transfer::sha256_of(path, u64::MAX).await.map_err(about)?;
-            let name = Name::new(&sending.known_as, &sha256);
-            let text = name.text();
-            let to = v1::StagePath { stage: "~".to_owned(), path: format!("{FOLDER}{text}") };
-            if loaded.contains(&text) || self.is_there(&to, path).await.map_err(about)? {
+            let name = upload_name(sending, &sha256);
+            let to = v1::StagePath { stage: "~".to_owned(), path: format!("{FOLDER}{name}") };
+            if self.is_there(&to, path).await.map_err(|error| sending.about(error))? {
                 bar.add(*size);
-                return Ok(name);
+                return Ok((name, sending.shown.clone()));
             }
             // Noted first: it may be there although nobody heard of it.
-            self.brought.lock().unwrap_or_else(PoisonError::into_inner).insert(text);
+            self.brought.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
             let upload = Upload { local: path.clone(), size: *size, to, gzip: false, sha256: Some(sha256) };
-            let sent = transfer::retried(|| transfer::upload_file(self.client, &upload, bar)).await;
-            match sent {
-                Ok(_) => return Ok(name),
+            match transfer::retried(|| transfer::upload_file(self.client, &upload, bar)).await {
+                Ok(_) => return Ok((name, sending.shown.clone())),
                 // It has changed since its checksum was taken.
                 Err(error) if error.kind() == ErrorKind::Conflict && attempt < ATTEMPTS => attempt += 1,
-                Err(error) => return Err(about(error)),
+                Err(error) => return Err(sending.about(error)),
             }
+            sha256 = sending.hashed().await?.sha256;
         }
     }
 
@@ -236,6 +206,37 @@ impl<'a> Uploads<'a> {
 }
 
 impl Ready {
+    /// Records what the ledger says of a file. Returns whether it is to be loaded.
+    fn note(&mut self, file: &Sending, status: LocalFileStatus) -> bool {
+        match status {
+            LocalFileStatus::Unspecified | LocalFileStatus::New => {}
+            LocalFileStatus::NewContent => self.reloaded.push(file.shown.clone()),
+            LocalFileStatus::Loaded => self.known += 1,
+            LocalFileStatus::PartiallyLoaded => {
+                self.known += 1;
+                self.partial.add(&file.shown);
+            }
+            LocalFileStatus::Changed => self.skipped_changed.add(&file.shown),
+        }
+        matches!(status, LocalFileStatus::Unspecified | LocalFileStatus::New | LocalFileStatus::NewContent)
+    }
+
+    /// Whether there were files, and all of them are skipped.
+    pub(super) fn is_all_skipped(&self) -> bool {
+        self.names.is_empty() && (self.known > 0 || self.skipped_changed.count() > 0)
+    }
+
+    /// What the user should know of the files.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let reloaded =
+            |name| format!("'{name}' has changed since it was loaded before; it was loaded as a new file");
+        let skipped = [
+            self.partial.note(SKIPPED_PARTIAL, str::to_owned),
+            self.skipped_changed.note(SKIPPED_CHANGED, str::to_owned),
+        ];
+        self.reloaded.iter().map(reloaded).chain(skipped.into_iter().flatten()).collect()
+    }
+
     /// The files as statements name them; `shown` is what the user named.
     pub(super) fn files(&self, shown: String) -> Files {
         let names = self.names.keys().cloned().collect();
@@ -265,20 +266,6 @@ impl Ready {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_file_is_its_place_and_its_content() {
-        let text = |known_as, content: &[u8]| Name::new(known_as, &Sha256::digest(content)).text();
-        let first = text("/home/ada/my.csv", b"1");
-        assert_eq!(first, text("/home/ada/my.csv", b"1"));
-        assert!(first.ends_with(".my.csv") && first.len() == 16 + 1 + 32 + 7, "{first}");
-        for other in [text("/home/ada/my.csv", b"2"), text("/home/bob/my.csv", b"1")] {
-            assert_ne!(first, other);
-        }
-        assert!(text("/d/year=2024/x/m=1/a\\b\n.csv", b"1").starts_with("year=2024/m=1/"));
-        assert!(text("/d/a\\b\n.csv", b"1").ends_with(".a_b_.csv"));
-        assert!(text(&format!("/d/{}.csv.gz", "é".repeat(120)), b"1").ends_with("é.csv.gz"));
-    }
 
     #[test]
     fn messages_call_files_as_the_user_does() {

@@ -126,7 +126,7 @@ impl Work<'_> {
                 .hint("create it first, or leave --no-create out"));
         }
         let (files, ready) = self.unless_interrupted(self.files(sources, input, known.is_some())).await?;
-        if ready.known > 0 && ready.names.is_empty() {
+        if ready.is_all_skipped() {
             let job = v1::Job::default();
             self.report(&job, &ready, out).await;
             return Ok(Tried::Done);
@@ -378,6 +378,7 @@ impl Work<'_> {
         {
             *job.skipped.entry("already_loaded".to_owned()).or_default() += changed;
         }
+        *job.skipped.entry("changed".to_owned()).or_default() += ready.skipped_changed.count() as u64;
         let shown = |name: &str| ready.shown(name);
         let report = Report {
             job: &job,
@@ -395,10 +396,8 @@ impl Work<'_> {
         for note in &job.notes {
             tell(&format!("note: {}", ready.shown(note)));
         }
-        for name in &ready.changed {
-            tell(&format!(
-                "note: '{name}' has changed since it was loaded before; it was loaded as a new file"
-            ));
+        for note in ready.notes() {
+            tell(&format!("note: {note}"));
         }
     }
 

@@ -6,43 +6,10 @@ use futures::stream::BoxStream;
 
 use crate::error::Result;
 use crate::file_identity::FileEntry;
-use crate::location::{can_be_named, is_hidden};
+use crate::location::{can_be_named, is_hidden, refuse_table_directory};
 use crate::storage_type::StorageType;
 
-use super::{ListOptions, Store};
-
-/// Names that a note gives as examples.
-const EXAMPLES: usize = 3;
-/// Characters of such a name.
-const EXAMPLE_CHARS: usize = 40;
-
-/// Some files: how many, and the first of them.
-#[derive(Debug, Default)]
-struct Counted {
-    files: usize,
-    first: Vec<String>,
-}
-
-impl Counted {
-    fn add(&mut self, path: &str) {
-        self.files += 1;
-        if self.first.len() < EXAMPLES {
-            self.first.push(path.to_owned());
-        }
-    }
-
-    /// `'a', 'b', 'c', …`
-    fn examples(&self, name_of: impl Fn(&str) -> String) -> String {
-        let quoted = |path: &String| {
-            let name = name_of(path);
-            let cut = if name.chars().nth(EXAMPLE_CHARS).is_some() { "…" } else { "" };
-            format!("'{}{cut}'", name.chars().take(EXAMPLE_CHARS).collect::<String>())
-        };
-        let mut examples: Vec<String> = self.first.iter().map(quoted).collect();
-        examples.extend((self.files > self.first.len()).then(|| "…".to_owned()));
-        examples.join(", ")
-    }
-}
+use super::{FileTally, ListOptions, Store};
 
 /// The files below a prefix that hold data, as the store lists them.
 pub struct DataFiles {
@@ -59,13 +26,13 @@ struct Rule {
     explicit: bool,
     /// There is a PATTERN, whose writer knows that the path is a prefix.
     has_pattern: bool,
-    hidden: Counted,
+    hidden: FileTally,
     /// Files that no request can name.
-    unnameable: Counted,
+    unnameable: FileTally,
     /// The prefix is the path of a file.
     is_file: bool,
     /// Other files that were taken.
-    others: Counted,
+    others: FileTally,
 }
 
 impl Rule {
@@ -75,10 +42,10 @@ impl Rule {
             prefix: prefix.to_owned(),
             explicit: false,
             has_pattern: false,
-            hidden: Counted::default(),
-            unnameable: Counted::default(),
+            hidden: FileTally::default(),
+            unnameable: FileTally::default(),
             is_file: false,
-            others: Counted::default(),
+            others: FileTally::default(),
         }
     }
 
@@ -104,31 +71,31 @@ impl Rule {
 
     fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.is_file && self.others.files > 0 && !self.has_pattern {
+        if self.is_file && self.others.count() > 0 && !self.has_pattern {
             let name = self.prefix.rsplit('/').next().unwrap_or_default();
             let others = self.others.examples(&name_of);
-            let more = self.others.files;
+            let more = self.others.count();
             notes.push(format!(
                 "a path is a prefix: beside '{name}' it takes {more} more {}, {others}; FILES = ('{name}') in its \
                  folder takes the one",
-                files(more)
+                self.others.noun()
             ));
         }
-        if self.unnameable.files > 0 {
+        if self.unnameable.count() > 0 {
             notes.push(format!(
                 "{} {} left out, {}: names that begin or end with '/', or hold '.' or '..' between slashes, cannot be \
                  read; rename them",
-                self.unnameable.files,
-                files(self.unnameable.files),
+                self.unnameable.count(),
+                self.unnameable.noun(),
                 self.unnameable.examples(&name_of)
             ));
         }
-        if self.hidden.files > 0 {
+        if self.hidden.count() > 0 {
             notes.push(format!(
                 "{} marker or hidden {} left out, {}: names that begin with '_' or '.' are no data unless FILES or \
                  the path names them",
-                self.hidden.files,
-                files(self.hidden.files),
+                self.hidden.count(),
+                self.hidden.noun(),
                 self.hidden.examples(&name_of)
             ));
         }
@@ -136,17 +103,16 @@ impl Rule {
     }
 }
 
-fn files(count: usize) -> &'static str {
-    if count == 1 { "file" } else { "files" }
-}
-
 impl DataFiles {
     /// The next file.
     ///
     /// # Errors
-    /// What the store says.
+    /// What the store says; not supported for the directory of a table, unless FILES or PATTERN selects the files.
     pub async fn next(&mut self) -> Result<Option<FileEntry>> {
         while let Some(file) = self.listing.next().await.transpose()? {
+            if !self.rule.explicit && !self.rule.has_pattern {
+                refuse_table_directory(&self.rule.prefix, &file.path)?;
+            }
             if self.rule.takes(&file.path) {
                 return Ok(Some(file));
             }

@@ -24,6 +24,7 @@ pub mod view;
 
 pub use ast::Statement;
 pub use mask::{mask_for_record, mask_secrets};
+pub use query::ScanFilter;
 
 use session::Session;
 use stevedore_common::Result;

@@ -6,6 +6,7 @@ pub mod databend;
 pub mod doors;
 pub mod flight_sql;
 pub mod job_service;
+pub(crate) mod ledger_service;
 pub mod probes;
 pub mod raft_service;
 pub mod scaling;

@@ -7,7 +7,7 @@ use crate::results::{Columns, Value, batch_of};
 
 /// Rows that one statement may read, and their text in bytes: the answer travels in one message.
 pub(super) const MOST_ROWS: usize = 100_000;
-const MOST_BYTES: usize = 24 << 20;
+pub(super) const MOST_BYTES: usize = 24 << 20;
 /// Rows of a batch, and entries read from the state at a time.
 pub(super) const PAGE: usize = 1_000;
 
@@ -39,11 +39,6 @@ impl Rows {
             self.batches.push(batch_of(self.columns, &std::mem::take(&mut self.rows))?);
         }
         Ok(true)
-    }
-
-    /// How many there are.
-    pub(super) fn len(&self) -> usize {
-        self.count
     }
 
     pub(super) fn finish(mut self) -> Result<Vec<RecordBatch>> {

@@ -14,17 +14,16 @@ use std::time::{Duration, Instant};
 
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
-use stevedore_common::file_identity::{FileEntry, StoreIdentity};
 use stevedore_common::ids::{FileIndex, JobId};
 use stevedore_common::{Error, Result};
-use stevedore_state::catalog::{self, Table};
+use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
-use stevedore_state::jobs::{
-    self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles, preview_claim,
-};
+use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
+use stevedore_state::ledger::{LedgerChange, LoadedBy, StoreLedger};
 use stevedore_state::result::{ClaimOutcome, CommandResult};
 use stevedore_state::view::ReadView;
 
+use super::screening::{Screened, Screening};
 use crate::replica::Replica;
 use crate::stores::ResolvedSource;
 
@@ -56,8 +55,18 @@ impl Claimed {
 /// # Errors
 /// What listing says, naming the location; refusals (the job was cancelled meanwhile).
 pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
+    claim_files(replica, source, job, async { Ok(None) }).await
+}
+
+/// [`list_and_claim`], skipping the files whose rows a load with this fingerprint has all rejected.
+pub(crate) async fn claim_files(
+    replica: &Replica,
+    source: &ResolvedSource,
+    job: JobId,
+    fingerprint: impl Future<Output = Result<Option<String>>>,
+) -> Result<Claimed> {
     let started = Instant::now();
-    let notes = claim(replica, job, source).await?;
+    let notes = claim(replica, job, source, fingerprint).await?;
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
     // Those of a listing before this one too, by a leader before this one: they are the job's as well.
     let files = record_of(&*replica.read().await?, job)?.files;
@@ -68,40 +77,23 @@ pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {
     jobs::job(view, job)?.ok_or_else(|| Error::not_found(format!("job {job} is gone")))
 }
 
-async fn propose_chunk(
-    replica: &Replica,
-    job: JobId,
-    chunk: u32,
-    files: Vec<ListedFile>,
-) -> Result<Vec<ClaimOutcome>> {
-    match replica.propose(Command::ClaimFiles { job, chunk, files }).await? {
+/// Proposes a chunk of the listing.
+async fn propose_chunk(replica: &Replica, chunk: Command) -> Result<Vec<ClaimOutcome>> {
+    match replica.propose(chunk).await? {
         CommandResult::Claims(outcomes) => Ok(outcomes),
         result => Err(Error::internal(format!("unexpected answer to a claim: {result:?}"))),
     }
 }
 
 /// Files that need not be sent to be claimed, since the ledger here says already what would become of them.
-struct Unsent<'a> {
-    replica: &'a Replica,
-    table: Table,
-    store: &'a StoreIdentity,
-    rule: ClaimRule,
+#[derive(Default)]
+struct Unsent {
     skipped: BTreeMap<SkipReason, SkippedFiles>,
     name_bytes: usize,
 }
 
-impl Unsent<'_> {
-    /// Whether the file is counted here and need not be sent; `taken` files are claimed for certain.
-    fn takes(&mut self, file: &FileEntry, name: &str, taken: u32) -> Result<bool> {
-        let view = self.replica.local();
-        let outcome = preview_claim(&*view, &self.table, self.store, file, self.rule, taken)?;
-        let reason = match outcome {
-            // Once it was loaded it stays so, as long as the load lives: TRUNCATE ends the load too.
-            ClaimOutcome::AlreadyLoaded => SkipReason::AlreadyLoaded,
-            // Under FORCE it may be one that this very job holds.
-            ClaimOutcome::OverMaxFiles if !self.rule.force => SkipReason::OverMaxFiles,
-            _ => return Ok(false),
-        };
+impl Unsent {
+    fn add(&mut self, reason: SkipReason, name: &str) {
         let group = self.skipped.entry(reason).or_insert_with(|| SkippedFiles {
             reason,
             by: None,
@@ -113,22 +105,62 @@ impl Unsent<'_> {
             self.name_bytes += name.len() + 8;
             group.names.push(name.to_owned());
         }
-        Ok(true)
     }
 }
 
-/// Answers what the user should know of the files.
-async fn claim(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result<Vec<String>> {
+/// Loads of uploads on their way into the ledger under the paths of the local files, so that each is looked up once.
+#[derive(Default)]
+struct Adopted {
+    files: Vec<(String, LoadedBy)>,
+    bytes: usize,
+}
+
+impl Adopted {
+    fn add(&mut self, path: &str, loaded: LoadedBy) {
+        self.bytes += path.len() + 400;
+        self.files.push((path.to_owned(), loaded));
+    }
+
+    async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
+        let Self { files, .. } = std::mem::take(self);
+        if files.is_empty() {
+            return Ok(());
+        }
+        change_ledger(replica, job, LedgerChange::AdoptLoads(files)).await
+    }
+}
+
+/// Below feature level 2 the ledger stays as it is, and only the screening keeps files from being loaded again.
+async fn change_ledger(replica: &Replica, job: JobId, change: LedgerChange) -> Result<()> {
+    if replica.level()? >= 2 {
+        replica.propose(Command::ChangeLedger { job, change }).await?;
+    }
+    Ok(())
+}
+
+/// Returns what the user should know of the files.
+async fn claim(
+    replica: &Replica,
+    job: JobId,
+    source: &ResolvedSource,
+    fingerprint: impl Future<Output = Result<Option<String>>>,
+) -> Result<Vec<String>> {
     let (table, rule) = {
         let view = replica.local();
         let spec = jobs::job_spec(&*view, job)?
             .ok_or_else(|| Error::internal(format!("job {job} has no specification")))?;
         let table = spec.table.map(|table| catalog::table_by_id(&*view, table)).transpose()?.flatten();
+        let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} is gone")))?;
         (table, ClaimRule { force: spec.force, max_files: spec.max_files })
     };
-    let store = &source.identity;
-    let mut unsent =
-        table.map(|table| Unsent { replica, table, store, rule, skipped: BTreeMap::new(), name_bytes: 0 });
+    let mut screening = Screening::open(replica, &table, source, rule, fingerprint).await?;
+    let linked = StoreLedger::open(&*replica.local(), &table, std::slice::from_ref(&source.identity))?;
+    for alias in screening.aliases() {
+        if !linked.covers(&*replica.local(), alias)? {
+            change_ledger(replica, job, LedgerChange::LinkStores(vec![alias.clone()])).await?;
+        }
+    }
+    let (mut unsent, mut adopted) = (Unsent::default(), Adopted::default());
     let mut listing = source.data_files()?;
     let counted = metrics::counter!("stevedore_listed_files_total");
     let mut proposed = FuturesOrdered::new();
@@ -136,8 +168,6 @@ async fn claim(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result
     let (mut bytes, mut number, mut listed) = (0, 0u32, 0usize);
     // Files that are claimed for certain.
     let mut taken = 0u32;
-    // The ledger is looked at here once a chunk has told that it saves something: a first load has only new files.
-    let mut look_first = false;
     loop {
         let file = listing.next().await?;
         let last = file.is_none();
@@ -149,22 +179,44 @@ async fn claim(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result
                     .hint("narrow the path, or set MAX_FILES and repeat the statement"));
             }
             let name = source.name_of(&file.path);
-            if let Some(unsent) = unsent.as_mut().filter(|_| look_first)
-                && unsent.takes(&file, name, taken)?
-            {
-                continue;
+            let Screened { skip, upload, .. } = screening.screen(&file, taken).await?;
+            if let Some(loaded) = upload {
+                adopted.add(&file.path, loaded);
+                if adopted.bytes >= CHUNK_BYTES {
+                    adopted.propose(replica, job).await?;
+                }
+            }
+            match skip {
+                // Under FORCE it may be one that this very job holds.
+                Some(SkipReason::OverMaxFiles) if rule.force => {}
+                // Once it was loaded it stays so, as long as the load lives: TRUNCATE ends the load too.
+                Some(
+                    reason @ (SkipReason::AlreadyLoaded | SkipReason::OverMaxFiles | SkipReason::Rejected),
+                ) => {
+                    unsent.add(reason, name);
+                    continue;
+                }
+                Some(SkipReason::Changed | SkipReason::Claimed | SkipReason::Empty) | None => {}
             }
             let name = name.to_owned();
             bytes += file.path.len() + name.len() + 160;
             chunk.push(ListedFile { path: file.path, name, version: file.version });
         }
-        if (last || bytes >= CHUNK_BYTES - 4096) && !chunk.is_empty() {
-            // First polled below, in this order: so they are proposed, and applied, in this order.
-            proposed.push_back(propose_chunk(replica, job, number, std::mem::take(&mut chunk)));
+        if !last && bytes < CHUNK_BYTES - 4096 {
+            continue;
+        }
+        adopted.propose(replica, job).await?;
+        // First polled below, in this order: so they are proposed, and applied, in this order.
+        if last && !unsent.skipped.is_empty() {
+            let skipped = std::mem::take(&mut unsent.skipped).into_values().collect();
+            proposed.push_back(propose_chunk(replica, Command::SkipFiles { job, chunk: number, skipped }));
+            number += 1;
+        }
+        if !chunk.is_empty() {
+            let files = std::mem::take(&mut chunk);
+            proposed.push_back(propose_chunk(replica, Command::ClaimFiles { job, chunk: number, files }));
             number += 1;
             bytes = 0;
-        } else if !last {
-            continue;
         }
         loop {
             let answer = match last || proposed.len() >= PROPOSED_AT_ONCE {
@@ -172,13 +224,10 @@ async fn claim(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result
                 false => proposed.next().now_or_never().flatten(),
             };
             let Some(answer) = answer else { break };
-            look_first = false;
             for outcome in answer? {
-                match outcome {
-                    // A path that is listed twice (FILES, overlapping globs) is one file.
-                    ClaimOutcome::Claimed(FileIndex(index)) => taken = taken.max(index.saturating_add(1)),
-                    ClaimOutcome::AlreadyLoaded | ClaimOutcome::OverMaxFiles => look_first = true,
-                    ClaimOutcome::Changed | ClaimOutcome::ClaimedBy(_) | ClaimOutcome::Empty => {}
+                // A path that is listed twice (FILES, overlapping globs) is one file.
+                if let ClaimOutcome::Claimed(FileIndex(index)) = outcome {
+                    taken = taken.max(index.saturating_add(1));
                 }
             }
         }
@@ -186,16 +235,11 @@ async fn claim(replica: &Replica, job: JobId, source: &ResolvedSource) -> Result
             break;
         }
     }
-    let skipped: Vec<SkippedFiles> =
-        unsent.into_iter().flat_map(|unsent| unsent.skipped.into_values()).collect();
-    if !skipped.is_empty() {
-        replica.propose(Command::SkipFiles { job, chunk: number, skipped }).await?;
-        number += 1;
-    }
     // What a leader before this one has recorded of a listing in more chunks is counted no longer.
     let chunks = jobs::job(&*replica.local(), job)?.map_or(0, |job| job.chunks);
     for chunk in number..chunks {
         replica.propose(Command::SkipFiles { job, chunk, skipped: Vec::new() }).await?;
     }
-    Ok(source.notes(&listing))
+    let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
+    Ok(no_match.into_iter().chain(screening.notes()).chain(source.notes(&listing)).collect())
 }

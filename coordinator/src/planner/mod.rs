@@ -6,11 +6,13 @@
 pub mod copy;
 mod copy_files;
 pub mod copy_questions;
+mod earlier_uploads;
 pub mod evolution;
 pub mod level;
 pub mod plan;
 pub mod planning;
 pub mod relations;
+pub(crate) mod screening;
 pub mod slice_commands;
 pub mod slices;
 pub mod slots;

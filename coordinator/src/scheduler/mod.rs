@@ -12,6 +12,7 @@ mod housekeeping;
 pub mod job_driver;
 mod loaded_files;
 pub mod phases;
+mod rejected_files;
 pub mod table_commits;
 pub(crate) mod transactions;
 pub(crate) mod unload;

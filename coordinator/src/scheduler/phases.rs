@@ -13,7 +13,7 @@ use stevedore_state::result::CommandResult;
 use uuid::Uuid;
 
 use super::loaded_files::loads_of;
-use super::{columns, table_commits, transactions, unload};
+use super::{columns, rejected_files, table_commits, transactions, unload};
 use crate::committer::{Append, Committer, Evolution, INSERTED_ROWS, Prepared, Rows, TRANSACTION_ID};
 use crate::context::Context;
 use crate::planner::copy;
@@ -35,7 +35,8 @@ pub async fn claim(context: &Context, job: JobId, fleet: Fleet) -> Result<()> {
     match context.plan(&spec).await? {
         JobPlan::Copy(plan) => {
             let source = context.stores.resolve(&*context.replica.local(), &plan.source)?;
-            let claimed = copy::list_and_claim(&context.replica, &source, job).await?;
+            let fingerprint = rejected_files::fingerprint(context, job, &plan);
+            let claimed = copy::claim_files(&context.replica, &source, job, fingerprint).await?;
             if let Some(evolution) = plan.evolution.as_ref().filter(|_| !claimed.is_empty()) {
                 columns::reserve(context, job, &source, &plan, evolution).await?;
             }
@@ -87,6 +88,7 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
             _ => Err(Error::internal("an unload without its plan")),
         };
     }
+    rejected_files::record(context, job, &spec).await?;
     let (append, how) = change_of(context, job, &spec, brought).await?;
     match (job.table, spec.transaction) {
         (Some(table), Some(transaction)) => {

@@ -128,6 +128,7 @@ fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<CommandResult> {
         Command::SettleLedger { job, limit } => ledger::settle::settle(writes, *job, *limit),
         Command::SweepLedger { table, limit } => ledger::settle::sweep(writes, *table, *limit),
         Command::TrimJobs { before_ms, limit } => jobs::trim::trim(writes, *before_ms, *limit),
+        Command::ChangeLedger { job, change } => ledger::command::run(writes, *job, change),
         Command::View(command) => catalog::views::run(writes, command),
         Command::Stream(command) => streams::command::run(writes, command),
         Command::Task(command) => scheduled_tasks::command::run(writes, command),

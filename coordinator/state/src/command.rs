@@ -43,6 +43,7 @@ use crate::accounts::{AccountCommand, Grantee};
 use crate::catalog::views::{ViewChange, ViewCommand};
 use crate::catalog::{StageFormat, StageKind, StageSource};
 use crate::jobs::{FileReport, JobSpec, PurgeOutcome, SkippedFiles, SliceFile, SliceTotals};
+use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
 use crate::sealing::SealingCommand;
 use crate::streams::StreamCommand;
@@ -426,6 +427,13 @@ pub enum Command {
         /// Records deleted at most (about).
         limit: u32,
     },
+    /// Adds to the ledger of a job's table.
+    ChangeLedger {
+        /// A COPY that is still loading.
+        job: JobId,
+        /// What is added.
+        change: LedgerChange,
+    },
     /// Views.
     View(ViewCommand),
     /// Streams and their offsets.
@@ -503,6 +511,7 @@ impl Command {
             Self::SettleLedger { .. } => "settle_ledger",
             Self::SweepLedger { .. } => "sweep_ledger",
             Self::TrimJobs { .. } => "trim_jobs",
+            Self::ChangeLedger { .. } => "change_ledger",
             Self::View(command) => command.change.name(),
             Self::Stream(command) => command.name(),
             Self::Task(command) => command.name(),

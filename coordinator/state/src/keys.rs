@@ -323,6 +323,22 @@ pub(crate) fn ledger_of_generation(table: TableId, generation: u64) -> Key {
 pub(crate) fn ledger_entry(table: TableId, generation: u64, store: u32, path: &str) -> Key {
     ledger_of_generation(table, generation).u32(store).text(path)
 }
+/// What the ledger knows beside its entries. It is kept under the store number 0, which no store has, and so is swept with
+/// its generation.
+fn ledger_annex(table: TableId, generation: u64) -> Key {
+    ledger_of_generation(table, generation).u32(0)
+}
+/// The other names of a store.
+pub(crate) fn linked_stores(table: TableId, generation: u64, store: u32) -> Key {
+    ledger_annex(table, generation).u8(b'a').u32(store)
+}
+/// Files whose rows were all rejected.
+pub(crate) fn rejections(table: TableId, generation: u64) -> Key {
+    ledger_annex(table, generation).u8(b'r')
+}
+pub(crate) fn rejection(table: TableId, generation: u64, store: u32, path: &str) -> Key {
+    rejections(table, generation).u32(store).text(path)
+}
 /// Tables with entries of generations that are over.
 pub(crate) fn sweepable_ledgers() -> Key {
     Key::new(b"Lw")

@@ -40,7 +40,9 @@ impl ErrorPolicy {
 
     /// Counts a file that cannot be read on: one error of that file.
     pub(super) fn file(&mut self, file: &mut FileState, error: &Error) -> Result<(), SliceFailure> {
-        self.count(file, 0, &error.to_string())
+        self.count(file, 0, &error.to_string())?;
+        file.read_error = Some(error.message().to_owned());
+        Ok(())
     }
 
     fn count(&mut self, file: &mut FileState, line: u64, message: &str) -> Result<(), SliceFailure> {
@@ -125,6 +127,8 @@ pub(super) struct FileState {
     left_out: bool,
     errors: u64,
     first_error: Option<(u64, String)>,
+    /// Why it could not be read to its end.
+    read_error: Option<String>,
     note: String,
 }
 
@@ -141,6 +145,7 @@ impl FileState {
             left_out: false,
             errors: 0,
             first_error: None,
+            read_error: None,
             note: String::new(),
         }
     }
@@ -196,11 +201,20 @@ impl FileState {
             (true, 0, 0) => FileOutcome::Empty,
             // Rows that are in the data files are loaded, however the file went on.
             (false, 0, _) => FileOutcome::LeftOut,
+            // Every row was rejected or filtered. Nothing can be loaded twice if the file is read again.
+            (true, 0, _) if self.errors > 0 => FileOutcome::LeftOut,
             _ => FileOutcome::Loaded,
         };
         let (first_error_line, first_error) = match &self.first_error {
             Some((line, message)) => (*line, message.clone()),
             None => (0, String::new()),
+        };
+        let note = match &self.read_error {
+            Some(error) if outcome == FileOutcome::Loaded => format!(
+                "file '{}' is partially loaded: it could not be read to its end, and later COPYs skip it ({error})",
+                self.name
+            ),
+            _ => self.note.clone(),
         };
         FileReport {
             file: self.number,
@@ -211,7 +225,7 @@ impl FileState {
             first_error_line,
             lines: self.lines,
             part: self.part,
-            note: self.note.clone(),
+            note,
         }
     }
 }
@@ -282,6 +296,11 @@ mod tests {
         // Its rows cannot be taken back: a file that breaks half-way is loaded as far as it goes.
         broken.rows = 10;
         assert_eq!(broken.report().outcome(), FileOutcome::Loaded);
+        assert!(broken.report().note.contains("could not be read to its end"));
+        let mut rejected = file();
+        policy(ErrorMode::Continue, 0).row(&mut rejected, &bad(1)).unwrap();
+        rejected.whole = true;
+        assert_eq!(rejected.report().outcome(), FileOutcome::LeftOut);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod prepare;
 mod repeatable;
 mod rewrite;
 mod row_by_row;
+mod scan_filter;
 mod suffix;
 mod table_functions;
 mod transform;
@@ -19,6 +20,7 @@ mod values;
 
 pub(crate) use mutation::{Item, Pieces, TARGET, analyze_mutation};
 pub(crate) use rewrite::rewritten_functions;
+pub use scan_filter::ScanFilter;
 pub(crate) use suffix::{inside, time_travel};
 pub(crate) use transform::analyze_transform;
 

@@ -45,6 +45,11 @@ pub(super) fn is_repeatable_source(query: &Query) -> bool {
     walk(query, &mut Search { within: 1 }).is_continue()
 }
 
+/// Whether a function has another value each time.
+pub(super) fn is_volatile(function: &Function) -> bool {
+    is_one_of(function, VOLATILE)
+}
+
 fn is_one_of(function: &Function, names: &[&str]) -> bool {
     matches!(function.name.0.last(), Some(ObjectNamePart::Identifier(name))
         if names.iter().any(|known| name.value.eq_ignore_ascii_case(known)))
@@ -82,7 +87,7 @@ impl Search {
         match self.within {
             // A window over the rows that change looks at all of them.
             0 | 1 => function.over.is_some(),
-            _ => is_one_of(function, VOLATILE) || is_one_of(function, ORDERED) || counts_rows(function),
+            _ => is_volatile(function) || is_one_of(function, ORDERED) || counts_rows(function),
         }
     }
 }

@@ -1,18 +1,23 @@
 //! The load history as rows: `copy_history('t')` and `system.load_history`.
 //!
-//! Comes in: the state, read page by page. Goes out: Arrow batches of a bounded number of rows, newest
-//! job first. A history that is longer is refused, and never cut in silence, so that no history can take a
-//! coordinator's memory.
+//! Reads the state in small steps and returns pages of a bounded size, newest job first, so that no history can take a
+//! coordinator's memory or one of its threads.
+
+use std::collections::{BTreeSet, VecDeque};
 
 use arrow::array::RecordBatch;
+use arrow::compute::concat_batches;
+use stevedore_common::Result;
 use stevedore_common::file_identity::FileVersion;
-use stevedore_common::{Error, Result};
-use stevedore_state::catalog::{self, Table};
-use stevedore_state::jobs::{self, FileStatus, HistoryEntry, HistoryFile, SkipReason};
-use stevedore_state::view::ReadView;
+use stevedore_common::ids::JobId;
+use stevedore_sql::ScanFilter;
+use stevedore_state::catalog::Table;
+use stevedore_state::jobs::{self, FileStatus, HistoryCursor, HistoryEntry, HistoryFile, SkipReason};
 
 use crate::engine::columns::system::{COPY_HISTORY, LOAD_HISTORY};
 use crate::engine::rows::{MOST_ROWS, PAGE, Rows};
+use crate::replica::Replica;
+use crate::results::{Columns, Value, schema_of};
 
 /// What is told of a file, whatever the columns.
 struct Told {
@@ -54,118 +59,155 @@ fn told(file: HistoryFile) -> Told {
                 }
                 (SkipReason::Empty, _) => "not loaded: it is empty".to_owned(),
                 (SkipReason::OverMaxFiles, _) => "not loaded: MAX_FILES were taken already".to_owned(),
+                (SkipReason::Rejected, _) => "not loaded: an earlier COPY rejected every row".to_owned(),
             }),
             first_error_line: None,
         },
     }
 }
 
-/// Gives the entries of a table's history to `push`, newest first, until it has no more room. Answers
-/// whether all of them were given.
-fn read_all(
-    view: &dyn ReadView,
-    table: &Table,
-    push: &mut dyn FnMut(HistoryEntry) -> Result<bool>,
-) -> Result<bool> {
-    let mut after = None;
-    loop {
-        let (page, next) = jobs::load_history(view, table, after, PAGE)?;
-        for entry in page {
-            if !push(entry)? {
-                return Ok(false);
+fn copy_history_row(_: &(String, Table), entry: HistoryEntry) -> Vec<Value> {
+    let HistoryEntry { job, ended_on_ms, file, .. } = entry;
+    let file = told(file);
+    let version = file.version.as_ref();
+    vec![
+        file.name.into(),
+        version.map(|version| version.size).into(),
+        version.map(|version| version.last_modified_ms).into(),
+        version.and_then(|version| version.etag.clone()).into(),
+        file.rows.into(),
+        file.errors.into(),
+        file.first_error.into(),
+        file.first_error_line.into(),
+        file.status.into(),
+        job.to_string().into(),
+        ended_on_ms.into(),
+    ]
+}
+
+fn load_history_row((database, table): &(String, Table), entry: HistoryEntry) -> Vec<Value> {
+    let HistoryEntry { job, ended_on_ms, snapshot_id, file } = entry;
+    let file = told(file);
+    let version = file.version.as_ref();
+    vec![
+        database.clone().into(),
+        table.name.clone().into(),
+        file.name.into(),
+        file.status.into(),
+        file.rows.into(),
+        file.errors.into(),
+        file.first_error.into(),
+        file.first_error_line.into(),
+        job.to_string().into(),
+        version.and_then(|version| version.etag.clone()).into(),
+        version.map(|version| version.size).into(),
+        version.map(|version| version.last_modified_ms).into(),
+        ended_on_ms.into(),
+        snapshot_id.into(),
+    ]
+}
+
+/// A read of the histories of some tables, one after the other.
+pub(crate) struct HistoryScan {
+    columns: Columns,
+    row: fn(&(String, Table), HistoryEntry) -> Vec<Value>,
+    /// Tables with their databases. The first is being read.
+    tables: VecDeque<(String, Table)>,
+    position: Position,
+    /// Rows that may still be returned.
+    remaining: u64,
+}
+
+/// Where the read of one table's history stands.
+#[derive(Default)]
+struct Position {
+    /// Entries that were read from the state and not returned yet.
+    entries: VecDeque<HistoryEntry>,
+    after: Option<HistoryCursor>,
+    is_at_end: bool,
+    latest_run: Option<JobId>,
+    /// Skipped files that a later run has shown.
+    shown: BTreeSet<(SkipReason, String)>,
+}
+
+impl Position {
+    /// Whether an entry only repeats what later runs say.
+    fn is_repetition(&mut self, entry: &HistoryEntry) -> bool {
+        let is_latest = *self.latest_run.get_or_insert(entry.job) == entry.job;
+        match &entry.file {
+            HistoryFile::Taken(_) | HistoryFile::Skipped { reason: SkipReason::Claimed, .. } => false,
+            HistoryFile::Skipped { reason, .. } if reason.is_routine() => !is_latest,
+            HistoryFile::Skipped { name, reason, .. } => {
+                if self.shown.len() >= MOST_ROWS {
+                    self.shown.clear();
+                }
+                !self.shown.insert((*reason, name.clone()))
             }
-        }
-        match next {
-            Some(next) => after = Some(next),
-            None => return Ok(true),
         }
     }
 }
 
-/// The rows of `copy_history`: all of them, or the newest `limit`.
-///
-/// # Errors
-/// Resource exhausted for a history that is longer than one statement may read; storage.
-pub(crate) fn copy_history(
-    view: &dyn ReadView,
-    table: &Table,
-    limit: Option<u64>,
-) -> Result<Vec<RecordBatch>> {
-    let limit = limit.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));
-    let mut rows = Rows::new(COPY_HISTORY, limit.unwrap_or(MOST_ROWS).min(MOST_ROWS));
-    let all = read_all(view, table, &mut |entry| {
-        let HistoryEntry { job, ended_on_ms, file, .. } = entry;
-        let file = told(file);
-        let version = file.version.as_ref();
-        rows.push(vec![
-            file.name.into(),
-            version.map(|version| version.size).into(),
-            version.map(|version| version.last_modified_ms).into(),
-            version.and_then(|version| version.etag.clone()).into(),
-            file.rows.into(),
-            file.errors.into(),
-            file.first_error.into(),
-            file.first_error_line.into(),
-            file.status.into(),
-            job.to_string().into(),
-            ended_on_ms.into(),
-        ])
-    })?;
-    if !all && limit.is_none_or(|limit| rows.len() < limit) {
-        return Err(Error::exhausted(format!(
-            "the load history of table '{}' is longer than the {} files that one statement may read",
-            table.name,
-            rows.len()
-        ))
-        .hint(format!(
-            "read the newest: copy_history('{}', result_limit => {})",
-            table.name,
-            rows.len()
-        )));
+impl HistoryScan {
+    /// `copy_history`: all rows of one table, or the newest `limit`.
+    pub(crate) fn of_table(table: Table, limit: Option<u64>) -> Self {
+        let all = Self::of_tables(vec![(String::new(), table)]);
+        Self { columns: COPY_HISTORY, row: copy_history_row, remaining: limit.unwrap_or(u64::MAX), ..all }
     }
-    rows.finish()
-}
 
-/// The rows of `system.load_history`: of all tables, each newest first.
-///
-/// # Errors
-/// Resource exhausted for a history that is longer than one statement may read; storage.
-pub(crate) fn load_history(view: &dyn ReadView) -> Result<Vec<RecordBatch>> {
-    let mut rows = Rows::new(LOAD_HISTORY, MOST_ROWS);
-    for database in catalog::databases(view)? {
-        for table in catalog::tables(view, database.id)? {
-            let all = read_all(view, &table, &mut |entry| {
-                let HistoryEntry { job, ended_on_ms, snapshot_id, file } = entry;
-                let file = told(file);
-                let version = file.version.as_ref();
-                rows.push(vec![
-                    database.name.clone().into(),
-                    table.name.clone().into(),
-                    file.name.into(),
-                    file.status.into(),
-                    file.rows.into(),
-                    file.errors.into(),
-                    file.first_error.into(),
-                    file.first_error_line.into(),
-                    job.to_string().into(),
-                    version.and_then(|version| version.etag.clone()).into(),
-                    version.map(|version| version.size).into(),
-                    version.map(|version| version.last_modified_ms).into(),
-                    ended_on_ms.into(),
-                    snapshot_id.into(),
-                ])
-            })?;
-            if !all {
-                return Err(Error::exhausted(format!(
-                    "the load history of all tables is longer than the {} files that one statement may read",
-                    rows.len()
-                ))
-                .hint(format!(
-                    "read the newest of one table: SELECT * FROM copy_history('{}.{}', result_limit => 1000)",
-                    database.name, table.name
-                )));
+    /// `system.load_history`.
+    pub(crate) fn of_tables(tables: Vec<(String, Table)>) -> Self {
+        Self {
+            columns: LOAD_HISTORY,
+            row: load_history_row,
+            tables: tables.into(),
+            position: Position::default(),
+            remaining: u64::MAX,
+        }
+    }
+
+    /// Applies as much of a filter as needs no query engine. Call it before the first page.
+    pub(crate) fn restrict(&mut self, filter: &ScanFilter) {
+        if let (None, Some(limit)) = (&filter.sql, filter.limit) {
+            self.remaining = self.remaining.min(limit);
+        }
+        let is_column = |name: &str| self.columns.iter().any(|(column, _)| *column == name);
+        for (column, value) in filter.equalities.iter().filter(|(column, _)| is_column(column)) {
+            match column.as_str() {
+                "database" => self.tables.retain(|(database, _)| database == value),
+                "table_name" => self.tables.retain(|(_, table)| table.name == *value),
+                _ => {}
             }
         }
     }
-    rows.finish()
+
+    /// Whether the last page has been returned.
+    pub(crate) fn is_done(&self) -> bool {
+        self.tables.is_empty() || self.remaining == 0
+    }
+
+    /// As many rows as one statement may read.
+    pub(crate) async fn next_page(&mut self, replica: &Replica) -> Result<RecordBatch> {
+        let mut rows = Rows::new(self.columns, MOST_ROWS);
+        while let Some(table) = self.tables.front().filter(|_| self.remaining > 0) {
+            let position = &mut self.position;
+            if let Some(entry) = position.entries.front() {
+                if !rows.push((self.row)(table, entry.clone()))? {
+                    break;
+                }
+                position.entries.pop_front();
+                self.remaining -= 1;
+            } else if position.is_at_end {
+                self.tables.pop_front();
+                self.position = Position::default();
+            } else {
+                let (mut entries, after) =
+                    jobs::load_history(&*replica.local(), &table.1, position.after, PAGE)?;
+                entries.retain(|entry| !position.is_repetition(entry));
+                (position.entries, position.after, position.is_at_end) =
+                    (entries.into(), after, after.is_none());
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(concat_batches(&schema_of(self.columns), &rows.finish()?)?)
+    }
 }

@@ -16,7 +16,7 @@ mod objects;
 mod show;
 pub(crate) mod snapshots;
 mod streams;
-mod system_tables;
+pub(crate) mod system_tables;
 pub(crate) mod tables;
 mod tasks;
 mod transactions;

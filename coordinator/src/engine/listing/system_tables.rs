@@ -20,7 +20,7 @@ use stevedore_state::view::ReadView;
 use super::members::member_row;
 use super::tables::VIEW;
 use super::views::{all_views, schema_of_view, view_row};
-use super::{load_history, objects, tasks, transactions};
+use super::{objects, tasks, transactions};
 use crate::engine::columns::system::{SCHEMATA, SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES, columns_of};
 use crate::engine::core::Engine;
 use crate::engine::rows::{MOST_ROWS, Rows};
@@ -208,7 +208,7 @@ fn schema_row(catalog: &str, name: &str) -> Vec<Value> {
 }
 
 impl Engine {
-    /// The rows of a table of `system` or `information_schema`.
+    /// The rows of a table of `system` or `information_schema`, other than the load history.
     ///
     /// # Errors
     /// Not found; resource exhausted, where it has more rows than fit an answer; storage.
@@ -232,7 +232,6 @@ impl Engine {
                 .hint("SHOW TABLES and SHOW COLUMNS read one database or table at a time"))
         };
         match (database, name) {
-            ("system", "load_history") => return load_history::load_history(view),
             ("system", "audit_log") => {
                 // The newest come first; there are more in the files.
                 for row in self.audit_rows(&rights).await? {

@@ -9,18 +9,22 @@ use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, TableFunction};
 use stevedore_state::view::ReadView;
 
-use super::relations::{choose_folder_columns, ipc_stream};
+use super::load_history::Reader;
+use super::relations::{choose_folder_columns, ipc_stream, rows_target};
 use crate::engine::core::Engine;
-use crate::engine::listing::{load_history, snapshots};
+use crate::engine::listing::load_history::HistoryScan;
+use crate::engine::listing::snapshots;
 use crate::engine::names::location_of;
 use crate::engine::session::handle::StatementHandle;
 use crate::planner::plan::{RelationTarget, SchemaQuestion};
 
 impl Engine {
-    pub(crate) async fn plan_function(
+    pub(super) async fn plan_function(
         &self,
         view: &dyn ReadView,
         handle: &StatementHandle,
+        relation: &str,
+        reader: Reader<'_>,
         function: &TableFunction,
     ) -> Result<RelationTarget> {
         let text = |name: &str| function.named(name).and_then(FunctionArg::text).map(str::to_owned);
@@ -29,24 +33,24 @@ impl Engine {
         if function.name == "task_history" {
             let seen = self.seen(&handle.who).await?;
             let rows = self.task_history(&*seen, handle, function).await?;
-            return Ok(RelationTarget::Rows(BASE64.encode(ipc_stream(&rows)?)));
+            return rows_target(&rows);
         }
         if function.name == "stream_status" {
             let rows = self.stream_status(view, handle, function).await?;
-            return Ok(RelationTarget::Rows(BASE64.encode(ipc_stream(&rows)?)));
+            return rows_target(&rows);
         }
         if function.name == "copy_history" {
             let name = text("table_name").or_else(first).unwrap_or_default();
             let table = self.require_table(view, handle, &stevedore_sql::parse_table_name(&name)?)?;
-            let rows = load_history::copy_history(view, &table, count("result_limit"))?;
-            return Ok(RelationTarget::Rows(BASE64.encode(ipc_stream(&rows)?)));
+            let scan = HistoryScan::of_table(table, count("result_limit"));
+            return self.plan_history(handle, relation, reader, scan).await;
         }
         if function.name == "system.snapshots" {
             let name = text("table_name").or_else(first).unwrap_or_default();
             let table = self.require_table(view, handle, &stevedore_sql::parse_table_name(&name)?)?;
             let metadata = self.committer.load(&table.metadata_location).await?;
             let rows = snapshots::rows(&metadata, &table, count("result_limit"))?;
-            return Ok(RelationTarget::Rows(BASE64.encode(ipc_stream(&rows)?)));
+            return rows_target(&rows);
         }
         let location = text("location")
             .or_else(first)

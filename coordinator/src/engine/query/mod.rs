@@ -1,6 +1,7 @@
 //! SELECT and EXPLAIN: planned and run by a worker, relayed to the client.
 
 mod functions;
+mod load_history;
 mod relations;
 pub(crate) mod streams;
 
@@ -20,6 +21,7 @@ use stevedore_state::accounts::Rights;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use self::load_history::Reader;
 use self::streams::consumed_by_query;
 use super::class::Explain;
 use super::core::{Engine, Execution, RunningQuery};
@@ -55,7 +57,7 @@ impl Engine {
         query: &AnalyzedQuery,
         explain: Explain,
     ) -> Result<Description> {
-        let relations = self.plan_relations(handle, query).await?;
+        let relations = self.plan_relations_for(handle, &query.relations, Reader::Description).await?;
         let sql = text_of(query, explain);
         let key = self.key_of_columns(handle, &sql, &relations).await;
         let (schema, mut parameters) = match key.as_ref().and_then(|key| self.result_columns.get(key)) {

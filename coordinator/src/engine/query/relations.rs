@@ -14,10 +14,13 @@ use stevedore_sql::ast::{
 use stevedore_state::catalog::Stage;
 use stevedore_state::view::ReadView;
 
+use super::load_history::Reader;
 use crate::engine::columns::system::{columns_of, is_virtual_database};
 use crate::engine::core::Engine;
 use crate::engine::formats::copy_options_of;
 use crate::engine::history::snapshots::{self, named, pin_of, pinned_metadata};
+use crate::engine::listing::load_history::HistoryScan;
+use crate::engine::listing::system_tables::all_tables;
 use crate::engine::session::handle::StatementHandle;
 use crate::planner::plan::{RelationPlan, RelationTarget};
 use crate::planner::relations;
@@ -30,7 +33,7 @@ impl Engine {
         handle: &StatementHandle,
         query: &AnalyzedQuery,
     ) -> Result<Vec<RelationPlan>> {
-        self.plan_relations_of(handle, &query.relations).await
+        self.plan_relations_for(handle, &query.relations, Reader::Query(&query.sql)).await
     }
 
     pub(crate) async fn plan_relations_of(
@@ -38,14 +41,27 @@ impl Engine {
         handle: &StatementHandle,
         relations: &[RelationRef],
     ) -> Result<Vec<RelationPlan>> {
+        self.plan_relations_for(handle, relations, Reader::Unknown).await
+    }
+
+    pub(super) async fn plan_relations_for(
+        &self,
+        handle: &StatementHandle,
+        relations: &[RelationRef],
+        reader: Reader<'_>,
+    ) -> Result<Vec<RelationPlan>> {
         let view = self.state_for(handle).await?;
         let mut plans = Vec::with_capacity(relations.len());
         for relation in relations {
             let target = match &relation.target {
                 SqlTarget::Table(name) if is_virtual_database(&self.qualify(handle, name).0) => {
                     let (database, name) = self.qualify(handle, name);
-                    let rows = self.virtual_rows(handle, &database, &name).await?;
-                    RelationTarget::Rows(BASE64.encode(ipc_stream(&rows)?))
+                    if database == "system" && name == "load_history" {
+                        let scan = HistoryScan::of_tables(all_tables(&*self.seen(&handle.who).await?)?);
+                        self.plan_history(handle, &relation.name, reader, scan).await?
+                    } else {
+                        rows_target(&self.virtual_rows(handle, &database, &name).await?)?
+                    }
                 }
                 SqlTarget::Stream { stream, options } => {
                     let stream = self.require_stream(&*view, handle, stream)?;
@@ -73,7 +89,9 @@ impl Engine {
                     let format = self.format_if_said(&*view, stage.file_format.as_ref(), record.as_ref())?;
                     RelationTarget::Stage { source, format }
                 }
-                SqlTarget::Function(function) => self.plan_function(&*view, handle, function).await?,
+                SqlTarget::Function(function) => {
+                    self.plan_function(&*view, handle, &relation.name, reader, function).await?
+                }
             };
             plans.push(RelationPlan { name: relation.name.clone(), target });
         }
@@ -184,6 +202,11 @@ pub(crate) fn choose_folder_columns(
     let on = said.unwrap_or_else(|| of_stage.hive_partitioning());
     source.folder_columns = source.folder_columns.filter(|_| on);
     Ok(())
+}
+
+/// Rows of the coordinator as a relation.
+pub(super) fn rows_target(batches: &[RecordBatch]) -> Result<RelationTarget> {
+    Ok(RelationTarget::Rows(BASE64.encode(ipc_stream(batches)?)))
 }
 
 pub(crate) fn ipc_stream(batches: &[RecordBatch]) -> Result<Vec<u8>> {

@@ -12,7 +12,7 @@ use super::{
 use crate::accounts::{AccountCommand, NewToken, UserChange};
 use crate::catalog::StageFormat;
 use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
-use crate::jobs::{FileReport, JobKind, JobSpec, PurgeOutcome, SliceTotals};
+use crate::jobs::{FileReport, JobKind, JobSpec, PurgeOutcome, SkipReason, SliceTotals};
 use crate::members::{Description, MemberCommand};
 use crate::sealing::SealingCommand;
 use crate::streams::{NewStream, StreamCommand};
@@ -21,6 +21,7 @@ use crate::transactions::{JobPreparation, TransactionCommand};
 
 /// What older members do not have.
 const NEW_IN_1: u32 = 1;
+const NEW_IN_2: u32 = 2;
 
 fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
     levels.into_iter().max().unwrap_or_default()
@@ -73,7 +74,10 @@ impl Command {
             Self::CreateJob { job: _, spec } => of_job(spec),
             Self::CreateQueryJob { job: _, spec } => of_job(spec).max(NEW_IN_1),
             Self::ClaimFiles { job: _, chunk: _, files } => highest(files.iter().map(of_listed_file)),
-            Self::SkipFiles { job: _, chunk: _, skipped: _ } => 0,
+            Self::SkipFiles { job: _, chunk: _, skipped } => {
+                unless(skipped.iter().all(|group| group.reason != SkipReason::Rejected), NEW_IN_2)
+            }
+            Self::ChangeLedger { job: _, change: _ } => NEW_IN_2,
             Self::PlanSlices { job: _, first: _, slices } => highest(slices.iter().map(of_slice)),
             Self::ReserveColumns { job: _, schema_id: _, last_column_id: _, columns } => {
                 highest(columns.iter().map(of_column))

@@ -14,7 +14,7 @@ use crate::command::ListedFile;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::{self, Job, JobFile, JobPhase, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use crate::keys;
-use crate::ledger::{Claim, KnownJobs, LedgerEntry, LoadVerdict, ledger_entry, resolve};
+use crate::ledger::{Claim, KnownJobs, LedgerEntry, LoadVerdict, StoreLedger, ledger_entry, resolve};
 use crate::result::{ClaimOutcome, CommandResult};
 use crate::view::ReadView;
 
@@ -33,6 +33,7 @@ pub(crate) fn claim(
     forget_skipped(writes, &mut job, chunk)?;
     let spec = require_spec(writes, id)?;
     let mut known = KnownJobs::default();
+    let linked = StoreLedger::linked_with(writes.view(), table, job.ledger_generation, job.store)?;
     let mut skipped: BTreeMap<(SkipReason, Option<JobId>), SkippedFiles> = BTreeMap::new();
     let mut outcomes = Vec::with_capacity(files.len());
     for file in files {
@@ -48,7 +49,9 @@ pub(crate) fn claim(
         let entry = resolve(writes.view(), stored, &mut |other| known.job(writes.view(), other))?;
         let own = entry.claims.iter().find(|claim| claim.job == id).map(|claim| claim.file);
         let rule = ClaimRule { force: spec.force, max_files: spec.max_files };
-        let outcome = decide(own, rule, job.files, &entry, &file.version);
+        let mut under_all_names = linked.entry(writes.view(), &file.path)?;
+        under_all_names.merge(entry.clone());
+        let outcome = decide(own, rule, job.files, &under_all_names, &file.version);
         match outcome {
             ClaimOutcome::Claimed(index) if index.0 < job.files => repin(writes, &mut job, index, file)?,
             ClaimOutcome::Claimed(index) => {
@@ -133,7 +136,7 @@ pub(crate) fn skip_unsent(
 /// Whether the names of files that are skipped for this reason are recorded up to a limit only: there may be as
 /// many as the bucket has.
 fn is_limited(reason: SkipReason) -> bool {
-    matches!(reason, SkipReason::AlreadyLoaded | SkipReason::OverMaxFiles)
+    reason.is_routine() || reason == SkipReason::Rejected
 }
 
 /// What a COPY says about the files that it may take.
@@ -143,6 +146,13 @@ pub struct ClaimRule {
     pub force: bool,
     /// MAX_FILES.
     pub max_files: Option<u32>,
+}
+
+impl ClaimRule {
+    /// What would become of a file with this resolved ledger entry, if a COPY that has taken `taken` files claimed it.
+    pub fn outcome(self, entry: &LedgerEntry, version: &FileVersion, taken: u32) -> ClaimOutcome {
+        decide(None, self, taken, entry, version)
+    }
 }
 
 /// What would become of a listed file if a COPY that has taken `taken` files claimed it now.
@@ -157,8 +167,7 @@ pub fn preview_claim(
     rule: ClaimRule,
     taken: u32,
 ) -> Result<ClaimOutcome> {
-    let entry = ledger_entry(view, table, store, &file.path)?;
-    Ok(decide(None, rule, taken, &entry, &file.version))
+    Ok(rule.outcome(&ledger_entry(view, table, store, &file.path)?, &file.version, taken))
 }
 
 /// What becomes of a file that the job itself has claimed as `own`, or not yet, given what its ledger entry

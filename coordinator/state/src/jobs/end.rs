@@ -53,7 +53,7 @@ pub(crate) fn leave_loading(writes: &mut WriteSet<'_>, job: &mut Job, phase: Job
         writes.delete(keys::load(table, job.number));
         // Also a load that took nothing has listed files and can say why it left them.
         if job.kind == JobKind::Copy {
-            writes.put(keys::history(table, job.ledger_generation, job.number), &job.id)?;
+            jobs::history_index::add(writes, table, job)?;
         }
     }
     if job.files == 0 {

@@ -16,6 +16,7 @@ pub(crate) mod end;
 pub(crate) mod file_runs;
 pub(crate) mod group_commit;
 mod history;
+mod history_index;
 pub(crate) mod lease;
 mod notes;
 pub(crate) mod plan;
@@ -271,9 +272,16 @@ pub enum SkipReason {
     Empty,
     /// MAX_FILES are claimed already.
     OverMaxFiles,
+    /// An earlier load rejected all of its rows, and nothing has changed since. Feature level 2.
+    Rejected,
 }
 
 impl SkipReason {
+    /// Whether every repeated COPY skips files for this reason, so that the load history shows them for the latest only.
+    pub fn is_routine(self) -> bool {
+        matches!(self, Self::AlreadyLoaded | Self::OverMaxFiles)
+    }
+
     /// The name on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -282,6 +290,7 @@ impl SkipReason {
             Self::Claimed => "claimed",
             Self::Empty => "empty",
             Self::OverMaxFiles => "over_max_files",
+            Self::Rejected => "rejected",
         }
     }
 }

@@ -8,8 +8,10 @@
 //!
 //! Must never lose a `loaded_by`, except by TRUNCATE, which starts a new generation.
 
+pub(crate) mod command;
 mod read;
 pub(crate) mod settle;
+mod store_ledger;
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,10 @@ use stevedore_common::ids::{FileIndex, JobId};
 use crate::jobs::{self, FileStatusKind, Job, JobPhase};
 use crate::view::ReadView;
 
+pub use command::LedgerChange;
 pub use read::*;
+use store_ledger::linked_stores;
+pub use store_ledger::{Rejection, StoreLedger, known_stores};
 
 /// A ledger entry as stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +44,13 @@ impl LedgerEntry {
     /// Whether there is nothing to remember.
     pub fn is_empty(&self) -> bool {
         self.loaded_by.is_none() && self.claims.is_empty()
+    }
+
+    /// Adds the resolved entry of the same file under another name. The later load counts.
+    pub fn merge(&mut self, other: Self) {
+        let loads = self.loaded_by.take().into_iter().chain(other.loaded_by);
+        self.loaded_by = loads.max_by_key(|loaded| loaded.commit_number);
+        self.claims.extend(other.claims);
     }
 }
 

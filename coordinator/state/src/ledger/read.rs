@@ -5,9 +5,8 @@ use stevedore_common::file_identity::StoreIdentity;
 use stevedore_common::ids::TableId;
 
 use crate::catalog::Table;
-use crate::jobs;
 use crate::keys;
-use crate::ledger::{LedgerEntry, resolve};
+use crate::ledger::{LedgerEntry, StoreLedger};
 use crate::view::ReadView;
 
 /// What the ledger of a table says about a path: `loaded_by`, and the claims of live jobs.
@@ -20,12 +19,7 @@ pub fn ledger_entry(
     store: &StoreIdentity,
     path: &str,
 ) -> Result<LedgerEntry> {
-    let Some(store) = store_number(view, store)? else { return Ok(LedgerEntry::default()) };
-    let key = keys::ledger_entry(table.id, table.ledger_generation, store, path);
-    match keys::read(view, &key)? {
-        Some(entry) => resolve(view, entry, &mut |job| jobs::job(view, job)),
-        None => Ok(LedgerEntry::default()),
-    }
+    StoreLedger::open(view, table, std::slice::from_ref(store))?.entry(view, path)
 }
 
 /// Tables that want `SweepLedger`.

@@ -7,6 +7,7 @@
 //! - `group_commits`: several jobs in one version of their table, and those that leave it.
 //! - `catalog`: DDL and its refusals.
 //! - `accounts`: users, roles, grants, ownership.
+//! - `ledger_changes`: other names of a store, adopted loads, rejected files, the history of repeated runs.
 //! - `levels`: members of different versions.
 //! - `upkeep`: retried proposals, settling, sweeping and trimming.
 //! - `upkeep_of_tables`: compactions that give way.
@@ -27,6 +28,7 @@ mod claims;
 mod columns;
 mod endings;
 mod group_commits;
+mod ledger_changes;
 mod levels;
 mod members;
 mod properties;

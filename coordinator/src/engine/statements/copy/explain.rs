@@ -17,7 +17,7 @@ use stevedore_common::storage_type::StorageType;
 use stevedore_common::worker_group::WorkerGroup;
 use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{ColumnRef, CopyInto, CopySource, TransformItem};
-use stevedore_state::jobs::{ClaimRule, SkipReason, preview_claim};
+use stevedore_state::jobs::{ClaimRule, SkipReason};
 use stevedore_state::result::ClaimOutcome;
 
 use super::bind::{BoundCopy, copy_plan};
@@ -31,6 +31,7 @@ use crate::engine::session::settings::group_of;
 use crate::planner::copy_questions::CopyQuestion;
 use crate::planner::plan::{CopyPlan, TransformPlan};
 use crate::planner::planning::pack_rule;
+use crate::planner::screening::{Screened, Screening, fingerprint};
 use crate::planner::slices::{PackFile, pack};
 use crate::planner::slots;
 use crate::planner::splitting::can_split;
@@ -55,6 +56,7 @@ const STATUSES: &[(&str, &str)] = &[
     ("claimed", "another job is loading it: left to that job"),
     ("empty", "holds nothing: left alone"),
     ("over_max_files", "MAX_FILES are taken: left to the next COPY"),
+    ("rejected", "an earlier COPY rejected every row, and nothing has changed since: skipped"),
 ];
 
 /// The rows of the answer.
@@ -170,7 +172,7 @@ impl Engine {
         let evolution = report.check("options", evolution_plan(&table, copy, &format, &options)).flatten();
         let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
         let bound = BoundCopy { table_name: format!("{database}.{}", table.name), table, options, plan };
-        let found = self.listed(&bound).await;
+        let found = self.listed(&bound, schema).await;
         let Some((found, source)) = report.check("files", found) else { return report.finish() };
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
         let metadata = self.committer.head(&bound.table.metadata_location).await;
@@ -182,10 +184,11 @@ impl Engine {
     }
 
     /// The files, and the type of their store.
-    async fn listed(&self, bound: &BoundCopy) -> Result<(Found, StorageType)> {
-        let view = self.replica.read().await?;
-        let source = self.stores.resolve(&*view, &bound.plan.source)?;
+    async fn listed(&self, bound: &BoundCopy, schema: &TableSchema) -> Result<(Found, StorageType)> {
+        let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: bound.options.force(), max_files: bound.options.max_files };
+        let fingerprint = async { fingerprint(&bound.plan, schema).map(Some) };
+        let mut screening = Screening::open(&self.replica, &bound.table, &source, rule, fingerprint).await?;
         let (mut found, mut taken, mut listed) = (Found::default(), 0u32, 0usize);
         let looked_into = if bound.plan.evolution.is_some() { LOOKED_INTO_FOR_COLUMNS } else { LOOKED_INTO };
         let mut listing = source.data_files()?;
@@ -195,14 +198,11 @@ impl Engine {
                 return Err(Error::exhausted(format!("more than {MOST_LISTED} files match"))
                     .hint("EXPLAIN looks at no more; narrow the path, or add PATTERN or FILES"));
             }
-            let outcome = preview_claim(&*view, &bound.table, &source.identity, &file, rule, taken)?;
-            let (status, detail) = match outcome {
-                ClaimOutcome::Claimed(_) => ("new", None),
-                ClaimOutcome::AlreadyLoaded => (SkipReason::AlreadyLoaded.as_str(), None),
-                ClaimOutcome::Changed => (SkipReason::Changed.as_str(), None),
-                ClaimOutcome::ClaimedBy(job) => (SkipReason::Claimed.as_str(), Some(format!("by job {job}"))),
-                ClaimOutcome::Empty => (SkipReason::Empty.as_str(), None),
-                ClaimOutcome::OverMaxFiles => (SkipReason::OverMaxFiles.as_str(), None),
+            let Screened { outcome, skip, .. } = screening.screen(&file, taken).await?;
+            let (status, is_new) = (skip.map_or("new", SkipReason::as_str), skip.is_none());
+            let detail = match outcome {
+                ClaimOutcome::ClaimedBy(job) => Some(format!("by job {job}")),
+                _ => None,
             };
             let (count, bytes) = found.counts.entry(status).or_default();
             (*count, *bytes) = (*count + 1, bytes.saturating_add(file.version.size));
@@ -210,19 +210,19 @@ impl Engine {
             if shown.len() < MOST_SHOWN {
                 shown.push((source.name_of(&file.path).to_owned(), file.version.size, detail));
             }
-            if let ClaimOutcome::Claimed(_) = outcome {
+            if is_new {
                 let splittable = can_split(&bound.plan.format, bound.plan.on_error.mode, &file);
                 found.packed.push(PackFile { file: FileIndex(taken), size: file.version.size, splittable });
                 taken += 1;
             }
             // Where nothing is new, what was loaded before still says what the columns are.
-            let is_new = matches!(outcome, ClaimOutcome::Claimed(_));
             let was_loaded = matches!(outcome, ClaimOutcome::AlreadyLoaded | ClaimOutcome::Changed);
             if found.first.len() < looked_into && (is_new || (taken == 0 && was_loaded)) {
                 found.first.push(file);
             }
         }
-        found.notes = source.notes(&listing);
+        let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
+        found.notes = no_match.into_iter().chain(screening.notes()).chain(source.notes(&listing)).collect();
         Ok((found, source.store.root().storage_type()))
     }
 

@@ -3,6 +3,7 @@
 mod bind;
 mod evolution;
 mod explain;
+mod local_files;
 mod result;
 mod validate;
 
@@ -49,7 +50,10 @@ impl Engine {
                 .hint("run it through Flight SQL"));
         }
         let BoundCopy { table_name, table, options, plan } = self.bind_copy_plan(handle, copy).await?;
-        let identity = self.stores.resolve(&*self.replica.local(), &plan.source)?.identity;
+        let source = self.stores.resolve(&*self.replica.local(), &plan.source)?;
+        if !source.declared_aliases().is_empty() {
+            self.replica.require_level(2, "ENDPOINT_ALIASES")?;
+        }
         let on_error = plan.on_error;
         let plan = self.store_plan(JobId(handle.id), JobPlan::Copy(Box::new(plan))).await?;
         Ok(JobSpec {
@@ -60,7 +64,7 @@ impl Engine {
             epoch: table.epoch,
             schema_id: table.schema_id,
             spec_id: table.spec_id,
-            store: Some(identity),
+            store: Some(source.identity),
             on_error,
             force: options.force(),
             purge: options.purge(),

@@ -10,7 +10,7 @@ use stevedore_common::schema::Column;
 use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{CopyInto, ValidationMode};
-use stevedore_state::jobs::{ClaimRule, preview_claim};
+use stevedore_state::jobs::ClaimRule;
 use stevedore_state::result::ClaimOutcome;
 
 use super::bind::BoundCopy;
@@ -18,6 +18,7 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
 use crate::planner::copy_questions::{CopyQuestion, copy_check};
 use crate::planner::relations::MOST_QUERY_FILES;
+use crate::planner::screening::Screening;
 
 fn question_of(mode: ValidationMode) -> CopyQuestion {
     match mode {
@@ -68,14 +69,16 @@ impl Engine {
     }
 
     async fn validated_files(&self, bound: &BoundCopy, all: bool) -> Result<Vec<FileEntry>> {
-        let view = self.replica.read().await?;
-        let source = self.stores.resolve(&*view, &bound.plan.source)?;
+        let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: all || bound.options.force(), max_files: bound.options.max_files };
+        // Files whose rows were all rejected are read, to show why.
+        let mut screening =
+            Screening::open(&self.replica, &bound.table, &source, rule, async { Ok(None) }).await?;
         let mut listing = source.data_files()?;
         let mut files = Vec::new();
         while let Some(file) = listing.next().await? {
             let taken = u32::try_from(files.len()).unwrap_or(u32::MAX);
-            match preview_claim(&*view, &bound.table, &source.identity, &file, rule, taken)? {
+            match screening.screen(&file, taken).await?.outcome {
                 ClaimOutcome::Claimed(_) => {}
                 // Whatever else is listed would not be taken either.
                 ClaimOutcome::OverMaxFiles => break,

@@ -1,0 +1,67 @@
+//! The path under which `stevedore load` uploads a local file to the user's stage.
+//!
+//! It is `stevedore-load/[name=value/…]<hash of the local path>.<hash of the content>.<file name>`. Ledgers of released
+//! versions hold such paths, so the format never changes.
+
+use std::fmt::Write as _;
+
+use sha2::{Digest, Sha256};
+
+/// The folder of uploads in the user's stage.
+pub const UPLOAD_FOLDER: &str = "stevedore-load/";
+
+/// The longest part of a file's name that is kept, in bytes.
+const MAX_NAME_BYTES: usize = 150;
+
+fn is_plain(c: char) -> bool {
+    !c.is_control() && !matches!(c, '\\' | '%' | '/')
+}
+
+/// What the paths of all uploads of a local file start with, whatever its content was. Hive partition folders are kept.
+pub fn upload_prefix(local_path: &str) -> String {
+    let folder = local_path.rsplit_once('/').map_or("", |(folder, _)| folder);
+    let mut prefix = UPLOAD_FOLDER.to_owned();
+    for part in folder.split('/').filter(|part| part.contains('=') && part.chars().all(is_plain)) {
+        let _ = write!(prefix, "{part}/");
+    }
+    let _ = write!(prefix, "{}.", hex::encode(&Sha256::digest(local_path)[..8]));
+    prefix
+}
+
+/// The path of the upload of a local file with this content.
+pub fn upload_path(local_path: &str, sha256: &[u8]) -> String {
+    let name = local_path.rsplit('/').next().unwrap_or(local_path);
+    let name: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
+    // The end is kept, since it has the extensions.
+    let cut = name.char_indices().map(|(at, _)| at).find(|at| name.len() - at <= MAX_NAME_BYTES).unwrap_or(0);
+    let content = hex::encode(&sha256[..sha256.len().min(16)]);
+    format!("{}{content}.{}", upload_prefix(local_path), &name[cut..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn path(local_path: &str, content: &[u8]) -> String {
+        upload_path(local_path, &Sha256::digest(content))
+    }
+
+    #[test]
+    fn the_format_is_that_of_released_versions() {
+        assert_eq!(
+            path("/data/my.csv", b"1"),
+            "stevedore-load/c1df160ddec93e68.6b86b273ff34fce19d6b804eff5a3f57.my.csv"
+        );
+    }
+
+    #[test]
+    fn an_upload_is_named_by_its_local_path_and_its_content() {
+        let first = path("/data/my.csv", b"1");
+        assert!(path("/data/my.csv", b"2").starts_with(&upload_prefix("/data/my.csv")));
+        assert_ne!(first, path("/data/my.csv", b"2"));
+        assert_ne!(first, path("/other/my.csv", b"1"));
+        assert!(path("/d/year=2024/x/m=1/a\\b\n.csv", b"1").starts_with("stevedore-load/year=2024/m=1/"));
+        assert!(path("/d/a\\b\n.csv", b"1").ends_with(".a_b_.csv"));
+        assert!(path(&format!("/d/{}.csv.gz", "é".repeat(120)), b"1").ends_with("é.csv.gz"));
+    }
+}

@@ -1,0 +1,88 @@
+//! Commands that add to a table's ledger what a COPY has found out, beside its claims. All are of feature level 2.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use stevedore_common::Error;
+use stevedore_common::file_identity::StoreIdentity;
+use stevedore_common::ids::{FileIndex, JobId, TableId};
+
+use super::{LedgerEntry, LoadedBy, Rejection, linked_stores};
+use crate::apply::{Outcome, WriteSet, refuse};
+use crate::jobs::create::{intern_store, require, wrong_phase};
+use crate::jobs::{self, Job};
+use crate::keys;
+use crate::result::CommandResult;
+
+/// Each claim reads one entry for each linked store.
+const MAX_LINKED_STORES: usize = 32;
+
+/// A change of the ledger of a job's table, for the store that the job reads. It lasts until TRUNCATE, whatever becomes
+/// of the job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LedgerChange {
+    /// These are other names of the store: a file that is loaded or claimed under one name is so under all.
+    LinkStores(Vec<StoreIdentity>),
+    /// The files at these paths were loaded by another route. A path that has a load of its own keeps it.
+    AdoptLoads(Vec<(String, LoadedBy)>),
+    /// All rows of these files of the job were rejected.
+    RecordRejections {
+        /// See [`Rejection::fingerprint`].
+        fingerprint: String,
+        /// The files.
+        files: Vec<FileIndex>,
+    },
+}
+
+pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -> Outcome<CommandResult> {
+    let job = require(writes, id)?;
+    let Some(table) = job.table.filter(|_| job.phase.is_loading()) else {
+        return refuse(wrong_phase(&job, "it no longer changes the ledger"));
+    };
+    match change {
+        LedgerChange::LinkStores(stores) => link(writes, &job, table, stores)?,
+        LedgerChange::AdoptLoads(files) => {
+            for (path, loaded) in files {
+                let key = keys::ledger_entry(table, job.ledger_generation, job.store, path);
+                let mut entry: LedgerEntry = writes.read(&key)?.unwrap_or_default();
+                entry.loaded_by.get_or_insert_with(|| loaded.clone());
+                writes.put(key, &entry)?;
+            }
+        }
+        LedgerChange::RecordRejections { fingerprint, files } => {
+            for index in files {
+                let Some(file) = jobs::job_file(writes.view(), id, *index)? else {
+                    return refuse(Error::not_found(format!("job {id} has no file {index}")));
+                };
+                let key = keys::rejection(table, job.ledger_generation, job.store, &file.path);
+                writes.put(key, &Rejection { version: file.version, fingerprint: fingerprint.clone() })?;
+            }
+        }
+    }
+    Ok(CommandResult::Done)
+}
+
+/// Makes one group of the job's store, the given ones, and all that any of them is linked with.
+fn link(writes: &mut WriteSet<'_>, job: &Job, table: TableId, stores: &[StoreIdentity]) -> Outcome<()> {
+    let mut group = BTreeSet::from([job.store]);
+    for store in stores {
+        group.insert(intern_store(writes, store)?);
+    }
+    for store in group.clone() {
+        group.extend(linked_stores(writes.view(), table, job.ledger_generation, store)?);
+    }
+    if group.len() > MAX_LINKED_STORES {
+        return refuse(
+            Error::exhausted(format!("a table knows a bucket under at most {MAX_LINKED_STORES} endpoints"))
+                .hint(
+                    "use an ENDPOINT_URL that the table has loaded from before, or shorten ENDPOINT_ALIASES",
+                ),
+        );
+    }
+    for store in &group {
+        let others: Vec<u32> = group.iter().copied().filter(|other| other != store).collect();
+        writes.put(keys::linked_stores(table, job.ledger_generation, *store), &others)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,74 @@
+//! A local file is loaded once, whether it is uploaded or the server reads it in place.
+
+use std::path::{Path, PathBuf};
+
+use stevedore_integration_tests::files;
+use stevedore_integration_tests::instance::TestInstance;
+
+use super::{load, loaded, rows};
+
+/// A server on a data folder that outlives it, which may read `allowed` in place.
+async fn start(root: &Path, allowed: &[PathBuf]) -> TestInstance {
+    TestInstance::start_with(|config| {
+        config.data_dir = root.join("data");
+        config.allowed_fs_roots = allowed.to_vec();
+    })
+    .await
+}
+
+async fn load_into_t(instance: &TestInstance, path: &Path) -> String {
+    loaded(&instance.client().await, &load(path.to_str().unwrap(), "t")).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_has_one_identity_by_both_routes() {
+    let root = tempfile::tempdir().unwrap();
+    let root = &root.path().canonicalize().unwrap();
+    let (folder, link) = (root.join("in"), root.join("link"));
+    let write = |name: &str, id: u32| files::write(&folder.join(name), format!("id,v\n{id},x\n"));
+    write("uploaded.csv", 1);
+    write("uploaded_then_changed.csv", 2);
+    std::os::unix::fs::symlink(&folder, &link).unwrap();
+    let instance = start(root, &[]).await;
+    load_into_t(&instance, &folder).await;
+    instance.stop().await;
+
+    write("uploaded_then_changed.csv", 3);
+    write("in_place.csv", 4);
+    write("in_place_then_changed.csv", 5);
+    let instance = start(root, std::slice::from_ref(&folder)).await;
+    let report = load_into_t(&instance, &link).await;
+    assert!(
+        report.contains("from 2 files") && report.contains("1 file already loaded, 1 file changed"),
+        "{report}"
+    );
+    let report = load_into_t(&instance, &link).await;
+    assert!(report.contains("3 files already loaded, 1 file changed"), "{report}");
+    instance.stop().await;
+
+    std::fs::remove_file(folder.join("uploaded_then_changed.csv")).unwrap();
+    write("in_place_then_changed.csv", 66);
+    let instance = start(root, &[]).await;
+    let report = load_into_t(&instance, &link).await;
+    assert!(
+        report.contains("nothing new") && report.contains("2 files already loaded, 1 file changed"),
+        "{report}"
+    );
+    assert_eq!(rows(&instance.client().await, "SELECT id FROM t ORDER BY id").await, ["1", "2", "4", "5"]);
+    instance.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_a_table_is_refused_by_both_routes() {
+    let instance = TestInstance::start().await;
+    let client = instance.client().await;
+    let elsewhere = tempfile::tempdir().unwrap();
+    for (root, table) in [(instance.files(), "in_place"), (elsewhere.path(), "uploaded")] {
+        files::write(&root.join("lake/part-0.parquet"), files::parquet_of_json("{\"id\":1}\n"));
+        files::write(&root.join("lake/_delta_log/00000000000000000000.json"), "{}\n");
+        let error = loaded(&client, &load(&format!("{}/lake", root.display()), table)).await.unwrap_err();
+        assert!(error.to_string().contains("is a Delta Lake table"), "{error}");
+        loaded(&client, &load(&format!("{}/lake/*.parquet", root.display()), table)).await.unwrap();
+        assert_eq!(rows(&client, &format!("SELECT id FROM {table}")).await, ["1"]);
+    }
+}
