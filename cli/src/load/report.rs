@@ -101,19 +101,20 @@ impl Report<'_> {
             shell::render(&schema, rows, options, out).await?;
         }
         if options.format == Format::Table {
-            writeln!(out, "{}", self.line(options.timing))?;
+            writeln!(out, "{}{}", self.line(options.timing), rejected(&files))?;
         }
         out.flush()?;
         Ok(())
     }
 
-    /// The first files that were loaded or failed, by name.
+    /// The first files that were loaded or failed, by name; all of them if there were errors, so that these can be counted.
     async fn files(&self, client: &Client, most: usize) -> Result<Vec<v1::JobFile>> {
         let mut files: Vec<v1::JobFile> = Vec::new();
         // Nothing was new, so there was no job.
         if self.job.job_id.is_empty() {
             return Ok(files);
         }
+        let most = if self.job.progress.unwrap_or_default().errors > 0 { usize::MAX } else { most };
         let mut page_token = String::new();
         loop {
             let request =
@@ -170,6 +171,16 @@ impl Report<'_> {
             let _ = write!(line, "; skipped: {}", reasons.join(", "));
         }
         line
+    }
+}
+
+/// The end of the summary line, which the Python module parses: `; rejected: 3 rows, 1 file`. Empty without errors.
+fn rejected(files: &[v1::JobFile]) -> String {
+    let rows = files.iter().map(|file| file.errors_seen).sum();
+    match (rows, files.iter().filter(|file| file.status == "failed").count() as u64) {
+        (0, 0) => String::new(),
+        (rows, 0) => format!("; rejected: {}", counted(rows, "row")),
+        (rows, failed) => format!("; rejected: {}, {}", counted(rows, "row"), counted(failed, "file")),
     }
 }
 

@@ -67,8 +67,22 @@ impl FileLayout {
     /// # Errors
     /// Unsupported, for columns that Parquet cannot hold.
     pub fn new(schema: SchemaRef, options: PageOptions) -> Result<Self> {
-        let unsupported = |e| Error::not_supported(format!("these columns in Parquet: {e}"));
         let parquet_schema = ArrowSchemaConverter::new().convert(&schema).map_err(unsupported)?;
+        Self::with_parquet_schema(schema, parquet_schema, options)
+    }
+
+    /// For files whose leaves have other physical types or annotations than the Parquet library would choose.
+    ///
+    /// # Errors
+    /// Internal, if the schemas differ in their number of columns.
+    pub fn with_parquet_schema(
+        schema: SchemaRef,
+        parquet_schema: SchemaDescriptor,
+        options: PageOptions,
+    ) -> Result<Self> {
+        if parquet_schema.root_schema().get_fields().len() != schema.fields().len() {
+            return Err(Error::internal("the Arrow and Parquet schemas of a file have different columns"));
+        }
         let mut leaves = vec![Vec::new(); schema.fields().len()];
         for (place, leaf) in parquet_schema.columns().iter().enumerate() {
             leaves[parquet_schema.get_column_root_idx(place)].push(leaf.clone());
@@ -213,6 +227,10 @@ impl ColumnWriter {
         };
         chunks.map_err(|e| failed(&self.field, &e))
     }
+}
+
+fn unsupported(error: ParquetError) -> Error {
+    Error::not_supported(format!("these columns in Parquet: {error}"))
 }
 
 fn failed(field: &FieldRef, error: &ParquetError) -> Error {

@@ -92,8 +92,8 @@ pub(super) struct TableEncoders {
 
 impl ColumnEncoders for TableEncoders {
     fn allow(&self, encoding: Encoding) -> bool {
-        // Trino 434 cannot read split floats.
-        is_compatible(encoding) || !self.compatible_encodings && encoding != Encoding::BYTE_STREAM_SPLIT
+        // The only newer encoding that the vectorized reader of Iceberg 1.10, Spark's default, can read.
+        is_compatible(encoding) || !self.compatible_encodings && encoding == Encoding::DELTA_BINARY_PACKED
     }
 
     fn allow_version_2(&self) -> bool {

@@ -16,6 +16,7 @@ mod file_names;
 mod file_writer;
 mod local_file;
 mod memory;
+mod parquet_schema;
 mod partition;
 mod partition_values;
 mod spill;

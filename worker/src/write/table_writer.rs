@@ -18,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::column::TableEncoders;
 use super::file_writer::FileWriter;
+use super::parquet_schema::parquet_schema;
 use super::partition::PartitionedFiles;
 use super::upload;
 use super::{BatchSink, Encoders, FileNames, WrittenFile};
@@ -96,7 +97,9 @@ impl WriteContext {
     fn new(target: WriteTarget, encoders: Encoders) -> Result<Self> {
         let schema: SchemaRef = Arc::new(target.schema);
         let options = PageOptions { compatible: target.compatible_encodings, compressed: true };
-        let file_layout = Arc::new(FileLayout::new(Arc::new(schema_to_arrow_schema(&schema)?), options)?);
+        let arrow_schema = Arc::new(schema_to_arrow_schema(&schema)?);
+        let parquet_schema = parquet_schema(&schema, &arrow_schema)?;
+        let file_layout = Arc::new(FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?);
         let target_file_bytes = match usize::try_from(target.target_file_bytes) {
             Ok(0) | Err(_) => TARGET_FILE_BYTES,
             Ok(bytes) => bytes,

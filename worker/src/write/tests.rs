@@ -39,6 +39,7 @@ const EVERY_TYPE: &[&str] = &[
     "BIGINT UNSIGNED",
     "FLOAT",
     "DOUBLE",
+    "DECIMAL(1, 0)",
     "DECIMAL(5, 2)",
     "DECIMAL(15, 3)",
     "DECIMAL(38, 10)",

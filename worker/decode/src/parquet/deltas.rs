@@ -30,6 +30,14 @@ impl Deltas {
         Ok(Self { per_block, mini_blocks, count, first: walk.zigzag()? })
     }
 
+    /// The header of a list of `count` values, in blocks of sizes that the format allows.
+    fn read_regular(walk: &mut Walk<'_>, count: usize) -> Option<Self> {
+        let list = Self::read(walk).ok()?;
+        let is_regular = list.per_block.is_multiple_of(128)
+            && list.per_block.is_multiple_of(list.mini_blocks.checked_mul(STEP as u64)?);
+        (is_regular && list.count == count as u64).then_some(list)
+    }
+
     /// Passes over the list, as the library does.
     pub(super) fn skip(&self, walk: &mut Walk<'_>) -> Option<()> {
         self.each_mini_block(walk, |_| Some(()))
@@ -104,13 +112,47 @@ pub(super) fn read_deltas<T: TryFrom<i64>>(
     narrow: impl Fn(i64) -> T,
 ) -> Option<Vec<T>> {
     let mut walk = Walk::new(bytes);
-    let list = Deltas::read(&mut walk).ok()?;
-    let is_regular = list.per_block.is_multiple_of(128)
-        && list.per_block.is_multiple_of(list.mini_blocks.checked_mul(STEP as u64)?);
-    if !is_regular || list.count != count as u64 {
-        return None;
-    }
+    let list = Deltas::read_regular(&mut walk, count)?;
     let mut values = Vec::with_capacity(count);
     list.each_value::<T>(&mut walk, |next| values.extend(next.iter().copied().map(&narrow)))?;
     Some(values)
+}
+
+/// The minimum and maximum of a list of `count` values, which may be empty. `None` for all that the format does not
+/// allow, including a last mini-block without padding: Iceberg's vectorized reader fails on that.
+pub(super) fn delta_bounds<T: TryFrom<i64> + Ord + Copy>(
+    bytes: &[u8],
+    count: usize,
+    narrow: impl Fn(i64) -> T,
+) -> Option<Option<(T, T)>> {
+    let mut walk = Walk::new(bytes);
+    let list = Deltas::read_regular(&mut walk, count)?;
+    let bytes_per_bit = list.per_block.checked_div(list.mini_blocks).filter(|values| *values > 0)? / 8;
+    list.each_mini_block(&mut Walk::new(walk.rest()), |block| {
+        (block.bytes.len() as u64 >= bytes_per_bit.checked_mul(block.width.into())?).then_some(())
+    })?;
+    let mut bounds = (narrow(list.first), narrow(list.first));
+    list.each_value::<T>(&mut walk, |values| {
+        let values = values.iter().copied().map(&narrow);
+        bounds = values.fold(bounds, |(min, max), value| (min.min(value), max.max(value)));
+    })?;
+    Some((count > 0).then_some(bounds))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bounds_require_a_complete_list() {
+        // Blocks of 128 in four mini-blocks; 5, then the differences -2 + (0, 255).
+        let mut list = vec![0x80, 1, 4, 3, 10, 3, 8, 0, 0, 0, 0, 255];
+        assert_eq!(read_deltas(&list, 3, |value| value), Some(vec![5, 3, 256]));
+        assert_eq!(delta_bounds(&list, 3, |value| value), None);
+        list.extend([0; 30]);
+        assert_eq!(delta_bounds(&list, 3, |value| value), Some(Some((3, 256))));
+        assert_eq!(delta_bounds(&list, 4, |value| value), None);
+        assert_eq!(delta_bounds(&[0x80, 1, 4, 0, 0], 0, |value| value), Some(None));
+        assert_eq!(delta_bounds(&[], 0, |value| value), None);
+    }
 }

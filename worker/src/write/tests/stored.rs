@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, Encoding};
-use parquet::file::metadata::KeyValue;
+use parquet::file::metadata::{KeyValue, ParquetMetaData, ParquetMetaDataWriter};
 use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::schema::types::ColumnPath;
 use stevedore_common::file_format::{FileFormat, FormatKind};
@@ -205,6 +205,95 @@ fn a_table_for_old_readers_takes_no_pages_that_they_do_not_know() {
     for (compatible_encodings, ways) in [(false, "cc"), (true, "ec")] {
         let writer = Table::writer_to(WriteTarget { compatible_encodings, ..table.target(0) });
         assert_eq!(table.load(&file, writer.stored_layout().unwrap(), |_| ()).ways(), ways);
+    }
+}
+
+#[test]
+fn encodings_that_spark_cannot_read_are_not_copied() {
+    for (ty, encoding, way) in [
+        ("BOOLEAN", Encoding::PLAIN, "c"),
+        ("BOOLEAN", Encoding::RLE, "e"),
+        ("VARCHAR", Encoding::DELTA_LENGTH_BYTE_ARRAY, "e"),
+        ("VARCHAR", Encoding::DELTA_BYTE_ARRAY, "e"),
+        ("DECIMAL(38, 10)", Encoding::DELTA_BYTE_ARRAY, "e"),
+        ("DOUBLE", Encoding::BYTE_STREAM_SPLIT, "e"),
+        ("BIGINT", Encoding::BYTE_STREAM_SPLIT, "e"),
+        ("BIGINT", Encoding::DELTA_BINARY_PACKED, "c"),
+        ("DECIMAL(5, 2)", Encoding::DELTA_BINARY_PACKED, "c"),
+    ] {
+        let table = Table::new(&[ty, "INT"]);
+        let batch = table.batch(1000, &mut Numbers(3));
+        for version in [WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0] {
+            let properties = WriterProperties::builder()
+                .set_compression(Compression::SNAPPY)
+                .set_writer_version(version)
+                .set_column_dictionary_enabled("c0".into(), false)
+                .set_column_encoding("c0".into(), encoding);
+            let (file, layout) =
+                (file_of(&batch, properties.build()), table.writer(0).stored_layout().unwrap());
+            assert_eq!(
+                table.load(&file, layout, |_| ()).ways(),
+                format!("{way}c"),
+                "{ty} {encoding} {version:?}"
+            );
+        }
+    }
+}
+
+/// Released versions wrote such data files.
+#[test]
+fn insert_select_does_not_copy_encodings_that_spark_cannot_read() {
+    for (ty, encoding, is_copied) in [
+        ("BOOLEAN", Encoding::PLAIN, true),
+        ("BOOLEAN", Encoding::RLE, false),
+        ("VARCHAR", Encoding::PLAIN, true),
+        ("VARCHAR", Encoding::DELTA_BYTE_ARRAY, false),
+    ] {
+        let table = Table::new(&[ty]);
+        let schema = Arc::new(iceberg::arrow::schema_to_arrow_schema(&table.iceberg).unwrap());
+        let batch =
+            RecordBatch::try_new(schema, table.batch(100, &mut Numbers(3)).columns().to_vec()).unwrap();
+        let properties = WriterProperties::builder().set_dictionary_enabled(false).set_encoding(encoding);
+        let file = file_of(&batch, properties.build());
+        let Footer::Ready(metadata) = read_footer(file.len() as u64, &file).unwrap() else { panic!("cut") };
+        let adopted = table.writer(0).stored_layout().unwrap().adopt(0, metadata.row_group(0), 1);
+        assert_eq!(adopted.is_some(), is_copied, "{ty} {encoding}");
+    }
+}
+
+#[test]
+fn pages_decide_where_the_footer_lists_other_encodings() {
+    let table = Table::new(&["BOOLEAN", "VARCHAR", "INT"]);
+    let properties = WriterProperties::builder()
+        .set_compression(Compression::SNAPPY)
+        .set_dictionary_enabled(false)
+        .set_column_encoding("c0".into(), Encoding::RLE)
+        .set_column_encoding("c1".into(), Encoding::DELTA_BYTE_ARRAY);
+    let file = file_of(&table.batch(1000, &mut Numbers(3)), properties.build());
+    let Footer::Ready(metadata) = read_footer(file.len() as u64, &file).unwrap() else { panic!("cut") };
+    let group = metadata.row_group(0);
+    let as_plain = group.columns().iter().map(|chunk| {
+        chunk.clone().into_builder().set_encodings(vec![Encoding::PLAIN, Encoding::RLE]).build().unwrap()
+    });
+    let group = group.clone().into_builder().set_column_metadata(as_plain.collect()).build().unwrap();
+    let mut bytes = file.to_vec();
+    let relabelled = ParquetMetaData::new(metadata.file_metadata().clone(), vec![group]);
+    let mut footer = Vec::new();
+    ParquetMetaDataWriter::new(&mut footer, &relabelled).finish().unwrap();
+    bytes.extend(footer);
+    assert_eq!(table.load(&bytes.into(), table.writer(0).stored_layout().unwrap(), |_| ()).ways(), "eec");
+}
+
+#[test]
+fn a_compatible_table_copies_no_pages_of_version_2() {
+    let table = Table::new(&["INT", "TUPLE(a INT, b DOUBLE)"]);
+    let batch = table.batch(1000, &mut Numbers(3));
+    for (version, ways) in [(WriterVersion::PARQUET_1_0, "cc"), (WriterVersion::PARQUET_2_0, "ee")] {
+        let properties =
+            WriterProperties::builder().set_compression(Compression::SNAPPY).set_writer_version(version);
+        let writer = Table::writer_to(WriteTarget { compatible_encodings: true, ..table.target(0) });
+        let load = table.load(&file_of(&batch, properties.build()), writer.stored_layout().unwrap(), |_| ());
+        assert_eq!(load.ways(), ways);
     }
 }
 
@@ -465,6 +554,7 @@ async fn columns_that_cannot_be_null_are_given_levels() {
                 .set_compression(compression)
                 .set_writer_version(version)
                 .set_dictionary_enabled(dictionary)
+                .set_encoding(Encoding::PLAIN)
                 .set_data_page_row_count_limit(1_000)
                 .set_write_batch_size(1_000);
             let file = file_of(&rows, properties.build());

@@ -32,9 +32,7 @@ pub(super) struct Alike {
 /// How the values of a column are verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verified {
-    /// Page by page, or by the library where that does not do.
-    PagesOrLibrary,
-    /// Page by page alone: the library would cut what its Arrow type cannot hold.
+    /// Page by page: a flat column.
     Pages,
     /// By the library: a nested column.
     Library,
@@ -83,14 +81,7 @@ pub(super) fn alike(
         if let Some((first, _)) = allowed.as_mut().filter(|_| column.hybrid.is_some()) {
             *first = first_alike(column.source.data_type())?;
         }
-        let by = match Meaning::of(chunk.column_descr()) {
-            // The library's arrays are in the table's calendar already.
-            _ if column.hybrid.is_some() => Verified::Pages,
-            _ if leaf.max_rep_level() > 0 => return None,
-            Some(Meaning::Integer { bits: 8 | 16, .. }) => Verified::Pages,
-            _ => Verified::PagesOrLibrary,
-        };
-        return Some(Alike { allowed, by, adds_levels });
+        return (leaf.max_rep_level() == 0).then_some(Alike { allowed, by: Verified::Pages, adds_levels });
     }
     if column.hybrid.is_some() {
         return None;

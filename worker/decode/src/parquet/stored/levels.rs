@@ -10,11 +10,10 @@ use ::parquet::file::metadata::ColumnChunkMetaData;
 use ::parquet::file::reader::ChunkReader;
 use bytes::Bytes;
 
+use super::encodings::read_header;
 use crate::parquet::chunks::GroupBytes;
 use crate::parquet::page_headers::{PageHeader, PageKind};
 
-/// Headers that are longer hold statistics of long texts.
-const LONGEST_HEADER: u64 = 64 * 1024;
 /// Numbers of encodings in the format.
 const PLAIN_DICTIONARY: i64 = 2;
 const RLE_DICTIONARY: i64 = 8;
@@ -36,8 +35,7 @@ pub(super) fn with_levels(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Op
     let mut out = Vec::with_capacity(usize::try_from(length).ok()?);
     let (mut dictionary, mut first_data, mut uncompressed) = (None, None, 0i64);
     while at < end {
-        let head = bytes.get_bytes(at, usize::try_from((end - at).min(LONGEST_HEADER)).ok()?).ok()?;
-        let header = PageHeader::read(&head)?;
+        let (header, head) = read_header(bytes, at, end)?;
         let body_at = at.checked_add(header.length as u64)?;
         let size = u64::try_from(header.compressed).ok()?;
         at = body_at.checked_add(size).filter(|at| *at <= end)?;
@@ -46,7 +44,7 @@ pub(super) fn with_levels(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Op
         match header.kind {
             PageKind::Dictionary if dictionary.is_none() && first_data.is_none() => {
                 dictionary = Some(position);
-                out.extend_from_slice(&head[..header.length]);
+                out.extend_from_slice(&head);
                 uncompressed = uncompressed.checked_add(header.uncompressed)?;
             }
             // A page of version 2 may have none to add to.

@@ -9,6 +9,7 @@
 
 mod alike;
 mod chunks;
+mod encodings;
 mod facts;
 mod levels;
 mod pages;
@@ -29,6 +30,7 @@ use stevedore_common::error::Result;
 
 use self::alike::{Alike, Described, Verified, alike, is_laid_out_alike};
 pub use self::chunks::{EncodedChunk, EncodedColumn, StoredChunk, StoredColumn, StoredGroup};
+use self::encodings::{allows_chunk, allows_page_version};
 pub use self::facts::{Extremes, Facts};
 use self::values::{encoded, sample};
 use super::chunks::GroupBytes;
@@ -103,8 +105,7 @@ impl StoredLayout {
             info.has_id() && info.id() == field_id
         })?;
         // Only its pages tell of which version they are.
-        let is_allowed =
-            self.encoders.allow_version_2() && chunk.encodings().all(|used| self.encoders.allow(used));
+        let is_allowed = self.encoders.allow_version_2() && allows_chunk(self.encoders.as_ref(), chunk);
         let is_alike = is_laid_out_alike(chunk.column_descr(), leaf, false)
             && chunk.column_descr().logical_type_ref() == leaf.logical_type_ref();
         let statistics = chunk.statistics().filter(|_| is_allowed && is_alike)?;
@@ -114,10 +115,10 @@ impl StoredLayout {
 
 /// Encodes columns as a table stores them.
 pub trait ColumnEncoders: Send + Sync {
-    /// Whether the table's files may have pages in an encoding.
+    /// Whether the table's files may have pages in an encoding. RLE stands for levels: RLE values are never copied.
     fn allow(&self, encoding: Encoding) -> bool;
 
-    /// Whether pages may be made pages of version 2.
+    /// Whether they may have data pages of version 2.
     fn allow_version_2(&self) -> bool;
 
     /// Whether columns that could be copied are encoded again where they would be more than a third larger.
@@ -311,12 +312,12 @@ impl ParquetFile {
                         leaves: self.leaves.get(column)?.clone(),
                     };
                     let chunks = group.columns().get(described.leaves.clone()).unwrap_or_default();
-                    let mut encodings = chunks.iter().flat_map(ColumnChunkMetaData::encodings);
+                    let encoders = target.layout.encoders.as_ref();
                     let allowed =
-                        passed.is_none() && encodings.all(|encoding| target.layout.encoders.allow(encoding));
+                        passed.is_none() && chunks.iter().all(|chunk| allows_chunk(encoders, chunk));
                     match alike(&described, group, table, &wanted.ty, &self.columns.spec) {
                         Some(alike) if allowed && !alike.adds_levels => Way::Copy { column, output, alike },
-                        Some(alike) if allowed && target.layout.encoders.allow_version_2() => {
+                        Some(alike) if allowed && encoders.allow_version_2() => {
                             let size = |chunk: &ColumnChunkMetaData| chunk.compressed_size().unsigned_abs();
                             encoded_bytes += chunks.iter().map(size).sum::<u64>();
                             Way::Copy { column, output, alike }
@@ -378,7 +379,8 @@ impl ParquetFile {
                             .inspect(|new| table.note_size(new, task.rows));
                     }
                 }
-                match self.copied(task, bytes, table, *column, *output, alike) {
+                let encoders = target.layout.encoders.as_ref();
+                match self.copied(task, bytes, (table, encoders), *column, *output, alike) {
                     Some(chunks) => Some(StoredColumn::Copied(chunks)),
                     // Where a row is to blame, its cast tells now.
                     None => encoded(target, index, &mut values()?),
@@ -428,23 +430,22 @@ impl ParquetFile {
         &self,
         task: &RowGroupTask,
         bytes: &GroupBytes,
-        table: &TableColumn,
+        (table, encoders): (&TableColumn, &dyn ColumnEncoders),
         column: usize,
         output: usize,
         alike: &Alike,
     ) -> Option<Vec<StoredChunk>> {
         let chunks = self.chunks_of(task.row_group, column)?;
-        let seen = match (chunks, table.leaves.as_slice()) {
-            ([chunk], [leaf]) if alike.by != Verified::Library => {
+        if !chunks.iter().all(|chunk| allows_page_version(encoders, chunk, bytes)) {
+            return None;
+        }
+        let facts = match alike.by {
+            Verified::Pages => {
+                let (chunk, leaf) = (chunks.first()?, table.leaves.first()?);
                 let largest = self.columns.spec.max_block_bytes;
-                pages::look(chunk, bytes, leaf, task.rows, largest).map(|facts| vec![Some(facts)])
+                vec![Some(pages::look(chunk, bytes, leaf, task.rows, largest, encoders)?)]
             }
-            _ => None,
-        };
-        let facts = match seen {
-            Some(facts) => facts,
-            None if alike.by == Verified::Pages => return None,
-            None => self.facts(task, bytes, column, output, table.leaves.len())?,
+            Verified::Library => self.facts(task, bytes, column, output, table.leaves.len())?,
         };
         let mut copied = Vec::with_capacity(facts.len());
         for ((facts, chunk), leaf) in facts.into_iter().zip(chunks).zip(&table.leaves) {

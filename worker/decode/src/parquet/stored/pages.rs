@@ -2,18 +2,21 @@
 //! at, those in a dictionary once.
 //!
 //! Comes in: a column chunk and the table's descriptor for it. Goes out: [`Facts`], where every page is
-//! sound and of the common encodings. Anything else is `None`, never an error: the library decodes such a
-//! chunk then and has the last word.
+//! sound and Iceberg's vectorized reader can read it: that reader knows fewer encodings than the Parquet library,
+//! and needs bit-packed runs padded. Anything else is `None`, never an error: such a chunk is encoded again.
 
 use ::parquet::basic::{ConvertedType, Encoding, LogicalType, Type as PhysicalType};
 use ::parquet::file::metadata::ColumnChunkMetaData;
 use ::parquet::schema::types::ColumnDescriptor;
 use bytes::Bytes;
 
+use super::ColumnEncoders;
+use super::encodings::allows_page;
 use super::facts::{Extremes, Facts};
 use crate::parquet::chunks::GroupBytes;
+use crate::parquet::deltas::delta_bounds;
 use crate::parquet::flat::{DictionaryPage, FlatPages, prefixed};
-use crate::parquet::runs::{Run, are_below, count_greatest, each_run, ones_of};
+use crate::parquet::runs::{Run, are_below, each_run, ones_of};
 
 /// The values of a column, as they are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,13 +59,14 @@ impl Kind {
     }
 }
 
-/// What the pages of a chunk hold; `None` where the library has to tell.
+/// What the pages of a chunk hold; `None` if it must not be copied.
 pub(super) fn look(
     chunk: &ColumnChunkMetaData,
     bytes: &GroupBytes,
     target: &ColumnDescriptor,
     rows: u64,
     largest_page: usize,
+    encoders: &dyn ColumnEncoders,
 ) -> Option<Facts> {
     let kind = Kind::of(target)?;
     let (pages, dictionary) = FlatPages::open(chunk, bytes, rows, largest_page)?;
@@ -71,7 +75,7 @@ pub(super) fn look(
         column.dictionary = Some(Dictionary::read(kind, values, count)?);
     }
     for page in pages {
-        let page = page?;
+        let page = page.filter(|page| allows_page(encoders, chunk, page.encoding))?;
         column.facts.add_nulls(page.rows - page.count);
         column.page(&page.values, page.encoding, page.count)?;
     }
@@ -91,23 +95,29 @@ struct Column {
 impl Column {
     /// Looks at the values of a page.
     fn page(&mut self, values: &[u8], encoding: Encoding, count: usize) -> Option<()> {
-        if count == 0 {
-            return Some(());
-        }
         match encoding {
+            Encoding::DELTA_BINARY_PACKED => self.deltas(values, count),
+            _ if count == 0 => Some(()),
             Encoding::PLAIN => self.plain(values, count),
             Encoding::RLE_DICTIONARY | Encoding::PLAIN_DICTIONARY => {
                 self.dictionary.as_mut()?.use_values(values, count)
             }
-            Encoding::RLE if self.kind == Kind::Boolean => {
-                let mut values = values;
-                let runs = prefixed(&mut values)?;
-                let ones = count_greatest(runs, 1, count)?;
-                self.facts.booleans(Some((ones == count, ones > 0)));
-                Some(())
-            }
             _ => None,
         }
+    }
+
+    fn deltas(&mut self, values: &[u8], count: usize) -> Option<()> {
+        let bounds = match self.kind {
+            Kind::Int32 => {
+                delta_bounds(values, count, |value| value as i32)?.map(|(min, max)| (min.into(), max.into()))
+            }
+            Kind::Int64 => {
+                delta_bounds(values, count, |value| value)?.map(|(min, max)| (min.into(), max.into()))
+            }
+            _ => return None,
+        };
+        self.facts.integers(bounds);
+        Some(())
     }
 
     fn plain(&mut self, values: &[u8], count: usize) -> Option<()> {
