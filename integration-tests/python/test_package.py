@@ -1,6 +1,7 @@
 """What users install: the wheel in an environment of its own, and what `deploy/release` makes of a program."""
 
 import fcntl
+import http.server
 import json
 import os
 import re
@@ -8,12 +9,13 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 from pathlib import Path
 
 import pytest
 
-from stevedore_server import binary
+from stevedore_server import Server, binary
 
 ROOT = Path(__file__).resolve().parents[2]
 VERSION = re.search(r'^version = "(.+)"$', (ROOT / "Cargo.toml").read_text("utf-8"), re.MULTILINE)[1]
@@ -94,6 +96,167 @@ print(json.dumps([
 ]))
 """)
     assert told == [["bad_data", "bad.csv", 3, None, None], ["not_found", None, 2, 6, "SHOW TABLES lists them"]]
+
+
+def test_a_load_returns_notes_and_rejected_counts(script, tmp_path):
+    (tmp_path / "wide.csv").write_text("id,customer,vip\n5,Ada,yes\n")
+    for name in ("tolerated", "skipped"):
+        (tmp_path / f"{name}.csv").write_text("id,customer\n6,Ada\nseven,Grace\n")
+    (tmp_path / "many.csv").write_text("id,customer\n8,Ada\n" + "x,Grace\n" * 1200)
+    *counts, notes = script("""
+loads = [
+    stevedore_load.load(file, "orders", on_error=on_error)
+    for file, on_error in [
+        ("orders.csv", None), (["bad.csv", "many.csv"], "continue"), ("tolerated.csv", "abort_5"),
+        ("skipped.csv", "skip_file"), ("wide.csv", None),
+    ]
+]
+counts = [[each.rows, each.rejected_rows, each.rejected_files] for each in loads]
+print(json.dumps([*counts, [loads[0].notes, loads[-1].notes]]))
+""")
+    assert counts == [[2, 0, 0], [2, 1201, 0], [1, 1, 0], [0, 1, 1], [1, 0, 0]]
+    assert notes[0] == [] and any("vip" in note for note in notes[1]), notes
+
+
+@pytest.fixture
+def refusing_s3():
+    """An endpoint that denies every request, and the access keys that it has seen."""
+    keys = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            keys.extend(re.findall(r"Credential=(\w+)/", self.headers.get("Authorization", "")))
+            self.send_error(403)
+
+        do_HEAD = do_GET
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as endpoint:
+        threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{endpoint.server_port}", keys
+        endpoint.shutdown()
+
+
+def test_each_load_uses_the_current_keys(script, server, refusing_s3):
+    endpoint, keys = refusing_s3
+    script(f"""
+import contextlib, os
+os.environ.update(STEVEDORE_ADDR="{server.address}", AWS_ENDPOINT_URL_S3="{endpoint}", AWS_REGION="us-east-1")
+os.environ.update(AWS_ACCESS_KEY_ID="stale", AWS_SECRET_ACCESS_KEY="secret")
+stevedore_load.sql("SELECT 1")
+connection = stevedore_load.connect()
+for key, load in [("first", stevedore_load.load), ("second", stevedore_load.load), ("third", connection.load)]:
+    os.environ["AWS_ACCESS_KEY_ID"] = key
+    with contextlib.suppress(stevedore_load.StevedoreError):
+        load("s3://bucket/rows.csv", "denied")
+print("null")
+""")
+    assert list(dict.fromkeys(keys)) == ["first", "second", "third"]
+
+
+def test_the_default_connection_follows_address_and_credentials(script, tmp_path):
+    (tmp_path / "password").write_text("first password")
+    with Server(tmp_path / "other", arguments=["--admin-password-file", tmp_path / "password"]) as other:
+        seen = script(f"""
+import contextlib, os
+def tables():
+    return [row["name"] for row in stevedore_load.sql("SELECT name FROM system.tables WHERE name LIKE 'on%'").rows()]
+
+stevedore_load.load("orders.csv", "on_local")
+os.environ.update(STEVEDORE_ADDR="{other.address}", STEVEDORE_USER="admin", STEVEDORE_PASSWORD="first password")
+stevedore_load.load("orders.csv", "on_other")
+connection = stevedore_load.connect()
+# This ends the session that it runs in.
+with contextlib.suppress(stevedore_load.StevedoreError):
+    stevedore_load.sql("ALTER USER admin IDENTIFIED BY 'second password'")
+os.environ["STEVEDORE_PASSWORD"] = "second password"
+seen = [tables(), connection.load("orders.csv", "rotated").rows]
+connection = stevedore_load.connect()
+for name in ("STEVEDORE_ADDR", "STEVEDORE_USER", "STEVEDORE_PASSWORD"):
+    del os.environ[name]
+print(json.dumps([*seen, connection.load("orders.csv", "kept_user").rows, tables()]))
+""")
+    assert seen == [["on_other"], 2, 2, ["on_local"]]
+
+
+def test_frames_of_every_kind_load_into_new_and_existing_tables(script):
+    loaded = script("""
+import pandas, polars, pyarrow as pa
+rows = {"id": [1, 2], "city": ["Oslo", None], "tags": [["a"], []], "place": [{"name": "x"}, None]}
+table = pa.table(rows)
+
+class OnlyTheInterface:
+    def __arrow_c_stream__(self, requested_schema=None):
+        return table.__arrow_c_stream__(requested_schema)
+
+def frames():
+    categories = polars.DataFrame(rows).cast({"city": polars.Categorical, "tags": polars.List(polars.Categorical)})
+    return [
+        table, table.to_batches()[0], table.to_reader(1), OnlyTheInterface(), polars.DataFrame(rows), categories,
+        pandas.DataFrame(rows, index=[7, 3]), pandas.DataFrame(rows).astype({"city": "category"}).set_index("id"),
+    ]
+
+loaded = []
+for number, (first, second) in enumerate(zip(frames(), frames())):
+    counts = [stevedore_load.load(frame, f"t{number}").rows for frame in (first, second)]
+    loaded.append([counts, stevedore_load.sql(f"SELECT * FROM t{number} ORDER BY id").rows()])
+print(json.dumps(loaded))
+""")
+    first = {"id": 1, "city": "Oslo", "tags": ["a"], "place": {"name": "x"}}
+    second = {"id": 2, "city": None, "tags": [], "place": None}
+    assert loaded == [[[2, 2], [first, first, second, second]]] * 8
+
+
+def test_a_named_frame_is_loaded_once_however_it_is_chunked(script):
+    counts, notes = script("""
+import pyarrow as pa
+table = pa.table({"id": range(20_000), "text": [f"t{n % 50}" if n % 3 else None for n in range(20_000)]})
+encoded = table.set_column(1, "text", table["text"].dictionary_encode())
+loads = [
+    stevedore_load.load(frame, "t", name=name)
+    for frame, name in [
+        (table, "monday"), (table.to_reader(777), "monday"), (encoded, "monday"), (table, "tuesday"),
+        (table.slice(1), "monday"), (table.slice(0, 0), None),
+    ]
+]
+print(json.dumps([[each.rows for each in loads], loads[4].notes]))
+""")
+    assert counts == [20_000, 0, 0, 20_000, 19_999, 0]
+    assert any("'monday' has changed" in note for note in notes), notes
+
+
+def test_bad_frames_are_rejected_or_load_nothing(script):
+    errors, rejected, rows = script("""
+import pandas, polars, pyarrow as pa
+def error(frame, **options):
+    try:
+        stevedore_load.load(frame, "orders", **options)
+    except Exception as error:
+        return f"{getattr(error, 'code', '')} {getattr(error, 'line', '')} {error}"
+
+def broken():
+    yield pa.record_batch({"id": [9]})
+    raise OSError("the source broke")
+
+stevedore_load.load(pandas.Series(["orders.csv"]), "orders")
+mixed = pa.table({"id": ["3", "four"]})
+errors = [
+    error(mixed),
+    error(pa.RecordBatchReader.from_batches(pa.schema({"id": pa.int64()}), broken())),
+    error(pandas.DataFrame({"id": [1, "two"]})),
+    error(pandas.DataFrame()),
+    error(pandas.DataFrame({"id": [1]}, index=pandas.period_range("2024-01", periods=1, freq="M", name="month"))),
+    error(polars.DataFrame({"id": polars.Series([object()], dtype=polars.Object)})),
+    error(polars.LazyFrame({"id": [1]})),
+    error(mixed, format="csv"),
+    error("orders.csv", name="orders"),
+]
+rejected = stevedore_load.load(mixed, "orders", on_error="continue").rejected_rows
+print(json.dumps([errors, rejected, stevedore_load.sql("SELECT id FROM orders ORDER BY id").rows()]))
+""")
+    expected = ["bad_data 2 ", "the source broke", "column id", "no columns", "'month' (period[M])", "'id' (Object)"]
+    expected += ["collect()", "for files", "for data frames"]
+    assert all(part in str(error) for part, error in zip(expected, errors, strict=True)), errors
+    assert (rejected, rows) == (1, [{"id": 1}, {"id": 2}, {"id": 3}])
 
 
 def test_processes_share_a_server_which_ends_with_the_one_that_started_it(python, tmp_path):

@@ -2,37 +2,51 @@
 
 >>> import stevedore_load
 >>> stevedore_load.load("orders.csv", into="orders")
+>>> stevedore_load.load(data_frame, into="customers")
 >>> stevedore_load.sql("SELECT * FROM orders").pandas()
 
 Both use one connection, to the server that STEVEDORE_ADDR names, else to one that is started in the background on
-`./stevedore-data`. `connect()` opens others.
+`./stevedore-data`. It is replaced when that variable or the credentials change. `connect()` opens others.
 """
 
-from ._connection import Connection, Loaded, Parameters, Result, Sources, connect
-from ._errors import StevedoreError
+from __future__ import annotations
 
-__all__ = ["Connection", "Loaded", "Result", "StevedoreError", "connect", "load", "sql"]
+import os
+import threading
+
+from ._connection import SIGN_IN_VARIABLES, Connection, Parameters, Result, Sources, connect
+from ._errors import StevedoreError
+from ._frames import Frame
+from ._report import Loaded
+
+__all__ = ["Connection", "Frame", "Loaded", "Result", "StevedoreError", "connect", "load", "sql"]
 
 _default: Connection | None = None
+_default_variables: list[str | None] = []
+_default_lock = threading.Lock()
 
 
 def _connection() -> Connection:
-    global _default
-    if _default is None or _default.closed:
-        _default = connect()
-    return _default
+    global _default, _default_variables
+    variables = [os.environ.get(name) for name in ("STEVEDORE_ADDR", *SIGN_IN_VARIABLES)]
+    with _default_lock:
+        if _default is None or _default.closed or variables != _default_variables:
+            # Another thread may still use the previous connection, which closes when it is collected.
+            _default, _default_variables = connect(), variables
+        return _default
 
 
 def load(
-    files: Sources,
+    files: Sources | Frame,
     into: str,
     *,
     format: str | None = None,
     format_options: str | None = None,
     on_error: str | None = None,
+    name: str | None = None,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
-    return _connection().load(files, into, format=format, format_options=format_options, on_error=on_error)
+    return _connection().load(files, into, format=format, format_options=format_options, on_error=on_error, name=name)
 
 
 def sql(statement: str, parameters: Parameters = None) -> Result:

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
-from collections.abc import Iterator, Sequence
+import uuid
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, TypeAlias
 
 import adbc_driver_flightsql.dbapi
 from adbc_driver_manager import Error as DriverError
 
 from . import _server
 from ._errors import of_driver, of_program
+from ._frames import Frame, as_parquet, is_frame
+from ._report import Loaded, parse_report
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -30,18 +31,7 @@ Sources: TypeAlias = "str | os.PathLike[str] | Sequence[str | os.PathLike[str]]"
 Parameters: TypeAlias = "Sequence[object] | None"
 """A value for each `?` of a statement."""
 
-_REPORT = re.compile(r"^loaded ([\d,]+) rows? from ([\d,]+) files? into ", re.MULTILINE)
-
-
-@dataclass(frozen=True)
-class Loaded:
-    """What a load has committed."""
-
-    rows: int
-    files: int
-    """Those that were new: a table loads a file once."""
-    report: str
-    """What `stevedore load` prints: a row for each file, and a line that sums up."""
+SIGN_IN_VARIABLES = ("STEVEDORE_USER", "STEVEDORE_PASSWORD", "STEVEDORE_TLS_CA")
 
 
 class Result:
@@ -69,12 +59,20 @@ class Result:
 class Connection:
     """A session with a server: USE and SET hold for it. Made by `connect`."""
 
-    def __init__(self, adbc: DriverConnection, load_command: list[str], environment: dict[str, str]) -> None:
+    def __init__(
+        self,
+        adbc: DriverConnection,
+        load_command: list[str],
+        environment: dict[str, str],
+        *,
+        follows_password: bool = False,
+    ) -> None:
         self.adbc = adbc
         """The driver's own connection, for programs that take one (DB-API 2, bulk ingestion)."""
         self.closed = False
         self._load_command = load_command
         self._environment = environment
+        self._follows_password = follows_password
 
     def sql(self, statement: str, parameters: Parameters = None) -> Result:
         """Runs a statement to its end."""
@@ -84,37 +82,59 @@ class Connection:
 
     def load(
         self,
-        files: Sources,
+        files: Sources | Frame,
         into: str,
         *,
         format: str | None = None,
         format_options: str | None = None,
         on_error: str | None = None,
+        name: str | None = None,
     ) -> Loaded:
-        """Loads files into a table, all of them or none; the table is created to fit them if it does not exist.
+        """Loads files or a data frame into a table, in one commit; the table is created if it does not exist.
 
         `into` is `table` or `database.table`. The other arguments are those of `stevedore load`; without them the
-        files' format is found out, and a bad row ends the load.
+        files' format is detected, and a bad row fails the load.
+
+        A table loads a file once, but a data frame with every call, unless the frame has a `name`: then it is skipped
+        if the table has loaded the same rows under that name.
         """
-        sources = [files] if isinstance(files, (str, os.PathLike)) else files
         options = {"--into": into, "--format": format, "--format-options": format_options, "--on-error": on_error}
+        if not is_frame(files):
+            if name is not None:
+                raise ValueError("name is for data frames; files are identified by their paths")
+            return self._run_load(options, _paths(files), subprocess.DEVNULL)
+        if format is not None or format_options is not None:
+            raise ValueError("format and format_options are for files, not for data frames")
+        if name == "":
+            raise ValueError("name is empty: give the data frame a name, or omit the argument")
+        options |= {"--format": "parquet", "--name": name or f"frame-{uuid.uuid4()}"}
+        with as_parquet(files) as file:
+            return self._run_load(options, ["-"], file)
+
+    def _run_load(self, options: dict[str, str | None], sources: list[str], stdin: int | IO[bytes]) -> Loaded:
         given = [f"{name}={value}" for name, value in options.items() if value is not None]
-        command = [*self._load_command, *given, "--", *(os.fspath(source) for source in sources)]
         # Not `run`, which would kill the command on Ctrl-C: it has the server cancel the load.
         with subprocess.Popen(
-            command,
-            stdin=subprocess.DEVNULL,
+            [*self._load_command, *given, "--", *sources],
+            stdin=stdin,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
-            env=self._environment,
+            env=self._load_environment(),
         ) as process:
             report, errors = process.communicate()
         if process.returncode != 0:
             raise of_program(errors, "load_failed")
-        found = _REPORT.search(report)
-        counts = [int(count.replace(",", "")) for count in found.groups()] if found else [0, 0]
-        return Loaded(counts[0], counts[1], report)
+        return parse_report(report, errors)
+
+    def _load_environment(self) -> dict[str, str]:
+        """The current environment, but with the session's user: `sql` and `load` must not act as two users."""
+        current = {name: value for name, value in os.environ.items() if name not in SIGN_IN_VARIABLES}
+        current |= {name: self._environment[name] for name in SIGN_IN_VARIABLES if name in self._environment}
+        is_same_user = os.environ.get("STEVEDORE_USER") == current.get("STEVEDORE_USER")
+        if self._follows_password and is_same_user and "STEVEDORE_PASSWORD" in os.environ:
+            current["STEVEDORE_PASSWORD"] = os.environ["STEVEDORE_PASSWORD"]
+        return current
 
     def close(self) -> None:
         """Ends the session. The server goes on."""
@@ -146,7 +166,8 @@ def connect(
     package has started already is used, else one is started, which ends with this process.
 
     `user`, `password` and `tls_ca`, the CA of the server's certificate, are else those of the variables
-    STEVEDORE_USER, STEVEDORE_PASSWORD and STEVEDORE_TLS_CA.
+    STEVEDORE_USER, STEVEDORE_PASSWORD and STEVEDORE_TLS_CA. The connection keeps its server and user; each load reads
+    all other variables again, such as the keys of object stores.
     """
     if address and data_dir:
         raise ValueError("address and data_dir name two servers: leave one out")
@@ -164,7 +185,18 @@ def connect(
     address = _server.first_that_answers(address, "grpc+tls" if ca else "grpc")
     with _errors():
         adbc = adbc_driver_flightsql.dbapi.connect(address, db_kwargs=options, autocommit=True)
-    return Connection(adbc, [os.fspath(_server.program()), "load", "--addr", address], environment)
+    load_command = [os.fspath(_server.program()), "load", "--addr", address]
+    return Connection(adbc, load_command, environment, follows_password=password is None)
+
+
+def _paths(files: object) -> list[str]:
+    if isinstance(files, (str, os.PathLike)):
+        return [os.fspath(files)]
+    if isinstance(files, Iterable):
+        return [os.fspath(file) for file in files]
+    raise TypeError(
+        f"cannot load a {type(files).__name__}: pass paths, URLs, or a data frame (collect() a lazy one first)"
+    )
 
 
 @contextmanager

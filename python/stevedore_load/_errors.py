@@ -6,7 +6,7 @@ from adbc_driver_manager import AdbcStatusCode
 from adbc_driver_manager import Error as DriverError
 
 _DETAILS = ("grpc-status-details-bin", b"grpc-status-details-bin")
-_OF_A_FILE = re.compile(r"file '(?P<file>.*?)'(?:, line (?P<line>\d+))?: ")
+_OF_A_FILE = re.compile(r"file '(?P<file>.*?)'(?:, (?:line|row) (?P<line>\d+))?: ")
 
 
 class StevedoreError(Exception):
@@ -21,7 +21,7 @@ class StevedoreError(Exception):
     file: str | None
     """The file that is at fault."""
     line: int | None
-    """In that file, else in the statement; from 1."""
+    """The line or row in that file, else the line in the statement; from 1."""
     column: int | None
     """In the statement; from 1."""
     retryable: bool

@@ -1,0 +1,154 @@
+"""Arrow tables, record batch readers and data frames as a temporary Parquet file.
+
+A table recognizes a named frame by the checksum of that file. So the file depends on the values and types only, not on
+how they are split into chunks or laid out in memory.
+"""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import IO, TYPE_CHECKING, Protocol, cast
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from ._errors import StevedoreError
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+
+_BATCH_ROWS = 8192
+_ROW_GROUP_ROWS = 64 * _BATCH_ROWS
+_ROW_GROUP_BYTES = 64 << 20
+
+
+class Frame(Protocol):
+    """Rows with the Arrow PyCapsule stream interface: an Arrow table or reader, a data frame, a DuckDB relation."""
+
+    def __arrow_c_stream__(self, requested_schema: None = None) -> object: ...
+
+
+def is_frame(source: object) -> bool:
+    """A column of a frame has the same interface, but is a list of paths."""
+    is_column = isinstance(source, pa.ChunkedArray) or hasattr(type(source), "dtype")
+    return _is_frame_of("pandas", source) or (hasattr(source, "__arrow_c_stream__") and not is_column)
+
+
+@contextmanager
+def as_parquet(frame: object) -> Iterator[IO[bytes]]:
+    """Reads the frame to its end first, so that a failing reader loads nothing."""
+    if column := _opaque_column(frame):
+        message = f"column {column} has a type that cannot be loaded"
+        raise StevedoreError("invalid_input", message, "convert it to strings or timestamps, or drop it")
+    with tempfile.TemporaryFile(prefix="stevedore-frame-") as file:
+        try:
+            read = _pandas_reader if _is_frame_of("pandas", frame) else pa.RecordBatchReader.from_stream
+            _write(read(frame), file)
+        except pa.ArrowException as error:
+            message = f"cannot convert the {type(frame).__name__} to Parquet: {error}"
+            raise StevedoreError("invalid_input", message, "cast or drop columns of unsupported types") from error
+        file.seek(0)
+        yield file
+
+
+def _is_frame_of(library: str, source: object) -> bool:
+    """Does not import the library, which is optional."""
+    return isinstance(source, getattr(sys.modules.get(library), "DataFrame", ()))
+
+
+def _opaque_column(frame: object) -> str | None:
+    """A column that Arrow gets as meaningless values: addresses of Polars objects, ordinals of pandas periods."""
+    columns: list[tuple[object, object]] = []
+    if _is_frame_of("polars", frame):
+        columns = list(cast("polars.DataFrame", frame).schema.items())
+    elif _is_frame_of("pandas", frame):
+        rows = cast("pandas.DataFrame", frame)
+        levels = (rows.index[:0].get_level_values(level) for level in range(rows.index.nlevels))
+        columns = [*rows.dtypes.items(), *((level.name, level.dtype) for level in levels)]
+    opaque = (
+        f"'{name}' ({kind})" for name, kind in columns if str(kind) == "Object" or str(kind).startswith("period[")
+    )
+    return next(opaque, None)
+
+
+def _pandas_reader(frame: pandas.DataFrame) -> pa.RecordBatchReader:
+    # An unnamed integer index only numbers the rows. Any other index holds data.
+    is_row_number = frame.index.names == [None] and (frame.index.dtype.kind in "iu" or len(frame) == 0)
+    return pa.Table.from_pandas(frame, preserve_index=not is_row_number).to_reader()
+
+
+def _write(reader: pa.RecordBatchReader, file: IO[bytes]) -> None:
+    if not reader.schema.names:
+        raise StevedoreError("invalid_input", "the data frame has no columns")
+    # Arrow cannot decode a dictionary of string views in one cast.
+    without_views, plain = (
+        pa.schema(_plain_field(field, keep_dictionaries) for field in reader.schema)
+        for keep_dictionaries in (True, False)
+    )
+    batches = (piece.cast(without_views).cast(plain) for piece in _sliced(reader))
+    with pq.ParquetWriter(file, plain, compression="zstd") as writer:
+        for group in _row_groups(_rebatched(batches)):
+            writer.write_table(group, row_group_size=_ROW_GROUP_ROWS)
+
+
+def _plain_field(field: pa.Field, keep_dictionaries: bool) -> pa.Field:
+    return field.with_type(_plain_type(field.type, keep_dictionaries))
+
+
+def _plain_type(kind: pa.DataType, keep_dictionaries: bool) -> pa.DataType:
+    """The type with the same values in the layout that every version of pyarrow writes to Parquet."""
+    if pa.types.is_string(kind) or pa.types.is_string_view(kind):
+        return pa.large_string()
+    if pa.types.is_binary(kind) or pa.types.is_binary_view(kind):
+        return pa.large_binary()
+    if pa.types.is_dictionary(kind):
+        values = _plain_type(kind.value_type, keep_dictionaries)
+        return pa.dictionary(kind.index_type, values, kind.ordered) if keep_dictionaries else values
+    children = [_plain_field(kind.field(index), keep_dictionaries) for index in range(kind.num_fields)]
+    if pa.types.is_list(kind) or pa.types.is_large_list(kind):
+        return pa.large_list(children[0])
+    if pa.types.is_fixed_size_list(kind):
+        return pa.list_(children[0], kind.list_size)
+    if pa.types.is_map(kind):
+        return pa.map_(*children[0].type)
+    return pa.struct(children) if pa.types.is_struct(kind) else kind
+
+
+def _sliced(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """Bounds the memory that a cast takes."""
+    for batch in batches:
+        for offset in range(0, batch.num_rows, _ROW_GROUP_ROWS):
+            yield batch.slice(offset, _ROW_GROUP_ROWS)
+
+
+def _rebatched(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """Batches of `_BATCH_ROWS` rows, and a last one with the rest."""
+    pending: list[pa.RecordBatch] = []
+    rows = 0
+    for batch in batches:
+        while batch.num_rows:
+            head, batch = batch.slice(0, _BATCH_ROWS - rows), batch.slice(min(_BATCH_ROWS - rows, batch.num_rows))
+            pending.append(head)
+            rows += head.num_rows
+            if rows == _BATCH_ROWS:
+                yield from pa.Table.from_batches(pending).combine_chunks().to_batches()
+                pending, rows = [], 0
+    if pending:
+        yield from pa.Table.from_batches(pending).combine_chunks().to_batches()
+
+
+def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.Table]:
+    group: list[pa.RecordBatch] = []
+    size = 0
+    for batch in batches:
+        group.append(batch)
+        size += pa.ipc.get_record_batch_size(batch)
+        if size >= _ROW_GROUP_BYTES or len(group) * _BATCH_ROWS >= _ROW_GROUP_ROWS:
+            yield pa.Table.from_batches(group)
+            group, size = [], 0
+    if group:
+        yield pa.Table.from_batches(group)
