@@ -261,27 +261,38 @@ fn insert_select_does_not_copy_encodings_that_spark_cannot_read() {
     }
 }
 
-#[test]
-fn pages_decide_where_the_footer_lists_other_encodings() {
-    let table = Table::new(&["BOOLEAN", "VARCHAR", "INT"]);
-    let properties = WriterProperties::builder()
-        .set_compression(Compression::SNAPPY)
-        .set_dictionary_enabled(false)
-        .set_column_encoding("c0".into(), Encoding::RLE)
-        .set_column_encoding("c1".into(), Encoding::DELTA_BYTE_ARRAY);
-    let file = file_of(&table.batch(1000, &mut Numbers(3)), properties.build());
-    let Footer::Ready(metadata) = read_footer(file.len() as u64, &file).unwrap() else { panic!("cut") };
+/// The file with a new footer, which lists only PLAIN and RLE for each chunk of its one row group.
+fn labelled_as_plain(file: &Bytes) -> Bytes {
+    let Footer::Ready(metadata) = read_footer(file.len() as u64, file).unwrap() else { panic!("cut") };
     let group = metadata.row_group(0);
     let as_plain = group.columns().iter().map(|chunk| {
         chunk.clone().into_builder().set_encodings(vec![Encoding::PLAIN, Encoding::RLE]).build().unwrap()
     });
     let group = group.clone().into_builder().set_column_metadata(as_plain.collect()).build().unwrap();
-    let mut bytes = file.to_vec();
     let relabelled = ParquetMetaData::new(metadata.file_metadata().clone(), vec![group]);
     let mut footer = Vec::new();
     ParquetMetaDataWriter::new(&mut footer, &relabelled).finish().unwrap();
-    bytes.extend(footer);
-    assert_eq!(table.load(&bytes.into(), table.writer(0).stored_layout().unwrap(), |_| ()).ways(), "eec");
+    [file.as_ref(), footer.as_slice()].concat().into()
+}
+
+#[test]
+fn pages_decide_where_the_footer_lists_other_encodings() {
+    for (ty, encoding, ways) in [
+        ("BOOLEAN", Encoding::PLAIN, "cc"),
+        ("BOOLEAN", Encoding::RLE, "ec"),
+        ("BIGINT", Encoding::DELTA_BINARY_PACKED, "ec"),
+        // The decoder is chosen by the footer too, so this row group is loaded row by row.
+        ("VARCHAR", Encoding::DELTA_BYTE_ARRAY, ""),
+    ] {
+        let table = Table::new(&[ty, "INT"]);
+        let properties = WriterProperties::builder()
+            .set_compression(Compression::SNAPPY)
+            .set_dictionary_enabled(false)
+            .set_column_encoding("c0".into(), encoding);
+        let file = labelled_as_plain(&file_of(&table.batch(1000, &mut Numbers(3)), properties.build()));
+        let load = table.load(&file, table.writer(0).stored_layout().unwrap(), |_| ());
+        assert_eq!(load.ways(), ways, "{ty} {encoding}");
+    }
 }
 
 #[test]
