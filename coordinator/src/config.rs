@@ -138,6 +138,11 @@ impl Default for Scheduling {
 }
 
 impl Scheduling {
+    /// How long a statement can be retried without running twice, in milliseconds.
+    pub(crate) fn retry_period_ms(&self) -> i64 {
+        self.job_history_days.max(1) * DAY_MS
+    }
+
     /// What small files are gathered to; `None`: slices are what `slice_bytes` says.
     pub fn lane_bytes(&self) -> Option<u64> {
         match self.lane_bytes {

@@ -26,6 +26,7 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use crate::peers::Peers;
+use crate::proposal::Proposal;
 
 /// How long a proposal is tried.
 const PROPOSE_FOR: Duration = Duration::from_secs(30);
@@ -124,8 +125,13 @@ impl Replica {
     /// # Errors
     /// The refusal; unavailable; outcome unknown; internal, for a command above the cluster's feature level.
     pub async fn propose(&self, command: Command) -> Result<CommandResult> {
+        self.submit(command).await.into_result()
+    }
+
+    /// [`Replica::propose`] for a caller that has written files for the command and must know whether to keep them.
+    pub(crate) async fn submit(&self, command: Command) -> Proposal {
         let sequence = self.inner.sequence.fetch_add(1, Ordering::Relaxed);
-        self.propose_as(self.inner.proposer.clone(), sequence, command).await
+        self.submit_as(self.inner.proposer.clone(), sequence, command).await
     }
 
     /// Proposes under a key of the caller's, so that whoever proposes it again gets the same answer.
@@ -138,6 +144,18 @@ impl Replica {
         sequence: u64,
         command: Command,
     ) -> Result<CommandResult> {
+        self.submit_as(proposer, sequence, command).await.into_result()
+    }
+
+    pub(crate) async fn submit_as(&self, proposer: String, sequence: u64, command: Command) -> Proposal {
+        let name = command.name();
+        match self.encode(proposer, sequence, command) {
+            Ok(bytes) => retry(name, || self.propose_once(bytes.clone())).await,
+            Err(error) => Proposal::NotApplied(Err(error)),
+        }
+    }
+
+    fn encode(&self, proposer: String, sequence: u64, command: Command) -> Result<Bytes> {
         let name = command.name();
         let level = self.level()?;
         let command = command.at_level(level);
@@ -148,31 +166,7 @@ impl Replica {
             )));
         }
         let envelope = Envelope { proposer, sequence, time_ms: self.inner.clock.now_ms(), command };
-        let bytes = Bytes::from(envelope.encode()?);
-        let deadline = Instant::now() + PROPOSE_FOR;
-        let mut may_have_happened = false;
-        loop {
-            let error = match self.propose_once(bytes.clone()).await {
-                Ok(result) => return CommandResult::decode(&result)?.into_result(),
-                Err(error) => error,
-            };
-            match error.kind() {
-                ErrorKind::OutcomeUnknown => may_have_happened = true,
-                ErrorKind::Unavailable => {}
-                _ => return Err(error),
-            }
-            if Instant::now() >= deadline {
-                return Err(if may_have_happened {
-                    Error::outcome_unknown(format!(
-                        "command {name} was proposed, its outcome is not known: {error}"
-                    ))
-                    .hint("ask for the object's state before trying again")
-                } else {
-                    Error::unavailable(format!("command {name} could not be proposed: {error}"))
-                });
-            }
-            tokio::time::sleep(RETRY_AFTER).await;
-        }
+        envelope.encode().map(Bytes::from)
     }
 
     async fn propose_once(&self, bytes: Bytes) -> Result<Bytes> {
@@ -279,6 +273,30 @@ impl Replica {
     }
 }
 
+/// Repeats `attempt` until the state returns a result, an error is permanent, or the time is up.
+async fn retry<F: Future<Output = Result<Bytes>>>(name: &str, attempt: impl Fn() -> F) -> Proposal {
+    let deadline = Instant::now() + PROPOSE_FOR;
+    let mut in_doubt = false;
+    loop {
+        let error = match attempt().await.map(|bytes| CommandResult::decode(&bytes)) {
+            Ok(Ok(result)) => return Proposal::of_result(result, in_doubt),
+            // The command is in the log, but its result is unreadable.
+            Ok(Err(error)) => return Proposal::of_error(name, error, true),
+            Err(error) => error,
+        };
+        match error.kind() {
+            ErrorKind::OutcomeUnknown => in_doubt = true,
+            ErrorKind::Unavailable => {}
+            _ => return Proposal::of_error(name, error, in_doubt),
+        }
+        if Instant::now() >= deadline {
+            let unsent = Error::unavailable(format!("command {name} could not be proposed: {error}"));
+            return Proposal::of_error(name, if in_doubt { error } else { unsent }, in_doubt);
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}
+
 fn propose_error(error: ProposeError) -> Error {
     match error {
         ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
@@ -286,5 +304,38 @@ fn propose_error(error: ProposeError) -> Error {
         ProposeError::NotLeader { .. } | ProposeError::Dropped { .. } | ProposeError::Stopped => {
             Error::unavailable(error.to_string())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    async fn outcome(attempts: Vec<Result<Bytes>>) -> Proposal {
+        let attempts = Mutex::new(attempts.into_iter());
+        retry("test", || std::future::ready(attempts.lock().next().unwrap())).await
+    }
+
+    fn is_unknown(proposal: &Proposal) -> bool {
+        matches!(proposal, Proposal::Unknown(Err(error)) if error.kind() == ErrorKind::OutcomeUnknown)
+    }
+
+    #[tokio::test]
+    async fn an_error_after_an_attempt_in_doubt_leaves_the_outcome_unknown() {
+        let (unsent, lost) = (Error::unavailable("no leader"), Error::outcome_unknown("leadership was lost"));
+        let denied = Error::denied("another cluster");
+        let certain = outcome(vec![Err(unsent.clone()), Err(denied.clone())]).await;
+        assert_eq!(certain, Proposal::NotApplied(Err(denied.clone())));
+        assert!(is_unknown(&outcome(vec![Err(lost.clone()), Err(unsent), Err(denied)]).await));
+        let done = Ok(CommandResult::Done.encode().unwrap().into());
+        assert_eq!(outcome(vec![Err(lost), done]).await, Proposal::Applied(CommandResult::Done));
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_result_leaves_the_outcome_unknown() {
+        assert!(is_unknown(&outcome(vec![Ok(Bytes::from_static(b"?"))]).await));
     }
 }

@@ -1,17 +1,29 @@
 //! Databend's HTTP protocol across coordinators. Its real clients are in `python/test_databend_*.py`.
 
+mod retries;
+
 use serde_json::{Value, json};
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 
-/// The first page of a statement that succeeds.
-async fn run(cluster: &Cluster, coordinator: usize, query_id: &str, sql: &str, session: &Value) -> Value {
+async fn first_page(
+    cluster: &Cluster,
+    coordinator: usize,
+    query_id: &str,
+    sql: &str,
+    session: &Value,
+) -> Value {
     let body = json!({"sql": sql, "session": session, "pagination": {"wait_time_secs": 100}});
     let request = reqwest::Client::new()
         .post(format!("{}/v1/query", cluster.http_url(coordinator)))
         .header("content-type", "application/json")
         .header("x-databend-query-id", query_id)
         .body(body.to_string());
-    let page: Value = serde_json::from_slice(&request.send().await.unwrap().bytes().await.unwrap()).unwrap();
+    serde_json::from_slice(&request.send().await.unwrap().bytes().await.unwrap()).unwrap()
+}
+
+/// The first page of a statement that succeeds.
+async fn run(cluster: &Cluster, coordinator: usize, query_id: &str, sql: &str, session: &Value) -> Value {
+    let page = first_page(cluster, coordinator, query_id, sql, session).await;
     assert!(page["error"].is_null(), "{sql}: {page}");
     page
 }

@@ -24,6 +24,7 @@ mod manifests;
 mod merges;
 pub mod options;
 mod overwrite;
+mod refs;
 mod removal;
 mod rewrite;
 mod snapshot;
@@ -41,11 +42,13 @@ use stevedore_common::metadata_cache::MetadataCache;
 use stevedore_common::table_metadata::History;
 use stevedore_common::{Error, ErrorKind, Result, table_metadata};
 use stevedore_state::command::TableContents;
+use stevedore_state::result::CommandResult;
 
 pub use alter::check_column_name;
 pub use append::{Append, Together};
 pub use create::{Created, NewTable, PartitionField};
 pub use evolve::{Evolution, with_columns};
+pub(crate) use history::last_expiry_ms;
 pub use history::{Leftovers, Moment, Retention};
 pub use live_files::LiveFile;
 pub use load_record::Loads;
@@ -56,6 +59,7 @@ pub use stevedore_common::row_lineage::JOB_ID;
 
 #[allow(deprecated)]
 pub use crate::compat::find_commit;
+use crate::proposal::Proposal;
 use unused::Unused;
 pub use unused::UnusedJournal;
 
@@ -172,11 +176,27 @@ impl Committer {
         self.discard_files(&prepared.written).await;
     }
 
+    /// The result of the proposal that was to commit `versions`. They are deleted if it certainly was not applied. If
+    /// that is unknown they stay, and orphan file cleanup deletes them unless the table refers to them.
+    pub(crate) async fn resolve<'a>(
+        &self,
+        versions: impl IntoIterator<Item = &'a Prepared>,
+        proposal: Proposal,
+    ) -> Result<CommandResult> {
+        if let Proposal::NotApplied(_) = proposal {
+            for version in versions {
+                self.discard(version).await;
+            }
+        }
+        proposal.into_result()
+    }
+
     /// The answer to the command that was to make a version the current one. Where it was refused, the version is
     /// discarded; while the outcome is not known, it may be the current one and stays.
     ///
     /// # Errors
     /// The answer's.
+    #[deprecated(since = "0.3.0", note = "the kind of an error does not prove that a commit was not applied")]
     pub async fn answered<T>(&self, prepared: &Prepared, answer: Result<T>) -> Result<T> {
         if matches!(&answer, Err(error) if error.kind() != ErrorKind::OutcomeUnknown) {
             self.discard(prepared).await;

@@ -4,32 +4,31 @@
 //! changed in the session), and the one that was under way is run again under the same id, which finds what it
 //! did. What cannot be reached for a moment is tried again for a while.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use arrow::array::{Array, BooleanArray};
-use futures::StreamExt;
-use stevedore_common::ids::{JobId, TaskRun, derived_id};
+use futures::{FutureExt, StreamExt};
+use stevedore_common::ids::{JobId, TaskRun, TransactionId};
 use stevedore_common::{Error, ErrorKind, Result};
-use stevedore_sql::ast::Statement;
+use stevedore_sql::ast::{Statement, TransactionControl};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Principal, Who};
 use stevedore_state::command::Command;
-use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand};
+use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand, statement_id};
 use stevedore_state::{catalog, jobs};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::engine::{Engine, SessionChange, StatementHandle, WAREHOUSE, change_values, check_fits_task};
+use crate::engine::{
+    Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
+};
+use crate::pause_point::pause_point;
 
 /// How long a run waits for what cannot be reached.
 const PATIENCE: Duration = Duration::from_secs(120);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How often a run looks whether a first worker has joined its warehouse.
 const LOOK_FOR_WORKERS: Duration = Duration::from_millis(500);
-
-/// The id of a statement of a run: the same whoever runs it.
-fn statement_id(run: Uuid, step: usize) -> Uuid {
-    derived_id(run, &(step as u64).to_be_bytes())
-}
 
 /// The session of a run, as its statements have left it so far.
 fn session_of(run: &Run, owner: Option<Grantee>) -> StatementHandle {
@@ -71,6 +70,19 @@ fn past_change(sql: &str) -> Result<Option<SessionChange>> {
         }
         _ => None,
     })
+}
+
+/// The transaction that the finished statements of a run have begun and not ended.
+fn begun_transaction(run: Uuid, finished: &[String]) -> Result<Option<TransactionRef>> {
+    let mut begun_by = None;
+    for (step, sql) in finished.iter().enumerate() {
+        match stevedore_sql::parse(sql)? {
+            Statement::Transaction(TransactionControl::Begin) => begun_by = begun_by.or(Some(step)),
+            Statement::Transaction(_) => begun_by = None,
+            _ => {}
+        }
+    }
+    Ok(begun_by.map(|step| TransactionRef { id: TransactionId(statement_id(run, step)), named: false }))
 }
 
 /// Takes a run to its end. Never gives up before the run has one, unless it is dropped.
@@ -190,7 +202,7 @@ impl<'a> Attempt<'a> {
         let session = session_of(&run, owner);
         if run.state == RunState::Scheduled {
             if let Some(condition) = &run.definition.condition {
-                match self.holds(&session, condition).await {
+                match panic_as_error(self.holds(&session, condition)).await {
                     Ok(true) => {}
                     Ok(false) => {
                         return self
@@ -222,6 +234,7 @@ impl<'a> Attempt<'a> {
                 }
             }
         };
+        pause_point("task-run-done").await;
         self.end(end, query).await
     }
 
@@ -255,10 +268,14 @@ impl<'a> Attempt<'a> {
             let id = statement_id(run.id, step);
             // After BEGIN, the run's session is in a transaction; whoever takes the run over finds it there.
             let transaction = self.engine.transaction_of_session(&session.session).await;
-            let transaction = transaction.map_err(|error| (error, query))?;
+            let mut transaction = transaction.map_err(|error| (error, query))?;
+            // The interrupted attempt may have ended the transaction. The statement must not run outside of it.
+            if step == done && transaction.is_none() {
+                transaction = begun_transaction(run.id, &statements[..step]).map_err(without_query)?;
+            }
             let handle = StatementHandle { id, sql: sql.clone(), transaction, ..session.clone() };
             query = Some(id);
-            match self.execute(&handle).await {
+            match panic_as_error(self.execute(&handle)).await {
                 Ok(Some(change)) => change_session(&mut session, change),
                 Ok(None) => {}
                 Err(error) if error.kind() == ErrorKind::Cancelled => {
@@ -269,6 +286,7 @@ impl<'a> Attempt<'a> {
                 }
                 Err(error) => return Ok((RunEnd::Failed(which(error, step)), query)),
             }
+            pause_point("task-statement-done").await;
             if step + 1 < statements.len() {
                 let step = u32::try_from(step + 1).unwrap_or(u32::MAX);
                 self.propose(TaskCommand::AdvanceRun { run: self.number, step, query: id }).await?;
@@ -324,6 +342,12 @@ impl<'a> Attempt<'a> {
         let job = jobs::job(&*self.engine.replica().local(), JobId(id)).ok().flatten();
         job.is_some_and(|job| job.phase.is_ended())
     }
+}
+
+/// A panic in a statement fails only that statement, as it does for a client. Otherwise every tick would end a leader.
+async fn panic_as_error<T>(statement: impl Future<Output = Result<T>>) -> Result<T> {
+    let ended = AssertUnwindSafe(statement).catch_unwind().await;
+    ended.unwrap_or_else(|_| Err(Error::internal("the statement panicked; the leader's log has the details")))
 }
 
 fn may_pass(error: &Error) -> bool {

@@ -76,6 +76,19 @@ fn reading(answer: Answer<'_>) -> Class<'_> {
 }
 
 impl<'a> Class<'a> {
+    /// Whether the statement's result is recorded for its retries: it changes something, and may do so without a job.
+    pub(super) fn has_recorded_result(statement: &Statement) -> bool {
+        match statement {
+            // CREATE TABLE AS has no job if the table exists.
+            Statement::CreateTable(_) | Statement::ConsumeStream { .. } | Statement::Kill { .. } => true,
+            // Authorization puts this in the place of a statement with IF EXISTS whose object is missing.
+            Statement::Unset { names, .. } => names.is_empty(),
+            // The record of the transaction has their results.
+            Statement::Transaction(_) => false,
+            other => matches!(Class::of(other), Class { is_job: false, joins: Joins::Never, .. }),
+        }
+    }
+
     /// What a statement is.
     pub(super) fn of(statement: &'a Statement) -> Self {
         match statement {

@@ -11,8 +11,6 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use stevedore_common::ids::TransactionId;
 use stevedore_common::{Error, Result};
-use stevedore_state::command::Command;
-use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -193,32 +191,5 @@ impl Engine {
             scheduling: self.scheduling.clone(),
             queues: self.queues.clone(),
         }
-    }
-
-    /// Proposes the statement's own command: once, however often the handle is run.
-    pub(super) async fn propose_once(
-        &self,
-        handle: &StatementHandle,
-        command: Command,
-    ) -> Result<CommandResult> {
-        let command = match &handle.asked_by {
-            Some(asked) if command.creates_an_object() => {
-                Command::Owned { owner: asked.owner.clone(), command: Box::new(command) }
-            }
-            _ => command,
-        };
-        self.replica.require_level(command.level(), "an option of the statement")?;
-        self.replica.propose_as(Self::proposer_of(handle), 1, command).await
-    }
-
-    /// Runs a statement that is one command and answers nothing.
-    pub(super) async fn command(&self, handle: &StatementHandle, command: Command) -> Result<Execution> {
-        self.propose_once(handle, command).await?;
-        Ok(Execution::nothing())
-    }
-
-    /// The key by which the commands of a statement are deduplicated.
-    pub(super) fn proposer_of(handle: &StatementHandle) -> String {
-        format!("statement-{}", handle.id.simple())
     }
 }

@@ -19,8 +19,10 @@ mod names;
 mod parse;
 mod query;
 mod result_columns;
+mod retries;
 mod rows;
 mod session;
+mod statement_results;
 mod statements;
 mod submit;
 mod transactions;
@@ -80,7 +82,12 @@ impl Engine {
     }
 
     async fn describe_for(&self, handle: &StatementHandle, entry: &mut Entry) -> Result<Description> {
-        let (statement, handle) = self.enter(handle, entry).await?;
+        let parsed = self.parsed(handle, entry).await;
+        let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
+        if let Some((statement, _)) = self.or_fail(handle, first).await? {
+            return self.describe_statement(handle, &statement).boxed().await;
+        }
+        let (statement, handle) = self.enter(handle, parsed).await?;
         let described = self.describe_statement(&handle, &statement).boxed().await;
         let mut described = self.or_fail(&handle, described.map_err(|error| pointed(error, &handle))).await?;
         described.notes = self.notes(&handle, &statement).await?;
@@ -137,7 +144,21 @@ impl Engine {
 
     /// Answers also whether the statement goes on while its rows are read.
     async fn execute_for(&self, handle: &StatementHandle, entry: &mut Entry) -> Result<(Execution, bool)> {
-        let (statement, handle) = self.enter(handle, entry).await?;
+        let parsed = self.parsed(handle, entry).await;
+        let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
+        if let Some((statement, first)) = self.or_fail(handle, first).await? {
+            let repeated = self.repeat(handle, &statement, first).boxed().await;
+            return Ok((
+                self.or_fail(handle, repeated.map_err(|error| pointed(error, handle))).await?,
+                false,
+            ));
+        }
+        if let Err(error) = parsed {
+            let failed = self.finish(handle, Err(error)).boxed().await;
+            return Ok((self.or_fail(handle, failed).await?, false));
+        }
+        let (statement, handle) = self.enter(handle, parsed).await?;
+        let is_recorded = Class::has_recorded_result(&statement);
         let class = Class::of(&statement);
         let is_read = matches!(class.answer, Answer::Query(..));
         if class.is_job {
@@ -146,7 +167,10 @@ impl Engine {
         if let Statement::Transaction(_) = statement {
             return Ok((self.run_statement(&handle, statement).await?, false));
         }
-        let execution = self.run_statement(&handle, statement).await;
+        let mut execution = self.run_statement(&handle, statement).await;
+        if is_recorded {
+            execution = self.finish(&handle, execution).boxed().await;
+        }
         let execution = self.or_fail(&handle, execution).await?;
         Ok((self.watched(&handle, execution), is_read))
     }

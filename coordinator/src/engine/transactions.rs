@@ -20,10 +20,8 @@ use uuid::Uuid;
 use super::audited::user_of;
 use super::class::{Class, Joins};
 use super::core::{Engine, Execution, Unrecorded};
-use super::session::handle::{StatementHandle, TransactionRef};
+use super::session::handle::{StatementHandle, TransactionRef, age_ms};
 use super::session::settings::idle_limit_ms;
-use crate::audit::Entry;
-use crate::config::DAY_MS;
 use crate::replica::Replica;
 use crate::scheduler::transactions::{commit, propose, rolled_back};
 
@@ -104,10 +102,8 @@ impl Engine {
 
     /// An id that is older than what is remembered may be that of a transaction which ended.
     fn check_recent(&self, id: TransactionId) -> Result<()> {
-        let made_ms = id.0.get_timestamp().map(|at| at.to_unix().0.saturating_mul(1_000));
-        let age_ms = made_ms.and_then(|at| i64::try_from(at).ok()).map(|at| self.replica.now_ms() - at);
-        match age_ms {
-            Some(age) if age < self.scheduling.job_history_days.max(1) * DAY_MS => Ok(()),
+        match age_ms(id.0, self.replica.now_ms()) {
+            Some(age) if age < self.scheduling.retry_period_ms() => Ok(()),
             _ => Err(unknown(id)),
         }
     }
@@ -184,9 +180,8 @@ impl Engine {
     pub(super) async fn enter(
         &self,
         handle: &StatementHandle,
-        entry: &mut Entry,
+        parsed: Result<(Statement, StatementHandle)>,
     ) -> Result<(Statement, StatementHandle)> {
-        let parsed = self.parsed(handle, entry).await;
         let Some(transaction) = handle.transaction else { return parsed };
         let (statement, handle) = self.or_fail(handle, parsed).await?;
         let handle = &handle;

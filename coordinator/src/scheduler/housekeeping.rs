@@ -16,9 +16,10 @@ use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::command::Command;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job, JobKind};
+use stevedore_state::statements::{self, StatementCommand};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::KnownGroup;
-use stevedore_state::{catalog, ledger, worker_groups};
+use stevedore_state::{catalog, ledger, tasks, worker_groups};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,7 @@ use super::{transactions, unload};
 use crate::committer::sweep;
 use crate::config::DAY_MS;
 use crate::context::Context;
+use crate::pause_point::pause_point;
 use crate::planner::plan::JobPlan;
 use crate::workers::Workers;
 
@@ -41,6 +43,8 @@ const STEPS: usize = 16;
 /// Jobs looked at for trimming at a time, and records that one command trims.
 const TRIM_JOBS: usize = 32;
 const TRIM_RECORDS: u32 = 500;
+/// Results of statements are kept this much longer than tickets are valid, since the clocks of coordinators differ.
+const CLOCK_SKEW_MS: i64 = 3600 * 1000;
 /// Slices read at a time.
 const SLICES: usize = 256;
 /// Ended jobs that wait for their first sweep; those beyond are swept before they are trimmed.
@@ -114,6 +118,7 @@ impl Housekeeping {
     }
 
     async fn round(&mut self) -> Result<()> {
+        pause_point("housekeeping").await;
         self.measure()?;
         for _ in 0..STEPS {
             if self.settle().await? < SETTLED_JOBS {
@@ -130,6 +135,7 @@ impl Housekeeping {
         }
         transactions::keep_house(&self.context).await?;
         self.keep_groups().await?;
+        self.trim_statements().await?;
         for _ in 0..STEPS {
             if self.trim().await? < TRIM_JOBS {
                 break;
@@ -181,6 +187,30 @@ impl Housekeeping {
                     result?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Deletes one batch of the results of statements that can no longer be retried.
+    async fn trim_statements(&self) -> Result<()> {
+        let replica = &self.context.replica;
+        let mut before_ms = replica.now_ms() - self.context.scheduling.retry_period_ms() - CLOCK_SKEW_MS;
+        let view = replica.local();
+        if !statements::has_results_before(&*view, before_ms)? {
+            return Ok(());
+        }
+        // An interrupted task run retries its current statement, however long the cluster was down.
+        for number in tasks::live_task_runs(&*view)? {
+            if let Some(begun_on_ms) = tasks::task_run(&*view, number)?.and_then(|run| run.begun_on_ms) {
+                before_ms = before_ms.min(begun_on_ms - CLOCK_SKEW_MS);
+            }
+        }
+        let is_due = statements::has_results_before(&*view, before_ms)?;
+        drop(view);
+        if is_due {
+            replica
+                .propose(Command::Statement(StatementCommand::Trim { before_ms, limit: TRIM_RECORDS }))
+                .await?;
         }
         Ok(())
     }

@@ -239,8 +239,8 @@ async fn commit_new_table(
         contents,
     };
     let command = Command::CommitJob(JobCommit { job, tables: Vec::new(), new_table: Some(table) });
-    let answer = context.replica.propose(command).await;
-    match context.committer.answered(&prepared, answer).await? {
+    let proposal = context.replica.submit(command).await;
+    match context.committer.resolve([&prepared], proposal).await? {
         CommandResult::Commit(_) => {
             tracing::info!(%job, table = spec.table_name, "created with rows");
             Ok(())

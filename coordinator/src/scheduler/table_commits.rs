@@ -121,8 +121,8 @@ async fn commit_alone(
             ..table_commit(&record, &location, spec.epoch, &prepared)
         };
         let command = Command::CommitJob(JobCommit { job, tables: vec![commit], new_table: None });
-        let answer = context.replica.propose(command).await;
-        match context.committer.answered(&prepared, answer).await? {
+        let proposal = context.replica.submit(command).await;
+        match context.committer.resolve([&prepared], proposal).await? {
             CommandResult::Commit(CommitOutcome::Committed(summary)) => {
                 if summary.snapshot_id == prepared.snapshot_id {
                     context.committer.note_unused(context.replica.now_ms(), 0, prepared.outdated);
@@ -135,13 +135,9 @@ async fn commit_alone(
             }
             CommandResult::Commit(CommitOutcome::Moved { current_location, .. }) => {
                 metrics::counter!("stevedore_commit_conflicts_total").increment(1);
-                context.committer.discard(&prepared).await;
                 location = current_location;
             }
-            CommandResult::Commit(CommitOutcome::Aborted(_)) => {
-                context.committer.discard(&prepared).await;
-                return Ok(());
-            }
+            CommandResult::Commit(CommitOutcome::Aborted(_)) => return Ok(()),
             other => return Err(Error::internal(format!("unexpected answer to a commit: {other:?}"))),
         }
     }
@@ -194,8 +190,8 @@ async fn try_together(
     let Some(prepared) = together.prepared else { return Ok(Next::Done) };
     let jobs: Vec<JobId> = group.iter().map(|waiting| waiting.job).collect();
     let table = table_commit(record, location, record.epoch, &prepared);
-    let answer = context.replica.propose(Command::CommitJobs(GroupCommit { jobs, table })).await;
-    match context.committer.answered(&prepared, answer).await? {
+    let proposal = context.replica.submit(Command::CommitJobs(GroupCommit { jobs, table })).await;
+    match context.committer.resolve([&prepared], proposal).await? {
         CommandResult::GroupCommit(GroupCommitOutcome::Committed(summaries)) => {
             context.committer.note_unused(context.replica.now_ms(), 0, prepared.outdated);
             for (waiting, summary) in group.drain(..).zip(&summaries) {
@@ -206,11 +202,9 @@ async fn try_together(
         }
         CommandResult::GroupCommit(GroupCommitOutcome::Moved { current_location }) => {
             metrics::counter!("stevedore_commit_conflicts_total").increment(1);
-            context.committer.discard(&prepared).await;
             Ok(Next::Again(Some(current_location)))
         }
         CommandResult::GroupCommit(GroupCommitOutcome::Ended(ended)) => {
-            context.committer.discard(&prepared).await;
             let (gone, rest): (Vec<_>, Vec<_>) =
                 std::mem::take(group).into_iter().partition(|waiting| ended.contains(&waiting.job));
             *group = rest;

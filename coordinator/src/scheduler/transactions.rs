@@ -38,7 +38,21 @@ const SWEPT_AT_ONCE: usize = 16;
 
 /// Proposes a command on a transaction.
 pub(crate) async fn propose(replica: &Replica, command: TransactionCommand) -> Result<TransactionOutcome> {
-    match replica.propose(Command::Transaction(command)).await? {
+    outcome_of(replica.propose(Command::Transaction(command)).await?)
+}
+
+/// Proposes a command that commits `versions`, and deletes them if it certainly was not applied.
+async fn propose_versions(
+    context: &Context,
+    command: TransactionCommand,
+    versions: &[Prepared],
+) -> Result<TransactionOutcome> {
+    let proposal = context.replica.submit(Command::Transaction(command)).await;
+    outcome_of(context.committer.resolve(versions, proposal).await?)
+}
+
+fn outcome_of(result: CommandResult) -> Result<TransactionOutcome> {
+    match result {
         CommandResult::Transaction(outcome) => Ok(outcome),
         other => Err(Error::internal(format!("unexpected answer about a transaction: {other:?}"))),
     }
@@ -100,8 +114,7 @@ pub(super) async fn prepare(
             shape: shape_of(&how),
             written: remembered(&prepared),
         });
-        let answer = propose(&context.replica, command).await;
-        match context.committer.answered(&prepared, answer).await? {
+        match propose_versions(context, command, std::slice::from_ref(&prepared)).await? {
             TransactionOutcome::Prepared { snapshot_id } => {
                 if snapshot_id != prepared.snapshot_id {
                     // An earlier try was the one.
@@ -109,14 +122,8 @@ pub(super) async fn prepare(
                 }
                 return Ok(());
             }
-            TransactionOutcome::Moved { current_location, .. } => {
-                context.committer.discard(&prepared).await;
-                location = current_location;
-            }
-            TransactionOutcome::RolledBack(_) => {
-                context.committer.discard(&prepared).await;
-                return Ok(());
-            }
+            TransactionOutcome::Moved { current_location, .. } => location = current_location,
+            TransactionOutcome::RolledBack(_) => return Ok(()),
             other => return Err(unexpected(&other)),
         }
     }
@@ -172,29 +179,20 @@ pub(crate) async fn commit(context: &Context, id: TransactionId) -> Result<()> {
             }
         };
         drop(view);
-        match propose(&context.replica, TransactionCommand::Commit { id, tables: tables.clone() }).await {
-            Ok(TransactionOutcome::Committed) => {
+        let command = TransactionCommand::Commit { id, tables: tables.clone() };
+        match propose_versions(context, command, &rebased).await? {
+            TransactionOutcome::Committed => {
                 if !rebased.is_empty() {
                     discard_unused(context, id, &rebased).await?;
                 }
                 tracing::info!(transaction = %id, tables = tables.len(), "committed");
                 return Ok(());
             }
-            Ok(TransactionOutcome::Moved { table, .. }) => {
+            TransactionOutcome::Moved { table, .. } => {
                 contended.insert(table);
-                discard(context, &rebased).await;
             }
-            Ok(TransactionOutcome::RolledBack(reason)) => {
-                discard(context, &rebased).await;
-                return Err(rolled_back(reason));
-            }
-            Ok(other) => return Err(unexpected(&other)),
-            Err(error) => {
-                if error.kind() != ErrorKind::OutcomeUnknown {
-                    discard(context, &rebased).await;
-                }
-                return Err(error);
-            }
+            TransactionOutcome::RolledBack(reason) => return Err(rolled_back(reason)),
+            other => return Err(unexpected(&other)),
         }
     }
     let error = Error::conflict("the tables of the transaction change too often")

@@ -19,8 +19,8 @@ use crate::overlay::Overlay;
 use crate::result::CommandResult;
 use crate::view::{ReadView, WriteBatch};
 use crate::{
-    catalog, jobs, ledger, level, members, sealing, streams, tasks as scheduled_tasks, transactions,
-    worker_groups,
+    catalog, jobs, ledger, level, members, sealing, statements, streams, tasks as scheduled_tasks,
+    transactions, worker_groups,
 };
 
 /// What a command did.
@@ -52,11 +52,14 @@ pub fn apply(view: &dyn ReadView, index: u64, envelope: &Envelope) -> Result<App
         }
         Err(Stop::Failed(error)) => return Err(error),
     };
+    if let Command::Statement(command) = &envelope.command {
+        statements::record(&mut writes, command, &result)?;
+    }
     dedup::remember(&mut writes, index, envelope, &result)?;
     Ok(Applied { batch: writes.overlay.into_batch(), result, events: writes.events })
 }
 
-fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<CommandResult> {
+pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<CommandResult> {
     use catalog::{objects, tables};
     match command {
         Command::Noop => Ok(CommandResult::Done),
@@ -136,6 +139,7 @@ fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<CommandResult> {
         Command::Member(command) => members::run(writes, command),
         Command::Account(command) => accounts::run(writes, command),
         Command::Sealing(command) => sealing::run(writes, command),
+        Command::Statement(command) => statements::run(writes, command),
         Command::Owned { owner, command } => {
             writes.owner = Some(owner.clone());
             run(writes, command)

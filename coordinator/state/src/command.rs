@@ -46,6 +46,7 @@ use crate::jobs::{FileReport, JobSpec, PurgeOutcome, SkippedFiles, SliceFile, Sl
 use crate::ledger::LedgerChange;
 use crate::members::MemberCommand;
 use crate::sealing::SealingCommand;
+use crate::statements::StatementCommand;
 use crate::streams::StreamCommand;
 use crate::tasks::TaskCommand;
 use crate::transactions::TransactionCommand;
@@ -448,6 +449,8 @@ pub enum Command {
     Account(AccountCommand),
     /// The keys that secrets are sealed with.
     Sealing(SealingCommand),
+    /// Statements that are not jobs, and their results.
+    Statement(StatementCommand),
     /// A command that creates something, in a cluster that has users.
     Owned {
         /// Whose that is.
@@ -519,6 +522,7 @@ impl Command {
             Self::Member(command) => command.name(),
             Self::Account(command) => command.name(),
             Self::Sealing(command) => command.name(),
+            Self::Statement(command) => command.name(),
             Self::Owned { owner: _, command } => command.name(),
             Self::NoteWorkerGroup { .. } => "note_worker_group",
             Self::ForgetWorkerGroup { .. } => "forget_worker_group",

@@ -5,7 +5,8 @@
 //! results of the last [`WINDOW`] numbers are kept. A number below the window can no longer be
 //! judged: it is refused as *outcome unknown*, and the proposer asks the state. Of many proposers
 //! the one that was quiet longest is forgotten; natural keys in the commands (job ids, attempts,
-//! expected locations) keep even its late retries harmless.
+//! expected locations) keep even its late retries harmless. Statements that clients retry have their
+//! results in [`crate::statements`].
 
 use serde::{Deserialize, Serialize};
 use stevedore_common::{Error, Result};

@@ -136,6 +136,18 @@ pub(crate) fn proposal_result(proposer: &str, sequence: u64) -> Key {
     proposal_results(proposer).u64(sequence)
 }
 
+// Results of statements.
+pub(crate) fn statement_result(id: Uuid, user: &str) -> Key {
+    Key::new(b"Ps").uuid(id).text(user)
+}
+/// The same by the time at which they were recorded.
+pub(crate) fn statements_by_time() -> Key {
+    Key::new(b"Pt")
+}
+pub(crate) fn statement_by_time(recorded_on_ms: i64, id: Uuid, user: &str) -> Key {
+    statements_by_time().u64(recorded_on_ms.max(0).unsigned_abs()).uuid(id).text(user)
+}
+
 // Catalog.
 pub(crate) fn databases() -> Key {
     Key::new(b"Cd")

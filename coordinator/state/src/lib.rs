@@ -26,6 +26,7 @@ pub mod overlay;
 pub mod restore;
 pub mod result;
 pub mod sealing;
+pub mod statements;
 pub mod streams;
 pub mod tasks;
 pub mod transactions;

@@ -5,6 +5,7 @@ use stevedore_common::ids::{
     Attempt, FileIndex, JobId, SliceIndex, StageId, TableId, TaskRun, TransactionId,
 };
 use stevedore_common::{Error, Result};
+use uuid::Uuid;
 
 use crate::jobs::{JobColumns, JobPhase};
 
@@ -100,6 +101,15 @@ pub enum CommandResult {
     Progress {
         /// Nothing is left.
         done: bool,
+    },
+    /// The statement has run before, with this result. Nothing changed now.
+    Repeated(Box<CommandResult>),
+    /// A part of a value that a statement saved for its retries.
+    Saved {
+        /// Opaque to the state.
+        text: String,
+        /// The id under which the next part is recorded.
+        next: Option<Uuid>,
     },
 }
 

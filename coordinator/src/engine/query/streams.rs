@@ -18,6 +18,7 @@ use crate::engine::core::Engine;
 use crate::engine::history::snapshots::pinned_metadata;
 use crate::engine::history::streams::{read_up_to, unreadable};
 use crate::engine::session::handle::StatementHandle;
+use crate::engine::statement_results;
 use crate::planner::plan::{RelationPlan, RelationTarget};
 
 /// What pins the range of a stream, beside the metadata of its table.
@@ -108,9 +109,10 @@ impl Engine {
         batches: BoxStream<'static, Result<RecordBatch>>,
     ) -> BoxStream<'static, Result<RecordBatch>> {
         let replica = self.replica.clone();
-        let proposer = Self::proposer_of(handle);
+        let statement = statement_results::key_of(handle);
         let command = consumption(handle, moves);
-        let moved = async move { replica.propose_as(proposer, 1, command).await };
+        let moved =
+            async move { statement_results::submit(&replica, statement, 1, command).await.into_result() };
         // A query that failed consumes nothing: its error is the end.
         futures::stream::try_unfold((batches, moved), |(mut batches, moved)| async move {
             match batches.try_next().await? {

@@ -199,6 +199,12 @@ impl StatementHandle {
     }
 }
 
+/// The age of an id that contains the time of its creation, in milliseconds. Ids derived from keys contain none.
+pub(crate) fn age_ms(id: Uuid, now_ms: i64) -> Option<i64> {
+    let (seconds, _) = id.get_timestamp()?.to_unix();
+    Some(now_ms - i64::try_from(seconds.saturating_mul(1_000)).ok()?)
+}
+
 /// What a statement is to a client that has not run it yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StatementKind {

@@ -14,6 +14,7 @@ use crate::committer::{Committer, Prepared, check_column_name, options};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::view_of_name;
 use crate::engine::session::handle::StatementHandle;
+use crate::proposal::Proposal;
 use crate::table_turns;
 
 /// How often a change is rebased before the statement gives up.
@@ -90,19 +91,14 @@ impl Engine {
                 contents: prepared.contents(),
                 new_field_ids: adds_columns.then_some(FieldIds { after, last: prepared.last_column_id }),
             });
-            // Each rebase is a command of its own; the same one again is deduplicated.
-            let answer = self.replica.propose_as(Self::proposer_of(handle), attempt.into(), command).await;
-            match self.committer.answered(&prepared, answer).await? {
-                CommandResult::TableCommit(TableCommitOutcome::Committed { .. }) => {
-                    self.committer.note_unused(self.replica.now_ms(), 0, prepared.outdated);
-                    return Ok(Execution::nothing());
-                }
-                CommandResult::TableCommit(TableCommitOutcome::Moved { .. }) => {
-                    self.committer.discard(&prepared).await;
-                }
-                other => {
-                    return Err(Error::internal(format!("unexpected answer to a table change: {other:?}")));
-                }
+            let proposal = self.submit_command(handle, attempt.into(), command).await;
+            let is_applied = matches!(proposal, Proposal::Applied(_));
+            let result = self.committer.resolve([&prepared], proposal).await?;
+            if is_applied {
+                self.committer.note_unused(self.replica.now_ms(), 0, prepared.outdated);
+            }
+            if !matches!(result, CommandResult::TableCommit(TableCommitOutcome::Moved { .. })) {
+                return Ok(Execution::nothing());
             }
         }
         Err(Error::conflict(format!("table '{}' changes too often, the statement gave up", table.name))

@@ -6,12 +6,11 @@ use iceberg::spec::Transform;
 use stevedore_common::ids::JobId;
 use stevedore_common::schema::{Column, TableSchema};
 use stevedore_common::types::SqlType;
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{CreateTable, PartitionTransform};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
-use stevedore_state::result::CommandResult;
 use uuid::Uuid;
 
 use crate::committer::{self, Created, check_column_name, options};
@@ -24,6 +23,7 @@ use crate::engine::query::query_plan;
 use crate::engine::query::streams::consumed;
 use crate::engine::session::handle::StatementHandle;
 use crate::planner::plan::{JobPlan, NewTablePlan};
+use crate::proposal::Proposal;
 
 fn transform_of(transform: PartitionTransform) -> Transform {
     match transform {
@@ -108,18 +108,11 @@ impl Engine {
             or_replace,
             contents: TableContents::default(),
         });
-        match self.propose_once(handle, command).await {
-            Ok(CommandResult::Table { created: false, .. }) => {
-                let _ = self.committer.file_io().delete(&created.metadata_location).await;
-            }
-            Ok(_) => {}
-            Err(error) => {
-                if error.kind() != ErrorKind::OutcomeUnknown {
-                    let _ = self.committer.file_io().delete(&created.metadata_location).await;
-                }
-                return Err(error);
-            }
+        let proposal = self.submit_command(handle, 1, command).await;
+        if let Proposal::NotApplied(_) = proposal {
+            self.committer.discard_files(&[created.metadata_location]).await;
         }
+        proposal.into_result()?;
         Ok(Execution::nothing())
     }
 

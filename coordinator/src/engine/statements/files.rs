@@ -1,24 +1,22 @@
-//! REMOVE and PRESIGN, and the links that PRESIGN makes where a store signs no URLs.
+//! PRESIGN, and the links that PRESIGN makes where a store signs no URLs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 use stevedore_common::clock::UnixMillis;
 use stevedore_common::secret::{Sealed, Secret};
 use stevedore_common::storage::Presigned;
 use stevedore_common::{Error, ErrorKind, Result};
-use stevedore_sql::ast::{ListFiles, PresignFile};
+use stevedore_sql::ast::PresignFile;
 use stevedore_state::accounts;
 
 use crate::audit::Entry;
-use crate::engine::columns::answers::{PRESIGNED, REMOVED};
+use crate::engine::columns::answers::PRESIGNED;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
 use crate::stores::{ResolvedSource, SourcePlan};
 
 /// What links are sealed for.
@@ -37,20 +35,6 @@ struct FileLink {
 }
 
 impl Engine {
-    pub(crate) async fn remove_files(&self, handle: &StatementHandle, list: &ListFiles) -> Result<Execution> {
-        let view = self.replica.read().await?;
-        let (plan, _) = self.stores.plan(&*view, &handle.user, &list.location, None, list.pattern.clone())?;
-        let source = self.stores.resolve(&*view, &plan)?;
-        let mut files = source.list()?;
-        let mut removed = Vec::new();
-        while let Some(file) = files.next().await {
-            let file = file?;
-            source.store.delete(&file.path).await?;
-            removed.push(vec![Value::from(source.name_of(&file.path))]);
-        }
-        Ok(Execution::rows(REMOVED, &removed)?.with_affected(removed.len() as i64))
-    }
-
     /// The URL is signed here; whoever has it reaches the file without signing in.
     pub(crate) async fn presign(&self, handle: &StatementHandle, presign: &PresignFile) -> Result<Execution> {
         let view = self.replica.read().await?;

@@ -7,7 +7,6 @@ use stevedore_common::{ErrorKind, Result};
 use stevedore_sql::ast::{ObjectRef, OptimizeWhat};
 use stevedore_state::catalog::Table;
 
-use crate::committer::sweep;
 use crate::context::Context;
 use crate::engine::columns::answers::OPTIMIZE_TABLE;
 use crate::engine::core::{Engine, Execution};
@@ -21,8 +20,17 @@ const TOGETHER: &str = "write files together";
 /// So often a compaction gives way to statements that change rows.
 const MOST_TRIES: u32 = 5;
 
-fn done(action: &str, count: u64, bytes: Option<u64>) -> Vec<Value> {
-    vec![action.into(), count.into(), bytes.into()]
+/// A row of the result: the action, a count, and bytes.
+type Done = (String, u64, Option<u64>);
+
+fn done(action: &str, count: u64, bytes: Option<u64>) -> Done {
+    (action.to_owned(), count, bytes)
+}
+
+fn result_of(done: Vec<Done>) -> Result<Execution> {
+    let row =
+        |(action, count, bytes): Done| -> Vec<Value> { vec![action.into(), count.into(), bytes.into()] };
+    Execution::rows(OPTIMIZE_TABLE, &done.into_iter().map(row).collect::<Vec<_>>())
 }
 
 impl Engine {
@@ -45,7 +53,13 @@ impl Engine {
             let table = self.require_table(&*self.replica.read().await?, handle, table)?;
             rows.extend(purge(&context, &table, dry_run).await?);
         }
-        Execution::rows(OPTIMIZE_TABLE, &rows)
+        self.save(handle, &rows).await?;
+        result_of(rows)
+    }
+
+    /// The rows of an OPTIMIZE TABLE that has run.
+    pub(crate) async fn repeated_optimize(&self, handle: &StatementHandle) -> Result<Option<Execution>> {
+        self.saved(handle).await?.map(result_of).transpose()
     }
 
     async fn compact(
@@ -55,7 +69,7 @@ impl Engine {
         table: &ObjectRef,
         name: &str,
         dry_run: bool,
-    ) -> Result<Vec<Value>> {
+    ) -> Result<Done> {
         let (mut files, mut bytes) = (0, 0);
         let mut tries = 0;
         let mut left = None;
@@ -93,23 +107,19 @@ impl Engine {
 }
 
 /// Old snapshots, and files that no version of the table names.
-async fn purge(context: &Context, table: &Table, dry_run: bool) -> Result<[Vec<Value>; 2]> {
+async fn purge(context: &Context, table: &Table, dry_run: bool) -> Result<[Done; 2]> {
     let moment = history::moment(context).await?;
     let expired = history::expired(context, table, moment).await?;
     let mut deleted = 0;
     if !expired.is_empty() && !dry_run {
         let left = history::expire(context, table, &expired).await?;
-        let left = [left.metadata, left.data].concat();
-        deleted = left.len() as u64;
-        // A query that looks back may still read them; they go after it.
-        context.committer.note_unused(context.replica.now_ms(), 0, left);
+        deleted = left.metadata.len() + left.data.len();
+        history::delete_later(context, left);
     }
     let orphans = history::orphans(context, table).await?;
+    deleted += orphans.len();
     if !dry_run {
-        sweep::delete_files(context.stores.warehouse().store(), &orphans).await?;
+        history::delete_orphans(context, table, &orphans).await?;
     }
-    Ok([
-        done("expire snapshots", expired.len() as u64, None),
-        done("delete files", deleted + orphans.len() as u64, None),
-    ])
+    Ok([done("expire snapshots", expired.len() as u64, None), done("delete files", deleted as u64, None)])
 }

@@ -281,13 +281,12 @@ impl Engine {
         handle: &StatementHandle,
         command: impl Fn(&dyn ReadView) -> Result<Option<TaskCommand>>,
     ) -> Result<Execution> {
-        let proposer = Self::proposer_of(handle);
         let mut sequence = 1;
         loop {
             let view = self.replica.read().await?;
             let Some(command) = command(&*view)? else { return Ok(Execution::nothing()) };
             drop(view);
-            match self.replica.propose_as(proposer.clone(), sequence, Command::Task(command)).await {
+            match self.submit_command(handle, sequence, Command::Task(command)).await.into_result() {
                 Err(error) if error.is_lost_race() && sequence < TRIES => sequence += 1,
                 result => return result.map(|_| Execution::nothing()),
             }

@@ -17,6 +17,20 @@ use crate::sign_in::access_tokens;
 /// How long a token is taken whose statement does not say it.
 const USUAL_LIFE: Duration = Duration::from_secs(90 * 24 * 3_600);
 
+fn already_shown(create: &CreateToken) -> Error {
+    Error::conflict(format!("token '{}' was made, and shown to an earlier call", create.name))
+        .about(&create.name)
+        .hint("if nobody has it, make another one: CREATE OR REPLACE TOKEN")
+}
+
+/// What a retry of CREATE TOKEN returns. The secret is not stored, so it cannot be returned again.
+pub(crate) fn repeated_token(create: &CreateToken, first: &CommandResult) -> Result<Execution> {
+    match first {
+        CommandResult::Created { created: true, .. } => Err(already_shown(create)),
+        _ => Execution::rows(NEW_TOKEN, &[]),
+    }
+}
+
 impl Engine {
     /// Whose token a statement means.
     async fn token_user(&self, handle: &StatementHandle, named: Option<String>) -> Result<String> {
@@ -50,11 +64,7 @@ impl Engine {
         };
         // A statement that is run twice makes one token, which has the first run's secret.
         let made = accounts::access_token(&*self.replica.read().await?, id)?;
-        let made = made.filter(|made| made.hash == hash).ok_or_else(|| {
-            Error::conflict(format!("token '{}' was made, and shown to an earlier call", create.name))
-                .about(&create.name)
-                .hint("if nobody has it, make another one: CREATE OR REPLACE TOKEN")
-        })?;
+        let made = made.filter(|made| made.hash == hash).ok_or_else(|| already_shown(create))?;
         let text = access_tokens::text_of(id, &secret);
         let row = vec![
             made.name.into(),

@@ -7,7 +7,6 @@ use stevedore_common::worker_group::WorkerGroup;
 use stevedore_common::{Error, Result};
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::command::Command;
-use stevedore_state::result::CommandResult;
 use stevedore_state::worker_groups::require_worker_group;
 
 use crate::engine::core::{Engine, Execution};
@@ -41,11 +40,9 @@ impl Engine {
             .about(name)
             .hint("stop its workers, or start them in another group; then nothing is left to drop"));
         }
-        let missing = require_worker_group(&*self.replica.read().await?, &group).err();
-        let command = Command::ForgetWorkerGroup { group, unseen_since_ms: UnixMillis::MAX };
-        match (self.propose_once(handle, command).await?, missing) {
-            (CommandResult::Dropped { existed: false }, Some(missing)) if !if_exists => Err(missing),
-            _ => Ok(Execution::nothing()),
+        if !if_exists {
+            require_worker_group(&*self.replica.read().await?, &group)?;
         }
+        self.command(handle, Command::ForgetWorkerGroup { group, unseen_since_ms: UnixMillis::MAX }).await
     }
 }

@@ -15,6 +15,7 @@ use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
 use crate::jobs::{FileReport, JobKind, JobSpec, PurgeOutcome, SkipReason, SliceTotals};
 use crate::members::{Description, MemberCommand};
 use crate::sealing::SealingCommand;
+use crate::statements::{self, StatementCommand};
 use crate::streams::{NewStream, StreamCommand};
 use crate::tasks::{Schedule, TaskCommand, TaskDefinition, Tick};
 use crate::transactions::{JobPreparation, TransactionCommand};
@@ -132,6 +133,11 @@ impl Command {
             Self::Member(command) => of_member_command(command),
             Self::Account(command) => of_account_command(command),
             Self::Sealing(command) => of_sealing_command(command),
+            Self::Statement(command) => match command {
+                StatementCommand::Run { statement: _, command } => command.level().max(statements::LEVEL),
+                StatementCommand::Record { statement: _, result: _ }
+                | StatementCommand::Trim { before_ms: _, limit: _ } => statements::LEVEL,
+            },
             Self::Owned { owner: _, command } => command.level().max(NEW_IN_1),
             Self::NoteWorkerGroup { group: _ } | Self::ForgetWorkerGroup { group: _, unseen_since_ms: _ } => {
                 0

@@ -17,7 +17,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{TaskId, TaskRun};
+use stevedore_common::ids::{TaskId, TaskRun, derived_id};
 use stevedore_common::secret::Sealed;
 use stevedore_common::worker_group::WorkerGroup;
 use stevedore_common::{Error, Result};
@@ -193,6 +193,11 @@ pub struct Run {
     pub error: Option<Error>,
     /// Why it was skipped.
     pub remark: Option<String>,
+}
+
+/// The id of a statement of a run, and of its job: the same on every leader.
+pub fn statement_id(run: Uuid, step: usize) -> Uuid {
+    derived_id(run, &u64::try_from(step).unwrap_or(u64::MAX).to_be_bytes())
 }
 
 /// Runs of one graph that have not ended.

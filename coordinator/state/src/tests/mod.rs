@@ -11,6 +11,7 @@
 //! - `levels`: members of different versions.
 //! - `upkeep`: retried proposals, settling, sweeping and trimming.
 //! - `upkeep_of_tables`: compactions that give way.
+//! - `statements`: retried statements that are not jobs.
 //! - `streams`: offsets that move with the commit of their reader.
 //! - `tasks`: ticks that are taken once, graphs, failures.
 //! - `transactions`: several jobs in one commit, snapshots, conflicts, what ends a transaction.
@@ -34,6 +35,7 @@ mod members;
 mod properties;
 mod restore;
 mod sealing;
+mod statements;
 mod streams;
 mod tasks;
 mod transaction_properties;

@@ -1,0 +1,130 @@
+//! Proposes the commands of statements that are not jobs, and saves values for their retries.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use stevedore_common::ids::derived_id;
+use stevedore_common::{Error, Result};
+use stevedore_state::accounts::Principal;
+use stevedore_state::command::Command;
+use stevedore_state::result::CommandResult;
+use stevedore_state::statements::{self, StatementCommand, StatementKey};
+use uuid::Uuid;
+
+use super::core::{Engine, Execution};
+use super::session::handle::StatementHandle;
+use crate::proposal::Proposal;
+use crate::replica::Replica;
+
+/// Escaping can double a part, and its command must stay under the size limit.
+const PART_BYTES: usize = 24 * 1024;
+
+pub(super) fn key_of(handle: &StatementHandle) -> StatementKey {
+    let user = if handle.who.principal == Principal::Nobody { String::new() } else { handle.user.clone() };
+    StatementKey { id: handle.id, user }
+}
+
+fn key_of_saved(handle: &StatementHandle) -> StatementKey {
+    StatementKey { id: derived_id(handle.id, b"saved value"), ..key_of(handle) }
+}
+
+/// Proposes a statement's command. If the statement has run before, the outcome has its first result instead. `attempt`
+/// counts from 1 the commands that a statement proposes after lost races.
+pub(super) async fn submit(
+    replica: &Replica,
+    statement: StatementKey,
+    attempt: u64,
+    command: Command,
+) -> Proposal {
+    match replica.level() {
+        Ok(level) if level >= statements::LEVEL => {
+            let run = StatementCommand::Run { statement, command: Box::new(command) };
+            replica.submit(Command::Statement(run)).await
+        }
+        Ok(_) => replica.submit_as(statement.proposer(), attempt, command).await,
+        Err(error) => Proposal::NotApplied(Err(error)),
+    }
+}
+
+impl Engine {
+    /// [`submit`] with the owner of the objects that the command creates.
+    pub(super) async fn submit_command(
+        &self,
+        handle: &StatementHandle,
+        attempt: u64,
+        command: Command,
+    ) -> Proposal {
+        let command = match &handle.asked_by {
+            Some(asked) if command.creates_an_object() => {
+                Command::Owned { owner: asked.owner.clone(), command: Box::new(command) }
+            }
+            _ => command,
+        };
+        match self.replica.require_level(command.level(), "an option of the statement") {
+            Ok(()) => submit(&self.replica, key_of(handle), attempt, command).await,
+            Err(error) => Proposal::NotApplied(Err(error)),
+        }
+    }
+
+    /// Proposes the statement's own command: once, however often the handle is run.
+    pub(super) async fn propose_once(
+        &self,
+        handle: &StatementHandle,
+        command: Command,
+    ) -> Result<CommandResult> {
+        self.submit_command(handle, 1, command).await.into_result()
+    }
+
+    /// Runs a statement that is one command and returns no rows.
+    pub(super) async fn command(&self, handle: &StatementHandle, command: Command) -> Result<Execution> {
+        self.propose_once(handle, command).await?;
+        Ok(Execution::nothing())
+    }
+
+    /// Records a result unless there is one. Below the feature level that has results, nothing is recorded.
+    pub(super) async fn record(&self, statement: StatementKey, result: CommandResult) -> Result<()> {
+        if self.replica.level()? < statements::LEVEL {
+            return Ok(());
+        }
+        let record = StatementCommand::Record { statement, result: Box::new(result.clone()) };
+        match self.replica.propose(Command::Statement(record)).await {
+            Err(error) if result != CommandResult::Refused(error.clone()) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Saves a value of any size for the retries of a statement. The first value that is saved wins.
+    pub(super) async fn save(&self, handle: &StatementHandle, value: &(impl Serialize + Sync)) -> Result<()> {
+        let json = serde_json::to_string(value)
+            .map_err(|e| Error::internal(format!("a statement's result cannot be encoded: {e}")))?;
+        // The first part is recorded last, so a value that can be found is complete.
+        let (mut rest, mut next) = (json.as_str(), None);
+        while !rest.is_empty() {
+            let start = rest.ceil_char_boundary(rest.len().saturating_sub(PART_BYTES));
+            let (before, part) = rest.split_at(start);
+            let mut key = key_of_saved(handle);
+            if !before.is_empty() {
+                key.id = Uuid::new_v4();
+            }
+            let part = CommandResult::Saved { text: part.to_owned(), next: next.replace(key.id) };
+            self.record(key, part).await?;
+            rest = before;
+        }
+        Ok(())
+    }
+
+    /// The value that a run of this statement has saved.
+    pub(super) async fn saved<T: DeserializeOwned>(&self, handle: &StatementHandle) -> Result<Option<T>> {
+        let view = self.replica.read().await?;
+        let (mut key, mut json) = (key_of_saved(handle), String::new());
+        while let Some(CommandResult::Saved { text, next }) = statements::result(&*view, &key)? {
+            json.push_str(&text);
+            let Some(next) = next else {
+                return serde_json::from_str(&json)
+                    .map(Some)
+                    .map_err(|e| Error::internal(format!("a statement's result cannot be read: {e}")));
+            };
+            key.id = next;
+        }
+        Ok(None)
+    }
+}
