@@ -6,8 +6,10 @@ use stevedore_raft::Status;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::supervisor::propagate_panic;
+
 /// Calls `lead` whenever the node begins to lead with all that was committed before, and cancels its token when
-/// the term or the process ends; `lead` then has to end.
+/// the term or the process ends; `lead` then has to end. If `lead` panics, so does this function.
 pub async fn while_leading<F>(
     mut status: watch::Receiver<Status>,
     shutdown: CancellationToken,
@@ -19,19 +21,17 @@ pub async fn while_leading<F>(
         let leads = status.borrow_and_update().leads_with_current_state;
         if leads {
             let term = CancellationToken::new();
+            // Also ends the term if this future is dropped or panics.
+            let _ends_term = term.clone().drop_guard();
             let leading = tokio::spawn(lead(term.clone()));
-            loop {
+            let watching = async {
                 tokio::select! {
-                    () = shutdown.cancelled() => break,
-                    changed = status.changed() => {
-                        if changed.is_err() || !status.borrow_and_update().leads_with_current_state {
-                            break;
-                        }
-                    }
+                    () = shutdown.cancelled() => {}
+                    _ = status.wait_for(|status| !status.leads_with_current_state) => {}
                 }
-            }
-            term.cancel();
-            let _ = leading.await;
+                term.cancel();
+            };
+            tokio::join!(watching, async { propagate_panic(leading.await) });
         }
         tokio::select! {
             () = shutdown.cancelled() => return,

@@ -1,7 +1,7 @@
 //! Lets fault tests stop a coordinator at a step that makes no request they could hold.
 //!
 //! If `STEVEDORE_TEST_PAUSE_DIR` names a directory, work waits at a pause point while a file with the point's name exists
-//! there. Without the variable, a pause point does nothing.
+//! there, and panics if that file contains `panic`. Without the variable, a pause point does nothing.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -14,7 +14,8 @@ static DIRECTORY: LazyLock<Option<PathBuf>> =
 
 pub(crate) async fn pause_point(name: &str) {
     let Some(directory) = &*DIRECTORY else { return };
-    while tokio::fs::try_exists(directory.join(name)).await.unwrap_or(false) {
+    while let Ok(content) = tokio::fs::read(directory.join(name)).await {
+        assert!(content != b"panic", "a test requested a panic at '{name}'");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

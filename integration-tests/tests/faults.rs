@@ -6,6 +6,8 @@
 //!
 //! The fast tier kills the leader once in each phase of a job, and a worker once. The others are slow tests.
 
+mod panics;
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -42,6 +44,16 @@ async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     let running = client.query(sql);
     let batches = timeout(PATIENCE, running).await.expect("the statement ends");
     show::rows(&batches.unwrap_or_else(|error| panic!("{error}\n{sql}")))
+}
+
+/// One coordinator and one worker, and the directory that controls the coordinator's pause points.
+pub(crate) async fn start_pausable() -> (Cluster, tempfile::TempDir) {
+    let pauses = tempfile::tempdir().unwrap();
+    let environment = vec![("STEVEDORE_TEST_PAUSE_DIR", pauses.path().display().to_string())];
+    let config = ClusterConfig { coordinators: 1, workers: 1, environment, ..ClusterConfig::default() };
+    let cluster = Cluster::start(config).await;
+    cluster.raised().await;
+    (cluster, pauses)
 }
 
 /// A cluster, files to load in a bucket, and a table for them.

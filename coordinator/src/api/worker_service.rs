@@ -151,11 +151,11 @@ impl WorkerSessions {
                 // slice stay in order though each is handled by a task of its own.
                 worker_message::Message::Report(chunk) => {
                     let (service, outbox) = (self.clone(), outbox.clone());
-                    tokio::spawn(async move { service.report(chunk, outbox).await });
+                    self.driver.spawn(async move { service.report(chunk, outbox).await });
                 }
                 worker_message::Message::Failed(failed) => {
                     let service = self.clone();
-                    tokio::spawn(async move { service.failed(failed).await });
+                    self.driver.spawn(async move { service.failed(failed).await });
                 }
             }
         }
@@ -404,7 +404,7 @@ impl WorkerService for WorkerSessions {
             for attempt in lost {
                 tracing::info!(%attempt, worker = %info.id, "a restarted worker lost a slice");
             }
-            tokio::spawn(self.clone().serve(info, session, outbox, inbox));
+            self.driver.spawn(self.clone().serve(info, session, outbox, inbox));
             self.driver.wake();
         }
         Ok(Response::new(ReceiverStream::new(stream).map(Ok).boxed()))

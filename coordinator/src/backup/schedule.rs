@@ -12,6 +12,7 @@ use super::file::read_header;
 use super::folder::{Backup, outdated};
 use crate::config::BackupSchedule;
 use crate::leadership::while_leading;
+use crate::pause_point::pause_point;
 
 /// How often it is looked whether one is due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -39,6 +40,7 @@ async fn lead(backups: &Backups, schedule: BackupSchedule) {
     let mut due_ms = 0;
     let mut keys = backups.keys.needed();
     loop {
+        pause_point("backups").await;
         tokio::time::sleep(LOOK_EVERY).await;
         let now_ms = backups.replica.now_ms();
         let needed = backups.keys.needed();

@@ -5,9 +5,10 @@
 //! can take up any more, since rows were changed meanwhile, is deleted if no version ever had it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt};
 use iceberg::spec::{ManifestContentType, ManifestFile, PartitionSpec, TableMetadata};
 use parking_lot::Mutex;
 use stevedore_common::{Error, Result, data_file_json};
@@ -123,7 +124,9 @@ impl Committer {
         merges.insert(table, Merge::Running);
         let (committer, metadata) = (self.clone(), metadata.clone());
         tokio::spawn(async move {
-            let merged = committer.merge(&metadata, due).await;
+            // After a panic, too, the next commit must be able to start a merge.
+            let merged = AssertUnwindSafe(committer.merge(&metadata, due)).catch_unwind().await;
+            let merged = merged.unwrap_or_else(|_| Err(Error::internal("the merge panicked")));
             let mut merges = committer.merges.0.lock();
             match merged {
                 Ok(done) => drop(merges.insert(table, Merge::Done(done))),

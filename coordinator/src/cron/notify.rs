@@ -21,6 +21,7 @@ use url::Url;
 
 use crate::engine::Engine;
 use crate::stores::Stores;
+use crate::supervisor::propagate_panic;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_AHEAD: usize = 256;
@@ -60,8 +61,8 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
         drop(view);
         tokio::select! {
             () = tokio::time::sleep(LOOK_EVERY) => {}
-            Some(ended) = tries.join_next() => match ended {
-                Ok((run, Outcome::Done)) => {
+            Some(ended) = tries.join_next() => match propagate_panic(ended) {
+                Some((run, Outcome::Done)) => {
                     failed.remove(&run);
                     let command = Command::Task(TaskCommand::EndNotification { run });
                     if let Err(error) = engine.replica().propose(command).await {
@@ -69,7 +70,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
                     }
                     under_way.remove(&run);
                 }
-                Ok((run, Outcome::Failed(error))) => {
+                Some((run, Outcome::Failed(error))) => {
                     let (count, at) = failed.entry(run).or_insert((0, Instant::now()));
                     *count += 1;
                     let pause = Duration::from_secs(1 << (*count).min(9)).min(LONGEST_PAUSE);
@@ -77,12 +78,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
                     tracing::warn!(%run, %error, tries = *count, "a webhook did not take a notification");
                     under_way.remove(&run);
                 }
-                Err(error) => {
-                    tracing::error!(%error, "a delivery ended unexpectedly");
-                    tries.abort_all();
-                    while tries.join_next().await.is_some() {}
-                    under_way.clear();
-                }
+                None => {}
             },
         }
     }

@@ -26,8 +26,10 @@ use super::{notify, run};
 use crate::config::DAY_MS;
 use crate::engine::Engine;
 use crate::leadership::while_leading;
+use crate::pause_point::pause_point;
 use crate::schedule::Ticks;
 use crate::stores::Stores;
+use crate::supervisor::propagate_panic;
 
 /// The state is looked at this often, whatever events and schedules say.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -109,18 +111,12 @@ impl CronDriver {
             tokio::select! {
                 () = term.cancelled() => break,
                 () = tokio::time::sleep(wait) => {}
-                Some(ended) = runs.join_next() => match ended {
-                    Ok(run) => {
-                        driven.remove(&run);
-                    }
-                    // A run's task panicked: its number is not known, so all that nobody carries out are looked at.
-                    Err(error) => {
-                        tracing::error!(%error, "a run ended unexpectedly, and is gone on with");
-                        runs.abort_all();
-                        while runs.join_next().await.is_some() {}
-                        driven.clear();
-                    }
+                Some(ended) = runs.join_next() => if let Some(run) = propagate_panic(ended) {
+                    driven.remove(&run);
                 },
+                Some(ended) = notifying.join_next() => {
+                    propagate_panic(ended);
+                }
                 () = next_change(&mut events) => {}
             }
         }
@@ -130,6 +126,7 @@ impl CronDriver {
 
     /// One look at the state: starts what is to be done, and says when to look again.
     async fn look(&self, runs: &mut JoinSet<TaskRun>, driven: &mut HashSet<TaskRun>) -> Result<Duration> {
+        pause_point("task-driver").await;
         let replica = self.engine.replica();
         let view = replica.local();
         self.start_runs(&*view, runs, driven)?;

@@ -5,9 +5,11 @@
 //! state alone. A step that fails for a moment is tried again; one that cannot succeed aborts its job.
 
 use std::collections::{HashMap, HashSet};
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use prost::Message as _;
 use stevedore_common::ids::{AttemptKey, JobId, SliceKey, WorkerId};
@@ -31,8 +33,10 @@ use super::waits::Waits;
 use crate::context::Context;
 use crate::leadership::while_leading;
 use crate::message_levels;
+use crate::pause_point::pause_point;
 use crate::planner::plan::JobPlan;
 use crate::planner::spec;
+use crate::supervisor::{Supervisor, propagate_panic};
 use crate::upkeep::Keeper;
 use crate::workers::Workers;
 
@@ -62,6 +66,7 @@ pub struct Driver {
     /// The feature levels that jobs were found to need of their workers.
     levels: Mutex<HashMap<JobId, u32>>,
     waits: Waits,
+    supervisor: Supervisor,
 }
 
 impl Driver {
@@ -76,6 +81,7 @@ impl Driver {
             plans: Mutex::default(),
             levels: Mutex::default(),
             waits: Waits::default(),
+            supervisor: Supervisor::default(),
         })
     }
 
@@ -84,16 +90,21 @@ impl Driver {
         self.wake.notify_one();
     }
 
+    /// Spawns work that jobs depend on: if it panics, so does [`Driver::run`].
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.supervisor.spawn(work);
+    }
+
     /// Runs until shutdown, leading whenever the node does.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
-        while_leading(self.context.replica.status(), shutdown, |term| {
+        let leading = while_leading(self.context.replica.status(), shutdown, |term| {
             let driver = self.clone();
             async move {
                 driver.clone().lead(term).await;
                 driver.workers.clear();
             }
-        })
-        .await;
+        });
+        self.supervisor.watch(leading).await;
     }
 
     async fn lead(self: Arc<Self>, term: CancellationToken) {
@@ -105,12 +116,13 @@ impl Driver {
         let mut driven: HashSet<JobId> = HashSet::new();
         let mut small: HashMap<JobId, bool> = HashMap::new();
         let housekeeping = Housekeeping::new(self.context.clone(), self.workers.clone());
-        let housekeeping = tokio::spawn(housekeeping.run(term.clone()));
-        let keeper = tokio::spawn(Keeper::new(self.context.clone()).run(term.clone()));
+        let housekeeping = self.supervisor.spawn(housekeeping.run(term.clone()));
+        let keeper = self.supervisor.spawn(Keeper::new(self.context.clone()).run(term.clone()));
         let mut next_look = Instant::now();
         let mut is_due = true;
         loop {
             if is_due && next_look <= Instant::now() {
+                pause_point("scheduler").await;
                 let began = Instant::now();
                 if let Err(error) = self.look(led_since, &mut jobs, &mut driven, &mut small) {
                     tracing::error!(%error, "the state could not be read");
@@ -125,11 +137,8 @@ impl Driver {
                 () = self.wake.notified() => {}
                 () = tokio::time::sleep_until(look_at.into()) => {}
                 Some(ended) = jobs.join_next() => {
-                    if let Ok(job) = ended {
+                    if let Some(job) = propagate_panic(ended) {
                         driven.remove(&job);
-                    } else {
-                        // A job's task panicked: its id is not known, so all idle ones are looked at again.
-                        driven.clear();
                     }
                 }
                 event = next_event(&mut events) => if let Some((job, phase)) = event && phase.is_ended() {
@@ -190,7 +199,7 @@ impl Driver {
                 driven.insert(id);
                 let driver = self.clone();
                 tasks.spawn(async move {
-                    driver.drive(id).await;
+                    driver.drive_or_abort(id).await;
                     id
                 });
             }
@@ -223,7 +232,7 @@ impl Driver {
             if self.leasing.lock().insert(assignment.slice) {
                 self.workers.promise(&assignment.worker, assignment.slice);
                 let driver = self.clone();
-                tokio::spawn(async move { driver.lease(assignment).await });
+                self.spawn(async move { driver.lease(assignment).await });
             }
         }
         Ok(())
@@ -261,7 +270,7 @@ impl Driver {
         }
         let driver = self.clone();
         let reason = reason.to_owned();
-        tokio::spawn(async move {
+        self.spawn(async move {
             driver.workers.ended(attempt);
             let command = Command::ReleaseSlice { attempt, reason, failure: false };
             if let Err(error) = driver.context.replica.propose(command).await {
@@ -273,6 +282,7 @@ impl Driver {
     }
 
     async fn lease(self: Arc<Self>, assignment: Assignment) {
+        pause_point("lease").await;
         let slice = assignment.slice;
         if let Err(error) = self.lease_slice(&assignment).await {
             tracing::warn!(%slice, worker = %assignment.worker, %error, "a slice was not leased");
@@ -371,6 +381,23 @@ impl Driver {
         spec::slice(&*view, self.context.spec_context(), attempt, &record, &plan).await
     }
 
+    /// Aborts a job whose step panics before the panic ends the process, so that the job does not end the next leader too.
+    async fn drive_or_abort(&self, id: JobId) {
+        if let Err(panic) = AssertUnwindSafe(self.drive(id)).catch_unwind().await {
+            let error = Error::internal("the leader panicked while it ran the job; its log has the details");
+            self.abort(id, error).await;
+            resume_unwind(panic);
+        }
+    }
+
+    async fn abort(&self, id: JobId, error: Error) {
+        tracing::warn!(job = %id, %error, "a job is aborted");
+        let end = Command::EndJob { job: id, end: JobEnding::Aborted(error) };
+        if let Err(error) = self.context.replica.propose(end).await {
+            tracing::warn!(job = %id, %error, "a job was not aborted yet");
+        }
+    }
+
     /// Takes a job through the phases in which the leader itself is at work.
     async fn drive(&self, id: JobId) {
         let mut tries = 0;
@@ -393,16 +420,12 @@ impl Driver {
                 tokio::time::sleep(Duration::from_millis(100 << tries.min(7))).await;
                 continue;
             }
-            tracing::warn!(job = %id, %error, "a job is aborted");
-            let end = Command::EndJob { job: id, end: JobEnding::Aborted(error) };
-            if let Err(error) = self.context.replica.propose(end).await {
-                tracing::warn!(job = %id, %error, "a job was not aborted yet");
-            }
-            return;
+            return self.abort(id, error).await;
         }
     }
 
     async fn drive_once(&self, id: JobId, is_last_try: bool) -> Result<()> {
+        pause_point("job-step").await;
         // No view of the state is held while a phase is carried out: it would keep in memory what is overwritten.
         let Some(job) = jobs::job(&*self.context.replica.local(), id)? else { return Ok(()) };
         match job.phase {

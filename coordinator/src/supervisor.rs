@@ -1,0 +1,42 @@
+//! Passes the panics of background tasks on to the task that owns them, and so up to `Coordinator::wait`, which ends the
+//! process. A leader that has lost a background task would otherwise look healthy and do nothing.
+
+use std::panic::{AssertUnwindSafe, resume_unwind};
+
+use futures::FutureExt;
+use tokio::task::{JoinError, JoinHandle};
+use tokio_util::sync::CancellationToken;
+
+/// The output of a task that has ended, or `None` if it was aborted. Its panic continues in the caller.
+pub(crate) fn propagate_panic<T>(joined: Result<T, JoinError>) -> Option<T> {
+    match joined.map_err(JoinError::try_into_panic) {
+        Ok(output) => Some(output),
+        Err(Ok(panic)) => resume_unwind(panic),
+        Err(Err(_aborted)) => None,
+    }
+}
+
+/// Watches tasks that nothing joins.
+#[derive(Default)]
+pub(crate) struct Supervisor {
+    panicked: CancellationToken,
+}
+
+impl Supervisor {
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        let panicked = self.panicked.clone();
+        tokio::spawn(AssertUnwindSafe(work).catch_unwind().map(move |ended| {
+            if ended.is_err() {
+                panicked.cancel();
+            }
+        }))
+    }
+
+    /// Runs `work` to its end, and panics as soon as a spawned task does.
+    pub(crate) async fn watch(&self, work: impl Future<Output = ()>) {
+        tokio::select! {
+            () = work => {}
+            () = self.panicked.cancelled() => resume_unwind(Box::new("a background task failed")),
+        }
+    }
+}
