@@ -1,14 +1,15 @@
 //! Tables that many clients write to, and that look after themselves meanwhile.
 
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::join_all;
 use stevedore::client::Client;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::oracle::Oracle;
-use stevedore_integration_tests::show;
+use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1::ListJobsRequest;
 use tokio::time::sleep;
 
@@ -174,5 +175,56 @@ async fn the_folder_of_a_table_leads_to_its_current_version() {
         );
         sleep(Duration::from_millis(100)).await;
     }
+    instance.stop().await;
+}
+
+/// The files in a folder whose names contain `part`.
+fn files_in(folder: &Path, part: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
+    entries
+        .filter(|entry| entry.file_name().to_string_lossy().contains(part))
+        .map(|entry| entry.path())
+        .collect()
+}
+
+/// Makes a file old enough for orphan file cleanup.
+fn backdate(file: &Path) {
+    let a_week_ago = SystemTime::now() - Duration::from_secs(7 * 24 * 3_600);
+    std::fs::File::open(file).unwrap().set_modified(a_week_ago).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn purge_keeps_replaced_data_files_for_other_engines() {
+    let instance = TestInstance::start().await;
+    let client = instance.client().await;
+    run(&client, "CREATE TABLE t (n INT) AUTO_OPTIMIZE = FALSE DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP = 1")
+        .await;
+    run(&client, "INSERT INTO t VALUES (1)").await;
+    let location = run(&client, "SELECT metadata_location FROM system.tables WHERE name = 't'").await;
+    let metadata = Path::new(location[0][0].trim_start_matches("file://")).parent().unwrap();
+    let data = metadata.with_file_name("data");
+    let replaced = files_in(&data, ".parquet").remove(0);
+    let manifest_list = files_in(metadata, "snap-").remove(0);
+    backdate(&replaced);
+    let orphan = data.join("orphan.parquet");
+    let purge_orphan = async || {
+        files::write(&orphan, "");
+        backdate(&orphan);
+        run(&client, "OPTIMIZE TABLE t PURGE").await;
+    };
+    purge_orphan().await;
+    assert!(!orphan.exists());
+
+    run(&client, "INSERT OVERWRITE t VALUES (2)").await;
+    wait::until("the first snapshot expires", || async {
+        sleep(Duration::from_millis(500)).await;
+        run(&client, "OPTIMIZE TABLE t PURGE").await[0][1] == "1"
+    })
+    .await;
+    // Right after an expiry, an unknown file may be one that another coordinator has scheduled for deletion.
+    purge_orphan().await;
+    wait::until("its manifest list is deleted", || async { !manifest_list.exists() }).await;
+    assert!(replaced.exists() && orphan.exists());
     instance.stop().await;
 }

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{ManifestFile, SnapshotRef, TableMetadata};
 use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
+use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
 
 use super::manifests::CONCURRENCY;
 use super::snapshot::next_version;
@@ -18,6 +18,14 @@ const HELD: usize = 10;
 /// Also where next to no history is kept: so many snapshots, and for so long.
 const LEAST_HELD: usize = 5_000;
 const LEAST_HELD_MS: i64 = 5 * 24 * 3_600_000;
+
+/// The table property with the time at which snapshots last expired, in milliseconds.
+const LAST_EXPIRY: &str = "stevedore.last-expiry-ms";
+
+/// When snapshots of the table last expired, on any coordinator.
+pub(crate) fn last_expiry_ms(metadata: &TableMetadata) -> Option<UnixMillis> {
+    metadata.properties().get(LAST_EXPIRY)?.parse().ok()
+}
 
 /// How much of a table's history is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +49,7 @@ pub struct Moment {
 
 impl Retention {
     /// The snapshots that go. `offsets` are those of the table's streams, each of which needs what came after it.
+    /// Snapshots that a tag or branch retains are not among them.
     pub fn expired(&self, metadata: &TableMetadata, moment: Moment, offsets: &[Option<i64>]) -> Vec<i64> {
         let read_from = offsets.iter().filter_map(|offset| sequence_of(metadata, *offset)).min();
         let mut expired = Vec::new();
@@ -57,7 +66,15 @@ impl Retention {
                 expired.push(snapshot.snapshot_id());
             }
         }
-        expired
+        self.unreferenced(metadata, moment.now_ms, expired)
+    }
+
+    /// Whether the table has more snapshots than it keeps, apart from those that refs retain.
+    pub(crate) fn has_excess(&self, metadata: &TableMetadata, now_ms: UnixMillis) -> bool {
+        let excess = newest_first(metadata).into_iter().skip(self.at_most);
+        !self
+            .unreferenced(metadata, now_ms, excess.map(|(_, snapshot, _)| snapshot.snapshot_id()).collect())
+            .is_empty()
     }
 
     fn held(&self) -> usize {
@@ -92,7 +109,19 @@ fn newest_first(metadata: &TableMetadata) -> Vec<(usize, &SnapshotRef, UnixMilli
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.sequence_number()));
     let replaced = std::iter::once(UnixMillis::MAX).chain(snapshots.iter().map(|next| next.timestamp_ms()));
     let replaced: Vec<UnixMillis> = replaced.take(snapshots.len()).collect();
-    snapshots.into_iter().zip(replaced).enumerate().map(|(place, (of, at))| (place, of, at)).collect()
+    // With branches, the next snapshot may belong to another one: a snapshot is current until its own child is committed.
+    let children =
+        snapshots.iter().rev().filter_map(|child| Some((child.parent_snapshot_id()?, child.timestamp_ms())));
+    let newest_child_ms: HashMap<i64, UnixMillis> = children.collect();
+    let with_children = |of: &SnapshotRef, at: UnixMillis| {
+        newest_child_ms.get(&of.snapshot_id()).map_or(at, |ms| at.max(*ms))
+    };
+    snapshots
+        .into_iter()
+        .zip(replaced)
+        .enumerate()
+        .map(|(place, (of, at))| (place, of, with_children(of, at)))
+        .collect()
 }
 
 /// Files that snapshots had which are gone, and no other one has.
@@ -115,6 +144,7 @@ impl Committer {
         let totals = self.totals(&metadata).await?;
         let mut properties = super::create::log_properties();
         properties.retain(|name, _| !metadata.properties().contains_key(name));
+        properties.insert(LAST_EXPIRY.to_owned(), SystemClock.now_ms().to_string());
         let build = || {
             next_version(&metadata, Some(metadata_location))?
                 .remove_snapshots(snapshots)
@@ -128,7 +158,7 @@ impl Committer {
     /// What some snapshots of a version had that the others have not.
     ///
     /// A file that left a table does not come back, so that a snapshot can share files only with those that stay next
-    /// to it. Where the history is not one line, all are compared.
+    /// to it. Where the history has branches or gaps, all are compared.
     ///
     /// # Errors
     /// Storage.
@@ -137,11 +167,7 @@ impl Committer {
         let mut line: Vec<&SnapshotRef> = metadata.snapshots().collect();
         line.sort_by_key(|snapshot| snapshot.sequence_number());
         let is_gone = |snapshot: &SnapshotRef| gone.contains(&snapshot.snapshot_id());
-        let is_line = line.windows(2).all(|pair| {
-            let parent = pair[1].parent_snapshot_id();
-            parent == Some(pair[0].snapshot_id())
-                || parent.is_none_or(|parent| metadata.snapshot_by_id(parent).is_none())
-        });
+        let is_line = line.windows(2).all(|pair| pair[1].parent_snapshot_id() == Some(pair[0].snapshot_id()));
         let is_beside = |place: usize| {
             let gone_at =
                 |place: Option<usize>| place.and_then(|at| line.get(at)).is_some_and(|at| is_gone(at));
@@ -239,8 +265,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use iceberg::TableCreation;
     use iceberg::spec::{
-        MAIN_BRANCH, NestedField, Operation, PrimitiveType, Schema, Snapshot, Summary, TableMetadataBuilder,
-        Type,
+        MAIN_BRANCH, NestedField, Operation, PrimitiveType, Schema, Snapshot, SnapshotReference,
+        SnapshotRetention, Summary, TableMetadataBuilder, Type,
     };
 
     use super::*;
@@ -289,6 +315,36 @@ mod tests {
         assert_eq!(sorted(short.expired(&metadata, all_read, &[])), (1..=8).collect::<Vec<_>>());
         let read = Moment { now_ms, unread_ms: begun_ms + 4_000 };
         assert_eq!(sorted(short.expired(&metadata, read, &[])), [1, 2]);
+    }
+
+    #[test]
+    fn tags_and_branches_retain_snapshots_by_their_own_settings() {
+        let (metadata, begun_ms) = table(10);
+        let now_ms = begun_ms + 20_000;
+        let kept = |name: &str, retention, properties: &[(&str, &str)]| {
+            let properties = properties.iter().map(|(key, value)| (key.to_string(), value.to_string()));
+            let head = if name == MAIN_BRANCH { 10 } else { 5 };
+            let builder = metadata.clone().into_builder(None).set_properties(properties.collect()).unwrap();
+            let built =
+                builder.set_ref(name, SnapshotReference::new(head, retention)).unwrap().build().unwrap();
+            let one = Retention { age_ms: 0, at_least: 1, at_most: 1 };
+            let moment = Moment { now_ms, unread_ms: now_ms };
+            let expired = one.expired(&built.metadata, moment, &[]);
+            (1..=10).filter(|id| !expired.contains(id)).collect::<Vec<i64>>()
+        };
+        let tag = |max_ref_age_ms| SnapshotRetention::Tag { max_ref_age_ms };
+        // Snapshot n is 20 - n seconds old.
+        assert_eq!(kept("audit", tag(None), &[]), [5, 10]);
+        assert_eq!(kept("audit", tag(Some(14_999)), &[]), [10]);
+        let short_refs = [("history.expire.max-ref-age-ms", "1")];
+        assert_eq!(kept("audit", tag(None), &short_refs), [10]);
+        assert_eq!(kept("audit", tag(Some(15_000)), &short_refs), [5, 10]);
+        let branch = SnapshotRetention::branch;
+        assert_eq!(kept("dev", branch(None, None, None), &[]), [5, 10]);
+        assert_eq!(kept("dev", branch(Some(2), None, None), &[]), [4, 5, 10]);
+        assert_eq!(kept("dev", branch(Some(2), Some(17_000), None), &[]), [3, 4, 5, 10]);
+        assert_eq!(kept("dev", branch(Some(2), None, Some(1)), &[]), [10]);
+        assert_eq!(kept(MAIN_BRANCH, branch(Some(3), None, None), &short_refs), [8, 9, 10]);
     }
 
     #[test]

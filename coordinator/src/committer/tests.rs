@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use futures::TryStreamExt;
 use iceberg::TableIdent;
 use iceberg::spec::{
-    DataContentType, DataFileBuilder, DataFileFormat, Datum, FormatVersion, Literal, Operation, Struct,
-    TableMetadata, Transform, serialize_data_file_to_json,
+    DataContentType, DataFileBuilder, DataFileFormat, Datum, FormatVersion, Literal, Operation,
+    SnapshotReference, SnapshotRetention, Struct, TableMetadata, Transform, serialize_data_file_to_json,
 };
 use iceberg::table::Table;
 use stevedore_common::ErrorKind;
@@ -15,6 +15,7 @@ use stevedore_common::file_identity::FileVersion;
 use stevedore_common::ids::FileIndex;
 use stevedore_common::schema::{Column, TableSchema};
 use stevedore_common::types::SqlType;
+use stevedore_state::result::GroupCommitOutcome;
 
 use super::load_record::{Line, LineWriter, LoadedFile};
 use super::merges::SMALL_MANIFESTS_MAX;
@@ -367,6 +368,92 @@ async fn files_of_many_commits_are_replaced_in_few_manifests_which_others_read_a
     assert_eq!((head.current_snapshot(), head.properties()), (whole.current_snapshot(), whole.properties()));
     assert_eq!(other.live_manifests(&head).await.unwrap(), manifests);
     assert_eq!(other.load(&location).await.unwrap(), whole);
+}
+
+#[tokio::test]
+async fn a_version_is_deleted_only_if_its_commit_certainly_was_not_applied() {
+    let warehouse = Warehouse::new();
+    let committer = &warehouse.committer;
+    let Created { metadata, metadata_location, .. } = warehouse.create(vec![]).await;
+    let ended = || CommandResult::GroupCommit(GroupCommitOutcome::Ended(Vec::new()));
+    for (proposal, is_kept) in [
+        (Proposal::Applied(CommandResult::Done), true),
+        (Proposal::Unknown(Ok(ended())), true),
+        (Proposal::Unknown(Err(Error::conflict("refused after an attempt in doubt"))), true),
+        (Proposal::NotApplied(Ok(ended())), false),
+        (Proposal::NotApplied(Err(Error::unavailable("no leader"))), false),
+    ] {
+        let rows = append(&metadata, "job", vec![data_file(&metadata, "a", 1, None)]);
+        let prepared = committer.append(&metadata_location, &rows).await.unwrap();
+        let case = format!("{proposal:?}");
+        let _ = committer.resolve([&prepared], proposal).await;
+        assert!(prepared.written.len() > 1);
+        for location in &prepared.written {
+            assert_eq!(committer.file_io().exists(location).await.unwrap(), is_kept, "{case}: {location}");
+        }
+    }
+}
+
+/// Commits a ref to the current snapshot, as another engine would, and moves `main` to `main_at`.
+async fn add_ref(
+    committer: &Committer,
+    location: &str,
+    name: &str,
+    retention: SnapshotRetention,
+    main_at: i64,
+) -> String {
+    let metadata = committer.load(location).await.unwrap();
+    let reference = SnapshotReference::new(metadata.current_snapshot_id().unwrap(), retention);
+    let main = SnapshotReference::new(main_at, SnapshotRetention::branch(None, None, None));
+    let builder = snapshot::next_version(&metadata, Some(location)).unwrap();
+    let built = builder.set_ref(name, reference).unwrap().set_ref("main", main).unwrap().build().unwrap();
+    committer.write_next(location, built, Totals::default(), Vec::new()).await.unwrap().metadata_location
+}
+
+#[tokio::test]
+async fn commits_and_expiry_keep_refs_and_their_files() {
+    let warehouse = Warehouse::new();
+    let committer = &warehouse.committer;
+    let Created { metadata, metadata_location, .. } = warehouse.create(vec![]).await;
+    let rows = |name: &str| append(&metadata, name, vec![data_file(&metadata, name, 1, None)]);
+    let id = |version: &Prepared| version.snapshot_id.unwrap();
+    let expire = async |location: &str, snapshots: &[i64]| {
+        let before = committer.load(location).await.unwrap();
+        let left = committer.only_in(&before, snapshots).await.unwrap();
+        let names: Vec<String> = left.data.iter().map(|file| sweep::file_name(file).to_owned()).collect();
+        (committer.expire(location, snapshots).await.unwrap().metadata_location, names)
+    };
+
+    // The branch `dev` replaces file a, which `main` still has in its later snapshot, tagged `audit`.
+    let first = committer.append(&metadata_location, &rows("a")).await.unwrap();
+    let second = committer.append(&first.metadata_location, &rows("b")).await.unwrap();
+    let fork = committer.overwrite(&second.metadata_location, &rows("c")).await.unwrap();
+    let branch = SnapshotRetention::branch(None, None, None);
+    let location = add_ref(committer, &fork.metadata_location, "dev", branch, id(&second)).await;
+    let tagged = committer.append(&location, &rows("d")).await.unwrap();
+    let tag = SnapshotRetention::Tag { max_ref_age_ms: None };
+    let location = add_ref(committer, &tagged.metadata_location, "audit", tag, id(&tagged)).await;
+    let replaced = committer.overwrite(&location, &rows("e")).await.unwrap();
+    let last = committer.truncate(&replaced.metadata_location, "t", "t", 1).await.unwrap();
+    let last = committer.rename_column(&last.metadata_location, "s", "t").await.unwrap();
+
+    let all = committer.load(&last.metadata_location).await.unwrap();
+    let end = Moment { now_ms: all.last_updated_ms() + 1, unread_ms: i64::MAX };
+    let expired = Retention { age_ms: 0, at_least: 1, at_most: 1 }.expired(&all, end, &[]);
+    assert_eq!(expired, [id(&replaced), id(&second), id(&first)]);
+    // The second step has a gap where the branches parted, so the first snapshot's neighbor is on the other branch.
+    let (location, unused) = expire(&last.metadata_location, &[id(&second)]).await;
+    assert!(unused.is_empty(), "{unused:?}");
+    let (location, unused) = expire(&location, &[id(&first)]).await;
+    assert!(unused.is_empty(), "{unused:?}");
+    let (location, unused) = expire(&location, &[id(&replaced)]).await;
+    assert_eq!(unused, ["e"]);
+
+    let kept = committer.load(&location).await.unwrap();
+    let head = |name| kept.snapshot_for_ref(name).map(|snapshot| snapshot.snapshot_id());
+    assert_eq!((head("dev"), head("audit")), (fork.snapshot_id, tagged.snapshot_id));
+    let named = committer.named_files(&location).await.unwrap();
+    assert_eq!(["a", "b", "c", "d", "e"].map(|name| named.contains(name)), [true, true, true, true, false]);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 //! Each coordinator remembers those that its own commits left, also on its disk: what it has not deleted when it ends, it
 //! deletes when it comes back. What is forgotten nevertheless is found by the sweep of a table's folder.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::path::PathBuf;
 
@@ -49,6 +49,13 @@ impl Committer {
         if !locations.is_empty() && count + locations.len() <= MOST {
             noted.push_back(Batch { since_ms, keep_ms, locations, is_saved: false });
         }
+    }
+
+    /// The locations below `folder` that are already scheduled for deletion.
+    pub(crate) fn scheduled_for_deletion(&self, folder: &str) -> HashSet<String> {
+        let noted = self.unused.0.lock();
+        let locations = noted.iter().flat_map(|batch| &batch.locations);
+        locations.filter(|location| location.starts_with(folder)).cloned().collect()
     }
 
     /// Whether there are files that may go as soon as nobody reads them.

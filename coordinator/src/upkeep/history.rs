@@ -7,8 +7,9 @@ use stevedore_state::result::{CommandResult, TableCommitOutcome};
 use stevedore_state::view::ReadView;
 use stevedore_state::{jobs, streams, transactions};
 
-use crate::committer::{Leftovers, Moment, load_record, options, sweep};
+use crate::committer::{Leftovers, Moment, last_expiry_ms, load_record, options, sweep};
 use crate::context::Context;
+use crate::supervisor::propagate_panic;
 use crate::table_turns;
 
 /// A statement is planned on a version of a table, and begins to read it so long after at the latest.
@@ -62,7 +63,21 @@ fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
 pub async fn expired(context: &Context, table: &Table, moment: Moment) -> Result<Vec<i64>> {
     let metadata = context.committer.load(&table.metadata_location).await?;
     let offsets = offsets(&*context.replica.local(), table)?;
-    Ok(options::retention(&table.options).expired(&metadata, moment, &offsets))
+    let retention = options::retention(&table.options);
+    blocking(move || retention.expired(&metadata, moment, &offsets)).await
+}
+
+/// Whether a table has more snapshots than it keeps, apart from those that tags and branches retain.
+pub(super) async fn has_excess(context: &Context, table: &Table, now_ms: i64) -> Result<bool> {
+    let metadata = context.committer.load(&table.metadata_location).await?;
+    let retention = options::retention(&table.options);
+    blocking(move || retention.has_excess(&metadata, now_ms)).await
+}
+
+/// For work that reads a table's refs, which takes milliseconds.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    propagate_panic(tokio::task::spawn_blocking(work).await)
+        .ok_or_else(|| Error::unavailable("the coordinator is shutting down"))
 }
 
 /// Takes snapshots out of a table's history; answers the files that only they had, which are nobody's then.
@@ -78,6 +93,10 @@ pub async fn expire(context: &Context, table: &Table, snapshots: &[i64]) -> Resu
         };
         let location = current.metadata_location;
         let before = context.committer.load(&location).await?;
+        // A ref may have been added since the snapshots were chosen.
+        let (retention, now_ms) = (options::retention(&current.options), context.replica.now_ms());
+        let (metadata, chosen) = (before.clone(), snapshots.to_vec());
+        let snapshots = &blocking(move || retention.unreferenced(&metadata, now_ms, chosen)).await?;
         let prepared = context.committer.expire(&location, snapshots).await?;
         let command = Command::CommitTable(TableChange {
             table: table.id,
@@ -91,22 +110,49 @@ pub async fn expire(context: &Context, table: &Table, snapshots: &[i64]) -> Resu
             contents: prepared.contents(),
             new_field_ids: None,
         });
-        let answer = context.replica.propose(command).await;
-        match context.committer.answered(&prepared, answer).await? {
+        let proposal = context.replica.submit(command).await;
+        match context.committer.resolve([&prepared], proposal).await? {
             CommandResult::TableCommit(TableCommitOutcome::Committed { .. }) => {
                 drop(turn);
                 context.committer.note_unused(context.replica.now_ms(), 0, prepared.outdated);
                 return context.committer.only_in(&before, snapshots).await;
             }
-            CommandResult::TableCommit(TableCommitOutcome::Moved { .. }) => {
-                context.committer.discard(&prepared).await;
-            }
+            CommandResult::TableCommit(TableCommitOutcome::Moved { .. }) => {}
             other => {
                 return Err(Error::internal(format!("unexpected answer to a table change: {other:?}")));
             }
         }
     }
     Err(Error::conflict(format!("table '{}' changes too often", table.name)).retryable(true))
+}
+
+/// Schedules the files of expired snapshots for deletion. Data files wait longer, since other engines may be reading them.
+pub(crate) fn delete_later(context: &Context, files: Leftovers) {
+    let now_ms = context.replica.now_ms();
+    context.committer.note_unused(now_ms, 0, files.metadata);
+    context.committer.note_unused(now_ms, context.scheduling.keep_unused_ms, files.data);
+}
+
+/// Deletes the files that [`orphans`] found. If snapshots expired recently, their files may be among these and still be
+/// read, so all of them are scheduled for deletion instead.
+pub(crate) async fn delete_orphans(context: &Context, table: &Table, paths: &[String]) -> Result<()> {
+    if paths.is_empty() {
+        return Ok(());
+    }
+    let Some(current) = catalog::table_by_id(&*context.replica.read().await?, table.id)? else {
+        return Ok(());
+    };
+    let metadata = context.committer.load(&current.metadata_location).await?;
+    let store = context.stores.warehouse().store();
+    if let Some(expired_ms) = last_expiry_ms(&metadata) {
+        let Moment { now_ms, unread_ms } = moment(context).await?;
+        if expired_ms >= unread_ms || expired_ms + context.scheduling.keep_unused_ms > now_ms {
+            let data = paths.iter().map(|path| store.uri(path)).collect();
+            delete_later(context, Leftovers { metadata: Vec::new(), data });
+            return Ok(());
+        }
+    }
+    sweep::delete_files(store, paths).await
 }
 
 /// Files in a table's folder that no version of it names: what writers left that were lost. Only those are among them
@@ -133,6 +179,7 @@ pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
     let Some(current) = catalog::table_by_id(&*view, table.id)? else { return Ok(Vec::new()) };
     drop(view);
     let named = context.committer.named_files(&current.metadata_location).await?;
+    let scheduled = context.committer.scheduled_for_deletion(metadata.location());
     let records_before_ms = context.replica.now_ms() - context.scheduling.keep_load_records_ms;
     let is_kept = |path: &String| {
         let name = sweep::file_name(path);
@@ -141,5 +188,5 @@ pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
             None => named.contains(name) || live.iter().any(|job| name.starts_with(job.as_str())),
         }
     };
-    Ok(old.into_iter().filter(|path| !is_kept(path)).collect())
+    Ok(old.into_iter().filter(|path| !is_kept(path) && !scheduled.contains(&store.uri(path))).collect())
 }

@@ -25,8 +25,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::compaction::Outcome;
 use self::descriptions::Description;
-use crate::committer::{Moment, Totals, UnusedJournal, options, sweep};
+use crate::committer::{Moment, Totals, UnusedJournal, options};
 use crate::context::Context;
+use crate::pause_point::pause_point;
+use crate::supervisor::propagate_panic;
 
 /// How often the tables that changed are looked at.
 const EVERY: Duration = Duration::from_secs(1);
@@ -152,6 +154,7 @@ impl Keeper {
 
     /// Looks at the tables that changed; those at which something is to be done later stay among them.
     async fn round(&self, changed: &mut BTreeSet<TableId>) {
+        pause_point("maintenance").await;
         // Coordinators that know nothing of upkeep may yet come to lead.
         if changed.is_empty() || self.context.replica.level().unwrap_or_default() == 0 {
             return;
@@ -228,8 +231,7 @@ impl Keeper {
         let is_due = expired.len() >= LOT || seen.expired_ms + EXPIRE_EVERY_MS <= moment.now_ms;
         if expired.is_empty() || !is_due {
             // Some may wait only for their readers.
-            let metadata = context.committer.load(&table.metadata_location).await?;
-            return Ok(metadata.snapshots().len() > options::retention(&table.options).at_most);
+            return history::has_excess(context, table, moment.now_ms).await;
         }
         seen.expired_ms = moment.now_ms;
         let left = history::expire(context, table, &expired).await?;
@@ -240,10 +242,7 @@ impl Keeper {
             "old snapshots are gone"
         );
         metrics::counter!("stevedore_snapshots_expired_total").increment(expired.len() as u64);
-        let now_ms = context.replica.now_ms();
-        context.committer.note_unused(now_ms, 0, left.metadata);
-        // Other engines may be reading them: what these do is not known.
-        context.committer.note_unused(now_ms, context.scheduling.keep_unused_ms, left.data);
+        history::delete_later(context, left);
         Ok(true)
     }
 
@@ -257,7 +256,7 @@ impl Keeper {
         }
         seen.swept_ms = now_ms;
         let orphans = history::orphans(&self.context, table).await?;
-        sweep::delete_files(self.context.stores.warehouse().store(), &orphans).await?;
+        history::delete_orphans(&self.context, table, &orphans).await?;
         if !orphans.is_empty() {
             tracing::info!(
                 table = table.name,
@@ -271,7 +270,7 @@ impl Keeper {
     async fn compact(&self, table: &Table, database: &str, seen: &mut Seen, now_ms: i64) -> Result<bool> {
         if let Some((compaction, found)) = seen.compaction.take_if(|(compaction, _)| compaction.is_finished())
         {
-            let outcome = compaction.await.unwrap_or(Outcome::Failed);
+            let outcome = propagate_panic(compaction.await).unwrap_or(Outcome::Failed);
             seen.failures = if outcome == Outcome::Failed { seen.failures + 1 } else { 0 };
             seen.gave_way = outcome == Outcome::GaveWay;
             // After any other outcome there may be more to do.
