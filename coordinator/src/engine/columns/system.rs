@@ -228,6 +228,9 @@ pub(crate) const TASK_HISTORY: Columns = &[
     ("scheduled_time", Timestamp),
     ("root_task_id", Text),
     ("session_parameters", Text),
+    ("rows_rejected", UnsignedBigInt),
+    ("files_failed", UnsignedBigInt),
+    ("files_changed", UnsignedBigInt),
 ];
 
 /// The columns of `system.transactions`.

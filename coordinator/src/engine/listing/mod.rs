@@ -18,6 +18,7 @@ pub(crate) mod snapshots;
 mod streams;
 pub(crate) mod system_tables;
 pub(crate) mod tables;
+mod task_loads;
 mod tasks;
 mod transactions;
 mod views;

@@ -13,6 +13,7 @@ use stevedore_state::tasks::{self, NotificationIntegration, Run, RunState, Task}
 use stevedore_state::view::ReadView;
 
 use super::like::Like;
+use super::task_loads::NotLoaded;
 use super::warehouses::Awaited;
 use crate::engine::columns::answers::{INTEGRATIONS, TASKS};
 use crate::engine::columns::system::TASK_HISTORY;
@@ -57,7 +58,7 @@ pub(crate) fn task_row(task: &Task, awaited: &Awaited) -> Vec<Value> {
     ]
 }
 
-fn run_row(run: &Run, awaited: &Awaited) -> Vec<Value> {
+fn run_row(run: &Run, not_loaded: Option<NotLoaded>, awaited: &Awaited) -> Vec<Value> {
     let Run { definition, .. } = run;
     let waits_for = || {
         let remark = awaited.remark(&definition.warehouse).filter(|_| run.state == RunState::Scheduled);
@@ -83,6 +84,9 @@ fn run_row(run: &Run, awaited: &Awaited) -> Vec<Value> {
         run.scheduled_on_ms.into(),
         run.root.to_string().into(),
         settings_text(&definition.settings).into(),
+        not_loaded.map(|sums| sums.rows_rejected).into(),
+        not_loaded.map(|sums| sums.files_failed).into(),
+        not_loaded.map(|sums| sums.files_changed).into(),
     ]
 }
 
@@ -151,7 +155,7 @@ fn history_rows(
                 return rows.finish();
             }
             left -= 1;
-            if !rows.push(run_row(run, awaited))? {
+            if !rows.push(run_row(run, NotLoaded::of(view, run)?, awaited))? {
                 return Err(too_long());
             }
         }
