@@ -24,6 +24,7 @@ pub mod name_mapping;
 pub mod privilege;
 pub mod process_metrics;
 pub mod row_lineage;
+pub mod scan_optimizations;
 pub mod schema;
 pub mod sealed_file;
 pub mod secret;

@@ -6,6 +6,7 @@
 
 use stevedore_common::file_format::FileFormat;
 use stevedore_common::location::folders::folder_values;
+use stevedore_common::scan_optimizations;
 use stevedore_proto::v1::relation::Relation as Target;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
@@ -22,7 +23,7 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
     let SliceSpec {
         slice: _,
         target: _,
-        settings: _,
+        settings,
         traceparent: _,
         lease_ms: _,
         target_file_bytes: _,
@@ -36,7 +37,7 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         feature_level: _,
         source,
     } = spec;
-    match source {
+    let of_source = match source {
         Some(Source::Copy(copy)) => of_copy(copy),
         Some(Source::Query(query)) => of_query(query),
         Some(Source::Unload(unload)) => {
@@ -58,7 +59,8 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
             u32::from(!rewritten.is_empty()).max(highest(changes.iter().map(of_query)))
         }
         Some(Source::Ingest(_)) | None => 0,
-    }
+    };
+    of_source.max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
 }
 
 /// Of a query, or of what is asked in its place.
@@ -66,7 +68,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
     let QuerySpec {
         sql: _,
         relations,
-        settings: _,
+        settings,
         traceparent: _,
         parameters: _,
         check,
@@ -88,7 +90,8 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
             .iter()
             .map(of_relation)
             .chain(check.iter().map(of_check))
-            .chain(portion.iter().map(of_portion)),
+            .chain(portion.iter().map(of_portion))
+            .chain([scan_optimizations::level(settings.get(scan_optimizations::SETTING))]),
     )
 }
 
@@ -165,5 +168,8 @@ mod tests {
         let with_header = FileFormat { parse_header: true, ..csv };
         assert_eq!(of_slice(&copy(&with_header, "b.csv", None)), 1);
         assert_eq!(of_query(&QuerySpec::default()), 0);
+        let settings = || [(scan_optimizations::SETTING.to_owned(), "0".to_owned())].into();
+        assert_eq!(of_query(&QuerySpec { settings: settings(), ..QuerySpec::default() }), 2);
+        assert_eq!(of_slice(&SliceSpec { settings: settings(), ..SliceSpec::default() }), 2);
     }
 }

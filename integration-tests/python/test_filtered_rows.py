@@ -1,8 +1,10 @@
 """INSERT … SELECT and COPY with a WHERE, over row groups so large that they go column by column."""
 
+import duckdb
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from pyiceberg.table import StaticTable
 
 from encoded_rows import COLUMNS, ROWS, SELECT
 from stevedore_server import Server, arrow, error_of, run
@@ -98,3 +100,28 @@ def test_a_missing_data_file_is_named(connection, server, database):
     [path] = server.data_dir.glob(f"warehouse/{database}/source-*/data/*.parquet")
     path.unlink()
     assert path.name in error_of(connection, "CREATE TABLE t AS SELECT * FROM source WHERE kind > 1")
+
+
+def test_rows_are_skipped_in_the_large_mini_blocks_that_duckdb_writes(connection, files):
+    columns = "range * range AS id, (range % 1000)::INT AS k, nullif(range % 77, 3) AS gaps, [range, 1] AS pair"
+    rows = f"SELECT {columns}, 'row ' || range AS text FROM range(70000)"
+    with duckdb.connect(config={"autoinstall_known_extensions": False}) as engine:
+        engine.execute(f"COPY ({rows}) TO '{files / 'v2.parquet'}' (FORMAT parquet, PARQUET_VERSION V2)")
+        expected = engine.execute(f"SELECT * FROM ({rows}) WHERE k = 7").to_arrow_table().to_pylist()
+    assert "DELTA_BINARY_PACKED" in pq.read_metadata(files / "v2.parquet").row_group(0).column(0).encodings
+    for table in ("whole", "loaded", "inserted"):
+        run(connection, f"CREATE TABLE {table} (id BIGINT, k INT, gaps BIGINT, pair ARRAY(BIGINT), text VARCHAR)")
+    run(connection, f"COPY INTO whole FROM @{files.stage}")
+    run(connection, f"COPY INTO loaded FROM (SELECT * FROM @{files.stage} WHERE k = 7) ON_ERROR = CONTINUE")
+    run(connection, "INSERT INTO inserted SELECT * FROM whole WHERE k = 7")
+    for source in (f"@{files.stage} WHERE k = 7", "whole WHERE k = 7", "loaded", "inserted"):
+        assert run(connection, f"SELECT * FROM {source} ORDER BY id") == expected, source
+
+
+def test_each_zero_has_a_partition_of_its_own(connection, server, database):
+    run(connection, "CREATE TABLE t (f DOUBLE) PARTITION BY (f)")
+    run(connection, "INSERT INTO t VALUES ('0.0'::DOUBLE), ('-0.0'::DOUBLE), ('NaN'::DOUBLE), (-'NaN'::DOUBLE)")
+    tasks = StaticTable.from_metadata(server.newest_metadata(database, "t")).scan().plan_files()
+    partitions = sorted((repr(task.file.partition[0]), task.file.record_count) for task in tasks)
+    assert partitions == [("-0.0", 1), ("0.0", 1), ("nan", 2)]
+    assert run(connection, "SELECT count(*) AS n FROM t WHERE f = 0") == [{"n": 2}]

@@ -1,12 +1,17 @@
 //! The feature level that coordinators must know to carry out the plan of a job, whoever comes to lead.
 
 use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_common::scan_optimizations;
 
 use super::plan::{CopyPlan, JobPlan, MutationPlan, QueryPlan, RelationTarget, SchemaQuestion};
 use crate::stores::SourcePlan;
 
 /// Of a plan.
 pub fn of_plan(plan: &JobPlan) -> u32 {
+    of_options(plan).max(scan_optimizations::level(plan.settings().get(scan_optimizations::SETTING)))
+}
+
+fn of_options(plan: &JobPlan) -> u32 {
     match plan {
         JobPlan::Copy(plan) => {
             let CopyPlan { source, format, lossless, .. } = &**plan;

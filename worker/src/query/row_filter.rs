@@ -24,7 +24,8 @@ use datafusion::physical_optimizer::pruning::PruningPredicate;
 use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{PartBounds, RowFilter};
 
-use super::from_datafusion;
+use super::float_order::canonical_argument;
+use super::{from_datafusion, pruning};
 
 /// The filter that a condition makes; `None` where none of it can be taken. `decoded` says for each column
 /// of `input` which wanted column it is, if it is one.
@@ -48,7 +49,7 @@ pub(crate) fn row_filter(
     let columns =
         places.iter().map(|place| decoded.get(*place).copied().flatten()).collect::<Option<Vec<_>>>()?;
     let condition = reassign_expr_columns(condition, &schema).ok()?;
-    let pruning = PruningPredicate::try_new(Arc::clone(&condition), Arc::clone(&schema)).ok();
+    let pruning = pruning::predicate(Arc::clone(&condition), Arc::clone(&schema)).ok();
     Some(Arc::new(Condition { condition, schema, columns, pruning: pruning.map(Arc::new) }))
 }
 
@@ -151,6 +152,7 @@ fn cannot_fail(expr: &Arc<dyn PhysicalExpr>, input: &SchemaRef) -> bool {
         || any.is::<IsNotNullExpr>()
         || any.is::<InListExpr>()
         || any.is::<LikeExpr>()
+        || canonical_argument(expr).is_some()
         || any.downcast_ref::<BinaryExpr>().is_some_and(|expr| {
             use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};
             matches!(
@@ -250,6 +252,9 @@ mod tests {
             (col("b").is_null(), [false, true, true]),
             (col("b").eq(lit("l")), [true, false, true]),
             (col("b").like(lit("z%")), [false, false, true]),
+            (col("b").like(lit(r"m\_%")), [true, false, true]),
+            (col("b").like(lit(r"\l")), [true, true, true]),
+            (col("b").like(lit(r"z\_%")), [false, false, true]),
             (col("a").lt(lit(10i64)).and(col("metadata$filename").eq(lit("f"))), [true, false, true]),
         ] {
             assert_eq!(filter(condition.clone()).unwrap().may_pass(&Three), expected, "{condition}");

@@ -12,6 +12,8 @@ use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 
+use super::optimizer::has_full_scans;
+
 /// What `TableProvider::scan` gives.
 pub(super) type ScanResult = DfResult<Arc<dyn ExecutionPlan>>;
 
@@ -33,6 +35,8 @@ pub(super) fn boxed<'a>(
     filters: &'a [Expr],
     limit: Option<usize>,
 ) -> BoxFuture<'a, ScanResult> {
+    // Both are hints: the plan applies them again above the scan.
+    let (filters, limit) = if has_full_scans(state) { (&[][..], None) } else { (filters, limit) };
     Box::pin(relation.plan(state, projection, filters, limit))
 }
 

@@ -54,14 +54,18 @@ use tokio_util::task::AbortOnDropHandle;
 use super::batch_rows;
 use super::error::{from_datafusion, of_spilling};
 use super::extremes;
+use super::float_order::FloatOrder;
 use super::functions;
+use super::group_by_all;
 use super::manifests::MetadataReader;
 use super::names::{self, Relations};
 use super::normalize::{natural_batch, natural_schema};
+use super::optimizer::{self, optimizes_scans};
 use super::origins::Origins;
 use super::plain_scan::{self, PlainScan, ScanFilter};
 use super::progress::ScanProgress;
 use super::readers::{Reader, Readers};
+use super::recursive_cte;
 use super::relations::{Mentions, Sources, read_ipc};
 use super::row_parameters;
 use super::runtime::CpuRuntime;
@@ -284,6 +288,8 @@ impl QueryEngine {
         let mut state = with_tables(state, schema)?;
         names::resolve(&mut statement, &relations)?;
         spelling.aliases(&statement);
+        group_by_all::expand(&mut statement, &|name| state.aggregate_functions().contains_key(name));
+        recursive_cte::name_columns(&mut statement)?;
         let rows = parameters(&spec.parameters)?;
         let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
         self.cpu
@@ -428,7 +434,7 @@ fn runtime_env(config: &EngineConfig) -> Result<Arc<RuntimeEnv>> {
 fn sessions(base: SessionState) -> Box<Sessions> {
     let kept: Mutex<Vec<(_, Arc<SessionState>)>> = Mutex::default();
     Box::new(move |settings| {
-        let options = functions::cast_options(settings)?;
+        let options = (functions::cast_options(settings)?, optimizes_scans(settings));
         let known =
             kept.lock().iter().find(|(known, _)| *known == options).map(|(_, state)| Arc::clone(state));
         if let Some(state) = known {
@@ -452,6 +458,7 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);
     rules.push(Arc::new(ScalarSubqueries::default()));
+    rules.push(Arc::new(FloatOrder));
     let mut planners: Vec<Arc<dyn ExprPlanner>> = vec![coercion];
     planners.extend(base.expr_planners().iter().cloned());
     let mut scalars: Vec<Arc<ScalarUDF>> = base.scalar_functions().values().cloned().collect();
@@ -459,7 +466,7 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
     let scalars = scalars.into_iter().map(functions::bounded).collect();
     let mut aggregates: Vec<Arc<AggregateUDF>> = base.aggregate_functions().values().cloned().collect();
     aggregates.extend(functions::aggregates().into_iter().map(Arc::new));
-    let state = SessionStateBuilder::new_from_existing(base)
+    let state = optimizer::configure(SessionStateBuilder::new_from_existing(base), optimizes_scans(settings))
         .with_session_id(uuid::Uuid::new_v4().to_string())
         .with_analyzer_rules(rules)
         .with_expr_planners(planners)

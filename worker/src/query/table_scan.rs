@@ -24,7 +24,7 @@ use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use datafusion::physical_optimizer::pruning::PruningPredicate;
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::union::UnionExec;
@@ -45,9 +45,11 @@ use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
 use super::error::{from_datafusion, to_datafusion};
 use super::extremes;
 use super::field_ids::{Constants, FieldIdAdapterFactory};
+use super::float_order::canonical_array;
 use super::literals;
 use super::manifests::{MetadataReader, SnapshotFiles};
 use super::progress::ScanProgress;
+use super::pruning;
 use super::scan::{Scan, ScanResult, scan_of};
 use super::spelling::planned_names;
 use super::stored_fields::Names;
@@ -222,20 +224,21 @@ impl IcebergTable {
     /// Whether the filters may match rows of each file.
     fn may_match(&self, state: &dyn Session, filters: &[Expr], files: &[TableFile]) -> Vec<bool> {
         let all = || vec![true; files.len()];
-        let Some(filter) = conjunction(filters.iter().cloned()) else { return all() };
-        let keep = || -> DfResult<Vec<bool>> {
-            let df_schema = DFSchema::try_from(Arc::clone(&self.schema))?;
-            let predicate = state.create_physical_expr(filter, &df_schema)?;
-            let pruning = PruningPredicate::try_new(predicate, Arc::clone(&self.schema))?;
-            pruning.prune(&Bounds { table: self, files })
-        };
-        match keep() {
+        let Some(condition) = self.condition(state, filters) else { return all() };
+        let predicate = pruning::predicate(condition, Arc::clone(&self.schema));
+        match predicate.and_then(|predicate| predicate.prune(&Bounds { table: self, files })) {
             Ok(keep) => keep,
             Err(error) => {
                 tracing::debug!(%error, "filters do not prune files");
                 all()
             }
         }
+    }
+
+    /// The filters as one condition for pruning; `None` if there are none or they cannot be planned.
+    fn condition(&self, state: &dyn Session, filters: &[Expr]) -> Option<Arc<dyn PhysicalExpr>> {
+        let filter = conjunction(filters.iter().cloned())?;
+        state.create_physical_expr(filter, &DFSchema::try_from(Arc::clone(&self.schema)).ok()?).ok()
     }
 
     /// Whether all of its files are read, and not a share of them.
@@ -306,7 +309,8 @@ impl IcebergTable {
             let equality: Vec<&TableFile> =
                 applicable.equality.iter().filter_map(|i| all.deletes.get(*i)).collect();
             let group = vec![(file.clone(), applicable)];
-            let scan = self.scan_group(state, wanted, None, group, &all.deletes, &equality).await?;
+            let scan =
+                self.scan_group(state, wanted, Pushdown::default(), group, &all.deletes, &equality).await?;
             let GroupScan { plan, mut gone, keys } = scan;
             let data_file = file.entry.data_file();
             scans.push(FileScan {
@@ -329,15 +333,18 @@ impl IcebergTable {
         groups: Vec<FileGroup>,
         readers: ReaderFactory,
         projection: Option<Vec<usize>>,
-        limit: Option<usize>,
+        Pushdown { condition, limit }: Pushdown,
         statistics: Statistics,
         constants: Constants,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let mut statistics = statistics;
         statistics.column_statistics.resize_with(self.stored.fields().len(), ColumnStatistics::new_unknown);
-        let source = ParquetSource::new(Arc::clone(&self.stored))
+        let mut source = ParquetSource::new(Arc::clone(&self.stored))
             .with_metadata_size_hint(FOOTER_BYTES)
             .with_parquet_file_reader_factory(Arc::new(readers));
+        if let Some(condition) = condition {
+            source = source.with_predicate(pruning::guarded(condition)?);
+        }
         let planned = self.stored.fields().iter().map(|field| field.name().clone());
         let columns = planned.zip(self.fields.iter().cloned()).collect();
         let adapter = FieldIdAdapterFactory { columns, names: Arc::clone(&self.names), constants };
@@ -375,10 +382,12 @@ impl IcebergTable {
             let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
             groups.entry(applicable.equality.clone()).or_default().push((file, applicable));
         }
+        let pushdown = Pushdown { condition: self.condition(state, filters), limit };
         let mut plans = Vec::new();
         for (equality, files) in groups {
             let equality: Vec<&TableFile> = equality.iter().filter_map(|i| all.deletes.get(*i)).collect();
-            let scan = self.scan_group(state, &wanted, limit, files, &all.deletes, &equality).await?;
+            let scan =
+                self.scan_group(state, &wanted, pushdown.clone(), files, &all.deletes, &equality).await?;
             plans.push(scan.without_deleted(wanted.len()).map_err(|e| from_datafusion(&e))?);
         }
         if plans.is_empty() {
@@ -392,7 +401,7 @@ impl IcebergTable {
         &self,
         state: &dyn Session,
         wanted: &[usize],
-        limit: Option<usize>,
+        pushdown: Pushdown,
         files: Vec<(TableFile, Applicable)>,
         all_deletes: &[TableFile],
         equality: &[&TableFile],
@@ -441,7 +450,7 @@ impl IcebergTable {
         let error = |e: DataFusionError| from_datafusion(&e);
         if equality.is_empty() {
             let plan = self
-                .scan_config(groups, readers, Some(wanted.to_vec()), limit, statistics, constants)
+                .scan_config(groups, readers, Some(wanted.to_vec()), pushdown, statistics, constants)
                 .map_err(error)?;
             return Ok(GroupScan { plan, gone, keys: Vec::new() });
         }
@@ -460,8 +469,9 @@ impl IcebergTable {
                 read.push(index);
             }
         }
+        let pushdown = Pushdown { limit: None, ..pushdown };
         let plan =
-            self.scan_config(groups, readers, Some(read), None, statistics, constants).map_err(error)?;
+            self.scan_config(groups, readers, Some(read), pushdown, statistics, constants).map_err(error)?;
         Ok(GroupScan { plan, gone, keys })
     }
 
@@ -591,6 +601,14 @@ pub(crate) struct FileScan {
     pub(crate) keys: Arc<Vec<KeySet>>,
 }
 
+/// What lets a scan read less.
+#[derive(Debug, Clone, Default)]
+struct Pushdown {
+    /// Prunes row groups and pages. Rows that do not match may still be returned.
+    condition: Option<Arc<dyn PhysicalExpr>>,
+    limit: Option<usize>,
+}
+
 /// A scan of some files, of which rows that are gone by equality are still to be left out.
 struct GroupScan {
     plan: Arc<dyn ExecutionPlan>,
@@ -691,7 +709,7 @@ impl Bounds<'_> {
         let values = self.files.iter().map(|file| {
             let data_file = file.entry.data_file();
             let bounds = if upper { data_file.upper_bounds() } else { data_file.lower_bounds() };
-            // Bounds leave NaN out, and NaN is larger than every number to DataFusion.
+            // Bounds leave NaN out, and NaN is greater than every number.
             let may_hold_nan = data_type.is_floating()
                 && data_file.nan_value_counts().get(&id).is_none_or(|count| *count > 0);
             bounds
@@ -702,7 +720,8 @@ impl Bounds<'_> {
                 .and_then(|value| value.cast_to(data_type).ok())
                 .unwrap_or_else(|| null.clone())
         });
-        ScalarValue::iter_to_array(values).ok()
+        let bounds = ScalarValue::iter_to_array(values).ok()?;
+        Some(canonical_array(&bounds).ok()?.unwrap_or(bounds))
     }
 }
 

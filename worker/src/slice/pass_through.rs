@@ -23,6 +23,7 @@ use stevedore_proto::v1::{QuerySpec, Relation, relation};
 use super::filtered_files::FilteredRead;
 use super::{SliceCounters, SliceRunner};
 use crate::query::PlannedQuery;
+use crate::query::optimizer::optimizes_scans;
 use crate::query::plain_scan::PlainScan;
 use crate::storage_access::storage_spec;
 use crate::write::{BatchSink, is_written_by_worker};
@@ -62,7 +63,8 @@ impl SliceRunner {
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
     ) -> Result<PlannedQuery> {
-        let scan = planned.plain_scan().and_then(|scan| scan.project(sources));
+        let scan = planned.plain_scan().filter(|_| optimizes_scans(&query.settings));
+        let scan = scan.and_then(|scan| scan.project(sources));
         let (Some(layout), Some(scan)) = (sink.stored_layout(), scan) else {
             return Ok(planned);
         };

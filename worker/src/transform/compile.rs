@@ -40,6 +40,7 @@ use crate::query::folder_columns::{FolderColumn, is_same_name};
 use crate::query::from_datafusion;
 use crate::query::functions::{self, CAST};
 use crate::query::names::{self, RelationColumns, Relations};
+use crate::query::optimizer::optimizes_scans;
 use crate::query::row_filter::{exact_row_filter, row_filter};
 use crate::query::session::{QueryEngine, parse, simplified, with_tables};
 use crate::query::spelling::planned_names;
@@ -95,13 +96,14 @@ impl Transform {
         let decoded: Vec<Option<usize>> = (0..compiled.input.fields().len())
             .map(|column| (column < compiled.spec.columns.len()).then_some(column))
             .collect();
-        let filter = compiled.filter.as_ref();
+        let is_optimized = optimizes_scans(request.settings);
+        let filter = compiled.filter.as_ref().filter(|_| is_optimized);
         let exact = filter.and_then(|filter| exact_row_filter(filter, &compiled.input, &decoded));
         let is_filtered_by_decoder = exact.is_some();
         let row_filter = exact.or_else(|| row_filter(filter?, &compiled.input, &decoded));
         Ok(Self {
             decoded_columns: decoded_columns(&outputs, &compiled.spec)
-                .filter(|_| compiled.file_columns.is_empty()),
+                .filter(|_| is_optimized && compiled.file_columns.is_empty()),
             is_filtered_by_decoder,
             row_filter,
             spec: compiled.spec,

@@ -18,6 +18,7 @@ mod local_file;
 mod memory;
 mod parquet_schema;
 mod partition;
+mod partition_key;
 mod partition_values;
 mod spill;
 mod split;

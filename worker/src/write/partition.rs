@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use iceberg::spec::Struct;
 use stevedore_common::{Error, Result};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::file_writer::FileWriter;
 use super::memory::Account;
+use super::partition_key::PartitionKey;
 use super::spill::{Drained, Spill};
 use super::split::{FEW_BYTES, Rows, Splitter};
 use super::table_writer::WriteContext;
@@ -42,7 +42,7 @@ pub(super) struct PartitionedFiles {
     unsplit_bytes: Account,
     /// In the order of their rows.
     splitting: VecDeque<Split>,
-    open: HashMap<Struct, Box<FileWriter>>,
+    open: HashMap<PartitionKey, Box<FileWriter>>,
     /// Has no partition that is open.
     spill: Spill,
     /// Files that have all their rows.
@@ -51,7 +51,7 @@ pub(super) struct PartitionedFiles {
 
 /// Rows that are being divided by partition.
 struct Split {
-    parts: AbortOnDropHandle<Result<Vec<(Struct, Rows)>>>,
+    parts: AbortOnDropHandle<Result<Vec<(PartitionKey, Rows)>>>,
     account: Account,
 }
 
@@ -147,7 +147,7 @@ impl PartitionedFiles {
     }
 
     /// Gives up the file of a partition, if it has one, which must not have begun.
-    fn move_to_spill(&mut self, partition: &Struct) {
+    fn move_to_spill(&mut self, partition: &PartitionKey) {
         for rows in self.open.remove(partition).into_iter().flat_map(|file| file.into_rows()) {
             self.spill.push(partition.clone(), Rows::Batch(rows));
         }
@@ -155,14 +155,14 @@ impl PartitionedFiles {
 
     async fn write_to_file(
         &mut self,
-        partition: &Struct,
+        partition: &PartitionKey,
         rows: RecordBatch,
         names: &mut FileNames,
         written: &mut Vec<WrittenFile>,
     ) -> Result<()> {
         let chunks = self.context.chunk_size(!self.may_all_begin());
         let file = self.open.entry(partition.clone()).or_insert_with(|| {
-            Box::new(FileWriter::new(self.context.clone(), &names.next_name(), partition.clone()))
+            Box::new(FileWriter::new(self.context.clone(), &names.next_name(), partition.0.clone()))
         });
         if file.write(rows, chunks).await? {
             self.finish_file(partition, written).await?;
@@ -203,7 +203,7 @@ impl PartitionedFiles {
     }
 
     /// Frees the memory of a partition's file: by a row group where that helps, else by finishing it.
-    async fn flush(&mut self, partition: &Struct, written: &mut Vec<WrittenFile>) -> Result<()> {
+    async fn flush(&mut self, partition: &PartitionKey, written: &mut Vec<WrittenFile>) -> Result<()> {
         let Some(file) = self.open.get_mut(partition) else { return Ok(()) };
         if !file.holds_mostly_rows() || file.flush().await? {
             self.finish_file(partition, written).await?;
@@ -258,7 +258,7 @@ impl PartitionedFiles {
     }
 
     /// Finishes a partition's file while others are filled.
-    async fn finish_file(&mut self, partition: &Struct, written: &mut Vec<WrittenFile>) -> Result<()> {
+    async fn finish_file(&mut self, partition: &PartitionKey, written: &mut Vec<WrittenFile>) -> Result<()> {
         let at_a_time = (FINISHING_COLUMNS / self.context.leaves().max(1)).clamp(1, FINISHING_FILES);
         self.finished(at_a_time - 1, written).await?;
         if let Some(file) = self.open.remove(partition) {

@@ -19,13 +19,13 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use iceberg::spec::Struct;
 use parking_lot::Mutex;
 use stevedore_common::{Error, Result};
 use stevedore_encode::Packer;
 use tokio::runtime::Handle;
 
 use super::memory::{Account, bytes_of};
+use super::partition_key::PartitionKey;
 use super::split::Rows;
 use super::table_writer::WriteContext;
 use crate::condition::on_disk;
@@ -39,7 +39,7 @@ pub(super) struct Spill {
     context: Arc<WriteContext>,
     packer: Arc<Packer>,
     file: Option<Arc<SpillFile>>,
-    partitions: HashMap<Struct, Partition>,
+    partitions: HashMap<PartitionKey, Partition>,
 }
 
 /// Its first rows are on disk, the later ones in memory.
@@ -61,7 +61,7 @@ enum Piece {
 
 /// The next rows of a partition.
 pub(super) struct Drained {
-    pub(super) partition: Struct,
+    pub(super) partition: PartitionKey,
     pub(super) batches: Vec<RecordBatch>,
     pub(super) is_last: bool,
 }
@@ -75,7 +75,7 @@ impl Spill {
         self.partitions.len()
     }
 
-    pub(super) fn has(&self, partition: &Struct) -> bool {
+    pub(super) fn has(&self, partition: &PartitionKey) -> bool {
         self.partitions.contains_key(partition)
     }
 
@@ -84,7 +84,7 @@ impl Spill {
     }
 
     /// Takes the next rows of a partition. They stay in memory until [`Spill::write_out`].
-    pub(super) fn push(&mut self, partition: Struct, rows: Rows) {
+    pub(super) fn push(&mut self, partition: PartitionKey, rows: Rows) {
         let new = || Partition { pieces: Vec::new(), account: self.context.encoders.memory().account() };
         let partition = self.partitions.entry(partition).or_insert_with(new);
         partition.account.add(rows.memory_bytes());

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use iceberg::spec::Struct;
 use stevedore_common::{Error, Result};
 use stevedore_encode::{Packer, scatter};
 
 use super::column;
 use super::memory::bytes_of;
+use super::partition_key::PartitionKey;
 use super::partition_values::PartitionValues;
 use super::table_writer::WriteContext;
 
@@ -57,9 +57,10 @@ impl Splitter {
     ///
     /// # Errors
     /// Bad data, for a value that cannot be stored or has no partition.
-    pub(super) fn split(&self, batches: &[RecordBatch], many: usize) -> Result<Vec<(Struct, Rows)>> {
+    pub(super) fn split(&self, batches: &[RecordBatch], many: usize) -> Result<Vec<(PartitionKey, Rows)>> {
         let batches = batches.iter().map(|batch| self.as_stored(batch)).collect::<Result<Vec<_>>>()?;
         let (partitions, part_of) = self.values.of(&batches)?;
+        let partitions: Vec<_> = partitions.into_iter().map(PartitionKey).collect();
         if let [partition] = partitions.as_slice() {
             return Ok(batches.into_iter().map(|batch| (partition.clone(), Rows::Batch(batch))).collect());
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
+use stevedore_common::{Error, Result, scan_optimizations};
 
 use super::identity::{DATABEND, IDENTIFY_AS};
 use super::tuning::only_tunes;
@@ -37,6 +37,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
                 .map(|_| ())
                 .map_err(|_| "an IANA name such as Europe/Paris".to_owned())
         },
+    },
+    Setting {
+        name: scan_optimizations::SETTING,
+        default: "1",
+        description: "0 turns off pruning, pushdown, dynamic filters, answers from statistics and Parquet column copying",
+        check: |value| one_of(value, &scan_optimizations::VALUES),
     },
     Setting {
         name: TRANSACTION_IDLE_TIMEOUT,
@@ -129,6 +135,7 @@ mod tests {
             ("timezone", "Europe/Paris", "Mars/Olympus", "an IANA name"),
             ("numeric_cast_option", "Truncating", "up", "rounding, truncating"),
             (TRANSACTION_IDLE_TIMEOUT, "86400", "0", "1 to 86400"),
+            (scan_optimizations::SETTING, "FALSE", "no", "1, 0, true, false"),
             (WAREHOUSE, "etl", "", "a name that"),
         ] {
             check(name, Some(good)).unwrap();

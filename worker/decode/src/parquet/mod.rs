@@ -28,6 +28,7 @@ mod flat;
 mod footer;
 mod footer_shape;
 mod joined;
+mod mini_blocks;
 mod page_headers;
 mod page_index;
 mod reader;

@@ -20,6 +20,7 @@ use super::batch_memory::{BatchMeter, LeafWeight};
 use super::chunk_pages::chunk_pages;
 use super::chunks::GroupBytes;
 use super::file::ParquetFile;
+use super::mini_blocks::make_skippable;
 use super::page_index::{LeafPages, PageIndex};
 use super::runs::count_zeros;
 use super::value_counts::{self, split_levels};
@@ -90,7 +91,7 @@ impl ParquetFile {
         let parquet = SchemaDescriptor::new(Arc::new(parquet));
         let levels =
             parquet_to_arrow_field_levels(&parquet, ProjectionMask::all(), Some(&Fields::from(fields)))?;
-        let groups = Groups { file: self, groups, leaves: &leaves, meter };
+        let groups = Groups { file: self, groups, leaves: &leaves, meter, skips_rows: rows.is_some() };
         ParquetRecordBatchReader::try_new_with_row_groups(&levels, &groups, batch_rows, rows.cloned())
     }
 }
@@ -106,6 +107,7 @@ struct Groups<'a> {
     /// Those of the columns, in their order.
     leaves: &'a [usize],
     meter: &'a Arc<BatchMeter>,
+    skips_rows: bool,
 }
 
 impl Groups<'_> {
@@ -117,6 +119,7 @@ impl Groups<'_> {
         let mut pages = CheckedPages::new(chunk, &group.bytes, rows, located, weight)?;
         pages.left = self.file.quirks.ends_by_values.then(|| chunk.num_values());
         pages.rows_left = (self.groups.len() > 1).then_some(rows as u64);
+        pages.skips_rows = self.skips_rows;
         Ok(pages)
     }
 }
@@ -168,6 +171,8 @@ struct CheckedPages {
     left: Option<i64>,
     /// Rows to come, where it is one of several chunks: the library would fill up missing ones from the next.
     rows_left: Option<u64>,
+    /// Whether the library may skip values within a page.
+    skips_rows: bool,
 }
 
 /// Pages that an index led to.
@@ -194,7 +199,15 @@ impl CheckedPages {
             pages: Arc::clone(pages),
             next: 0,
         });
-        Ok(Self { pages, column: chunk.column_descr_ptr(), located, weight, left: None, rows_left: None })
+        Ok(Self {
+            pages,
+            column: chunk.column_descr_ptr(),
+            located,
+            weight,
+            left: None,
+            rows_left: None,
+            skips_rows: false,
+        })
     }
 
     /// Whether what follows is none of the pages.
@@ -279,13 +292,16 @@ impl PageReader for CheckedPages {
         }
         let page = self.pages.get_next_page()?;
         self.take_rows(page.as_ref())?;
-        let Some(page) = page else { return Ok(None) };
+        let Some(mut page) = page else { return Ok(None) };
         if page.is_data_page() {
             self.take_values(page.num_values() as usize);
         }
         self.check_located(&page)?;
         value_counts::check(&page, &self.column).map_err(ParquetError::General)?;
         self.weight.add(&page, &self.column)?;
+        if self.skips_rows {
+            make_skippable(&mut page, &self.column);
+        }
         Ok(Some(page))
     }
 

@@ -1,0 +1,17 @@
+//! The session setting that turns off pruning, pushdown, dynamic filters, answers from statistics and the copying of Parquet columns.
+
+/// Its name.
+pub const SETTING: &str = "enable_scan_optimizations";
+
+/// Its values, in any case.
+pub const VALUES: [&str; 4] = ["1", "0", "true", "false"];
+
+/// Whether a session with this value of the setting uses the optimizations. They are on by default.
+pub fn are_enabled(value: Option<&String>) -> bool {
+    !value.is_some_and(|value| value == "0" || value.eq_ignore_ascii_case("false"))
+}
+
+/// The feature level that this value needs: older workers would ignore the setting.
+pub fn level(value: Option<&String>) -> u32 {
+    if are_enabled(value) { 0 } else { 2 }
+}
