@@ -60,12 +60,15 @@ def condition(random: Random, table: str = "", depth: int = 2) -> str:
     one, other = literal(random, name), literal(random, name)
     operator = random.choice(["=", "<>", "<", "<=", ">", ">="])
     values = ", ".join(literal(random, name) for _ in range(random.choice([1, 2, 5])))
+    values += random.choice(["", "", "", ", NULL"])
+    second_list = f"{column} {random.choice(['', 'NOT '])}IN ({one}, {other})"
     forms = [
         f"{column} {operator} {one}",
         f"{one} {operator} {column}",
         f"{column} IS {negation}NULL",
         f"{column} IS {negation}DISTINCT FROM {one}",
         f"{column} {negation}IN ({values})",
+        f"{column} {negation}IN ({values}) {random.choice(['AND', 'OR'])} {second_list}",
         f"{column} {negation}BETWEEN {one} AND {other}",
     ]
     if name == "s":
@@ -103,6 +106,8 @@ def random_query(random: Random) -> str:
         f"SELECT id FROM t WHERE {where}",
         f"SELECT id FROM t WHERE {where} ORDER BY {key} {order}, id {limit}",
         f"SELECT id FROM {top} x",
+        f"SELECT id FROM {top} x ORDER BY {other} {order}, id LIMIT 2 OFFSET {random.randint(0, 2)}",
+        f"SELECT count(*) FROM (SELECT id FROM {top} x UNION ALL SELECT id FROM u LIMIT 9 OFFSET 1) y",
         f"SELECT id FROM {top} x WHERE {where}",
         f"SELECT t.id, u.id FROM {top} t {kind} JOIN u ON {on}",
         f"SELECT t.id, u.id FROM t {kind} JOIN u ON {on}",
@@ -112,6 +117,8 @@ def random_query(random: Random) -> str:
         f"SELECT t.id, u.id FROM t {kind} JOIN u ON {on} ORDER BY u.{key} {order}, t.id {order}, u.id {order} {limit}",
         f"SELECT t.id, u.id, v.id FROM t JOIN u ON {on} JOIN u v ON {join_condition(random, 'u', 'v')}",
         f"SELECT id FROM t WHERE {key} {negation}IN (SELECT {key} FROM u WHERE {of_u}) AND {of_t}",
+        f"SELECT id FROM t WHERE {key} {negation}IN (SELECT {key} FROM u WHERE {of_u}) OR {of_t}",
+        f"SELECT id FROM t WHERE {key} {negation}IN (SELECT {key} FROM u WHERE u.{other} = t.{other})",
         f"SELECT id FROM t WHERE {negation}EXISTS (SELECT 1 FROM u WHERE {on}) AND {of_t}",
         f"SELECT id, (SELECT count(*) FROM u WHERE u.{key} = t.{key}) FROM t",
         f"SELECT count(*), count({key}), min(i), max(i) FROM t",

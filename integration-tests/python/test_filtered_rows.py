@@ -107,7 +107,7 @@ def test_rows_are_skipped_in_the_large_mini_blocks_that_duckdb_writes(connection
     rows = f"SELECT {columns}, 'row ' || range AS text FROM range(70000)"
     with duckdb.connect(config={"autoinstall_known_extensions": False}) as engine:
         engine.execute(f"COPY ({rows}) TO '{files / 'v2.parquet'}' (FORMAT parquet, PARQUET_VERSION V2)")
-        expected = engine.execute(f"SELECT * FROM ({rows}) WHERE k = 7").to_arrow_table().to_pylist()
+        expected = engine.sql(f"SELECT * FROM ({rows}) WHERE k = 7").to_arrow_table().to_pylist()
     assert "DELTA_BINARY_PACKED" in pq.read_metadata(files / "v2.parquet").row_group(0).column(0).encodings
     for table in ("whole", "loaded", "inserted"):
         run(connection, f"CREATE TABLE {table} (id BIGINT, k INT, gaps BIGINT, pair ARRAY(BIGINT), text VARCHAR)")

@@ -49,10 +49,11 @@ class Tables:
             run(self.connection, f"COPY INTO {table} FROM {self.stage}/{source}/{number}.parquet {PARQUET}")
 
     def expected(self, query):
-        return counted(self.reference.execute(query).to_arrow_table())
+        return counted(self.reference.sql(query).to_arrow_table())
 
     def result(self, enabled, sql):
-        return counted(arrow(self.connection, f"SETTINGS (enable_scan_optimizations = {enabled}) {in_our_dialect(sql)}"))
+        settings = f"SETTINGS (enable_scan_optimizations = {enabled})"
+        return counted(arrow(self.connection, f"{settings} {in_our_dialect(sql)}"))
 
     def check_query(self, query, reference_query=None):
         expected = self.expected(reference_query or query)

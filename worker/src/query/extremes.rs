@@ -11,8 +11,8 @@ use iceberg::spec::DataFile;
 use super::literals;
 use crate::write::is_written_by_worker;
 
-/// Marks the session of a query whose scan is to tell them. Other plans do without: DataFusion takes a column whose
-/// extremes are equal for a constant, although it may have NULLs.
+/// Marks the session of a query whose scan reports them, and NULL counts. Other plans do without: DataFusion takes a column
+/// whose extremes are equal for a constant, although it may have NULLs, and its join estimates overflow on NULL counts under a LIMIT.
 #[derive(Debug)]
 pub(super) struct Wanted;
 

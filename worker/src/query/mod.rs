@@ -40,14 +40,17 @@ mod group_by_all;
 mod literals;
 mod manifests;
 pub(crate) mod normalize;
+mod not_in;
 pub(crate) mod optimizer;
 mod pruning;
 mod recursive_cte;
+mod rewriting;
 pub(crate) mod row_filter;
 mod row_parameters;
 mod runtime;
 mod scalar_subqueries;
 mod scan;
+mod simplifier_guards;
 mod single_value;
 #[cfg(test)]
 pub(crate) mod test_history;

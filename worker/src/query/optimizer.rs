@@ -17,6 +17,7 @@ use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use stevedore_common::scan_optimizations;
 
@@ -26,10 +27,11 @@ type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 /// Pushes the conditions of filters into Parquet scans, matching columns by name. Tables take theirs from the logical plan instead.
 const STATIC_FILTERS: &str = "FilterPushdown";
 const DYNAMIC_FILTERS: &str = "FilterPushdown(Post)";
+const FROM_STATISTICS: &str = "aggregate_statistics";
 /// The physical rules that are scan optimizations.
 const SCAN_RULES: [&str; 6] = [
     DYNAMIC_FILTERS,
-    "aggregate_statistics",
+    FROM_STATISTICS,
     "LimitPushdown",
     "LimitPushPastWindows",
     "LimitedDistinctAggregation",
@@ -68,7 +70,10 @@ pub(super) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
     let physical = PhysicalOptimizer::new().rules.into_iter().filter_map(|rule| match rule.name() {
         STATIC_FILTERS => None,
         name if !optimizes_scans && SCAN_RULES.contains(&name) => None,
-        DYNAMIC_FILTERS => Some(Arc::new(DynamicFilters(rule)) as PhysicalRule),
+        DYNAMIC_FILTERS => {
+            Some(Arc::new(InSafeSubtrees { rule, is_safe: allows_dynamic_filters }) as PhysicalRule)
+        }
+        FROM_STATISTICS => Some(Arc::new(InSafeSubtrees { rule, is_safe: has_no_limit }) as PhysicalRule),
         _ => Some(rule),
     });
     session.with_optimizer_rules(logical.collect()).with_physical_optimizer_rules(physical.collect())
@@ -102,39 +107,52 @@ impl OptimizerRule for UnlessNullSafe {
     }
 }
 
-/// Lets joins and top-k sorts prune the scans below them, in those subtrees where that cannot lose a row.
+/// Applies a rule to the largest subtrees of a plan in which it cannot change the result.
 #[derive(Debug)]
-struct DynamicFilters(PhysicalRule);
+struct InSafeSubtrees {
+    rule: PhysicalRule,
+    is_safe: fn(&Arc<dyn ExecutionPlan>) -> bool,
+}
 
-impl PhysicalOptimizerRule for DynamicFilters {
+impl PhysicalOptimizerRule for InSafeSubtrees {
     fn optimize(
         &self,
         plan: Arc<dyn ExecutionPlan>,
         config: &ConfigOptions,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let optimized = plan.transform_down(|node| {
-            // Each iteration would need filters of its own.
+            // Each iteration would need dynamic filters of its own.
             if node.as_any().is::<RecursiveQueryExec>() {
                 return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
             }
-            if !is_safe_subtree(&node) {
+            if !(self.is_safe)(&node) {
                 return Ok(Transformed::no(node));
             }
-            Ok(Transformed::new(self.0.optimize(node, config)?, true, TreeNodeRecursion::Jump))
+            Ok(Transformed::new(self.rule.optimize(node, config)?, true, TreeNodeRecursion::Jump))
         });
         optimized.data()
     }
 
     fn name(&self) -> &str {
-        self.0.name()
+        self.rule.name()
     }
 
     fn schema_check(&self) -> bool {
-        self.0.schema_check()
+        self.rule.schema_check()
     }
 }
 
-fn is_safe_subtree(node: &Arc<dyn ExecutionPlan>) -> bool {
+/// A limit reports exactly 0 rows if the mere estimate of its input is within its OFFSET.
+fn has_no_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
+    !is_limit(node) && node.children().into_iter().all(has_no_limit)
+}
+
+fn is_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.fetch().is_some() || node.as_any().is::<GlobalLimitExec>()
+}
+
+/// Whether the joins and top-k sorts of a subtree may prune the scans below them.
+fn allows_dynamic_filters(node: &Arc<dyn ExecutionPlan>) -> bool {
     let any = node.as_any();
     // The filter of a join is made of its non-NULL keys, and other join types pass filters to the wrong side.
     let is_unsafe_join = any.downcast_ref::<HashJoinExec>().is_some_and(|join| {
@@ -145,10 +163,10 @@ fn is_safe_subtree(node: &Arc<dyn ExecutionPlan>) -> bool {
     // A filter below a limit changes which rows the limit takes, and filters find their columns by name.
     let passes_filters = |child: &Arc<dyn ExecutionPlan>| {
         let (schema, mut names) = (child.schema(), HashSet::new());
-        child.fetch().is_none() && schema.fields().iter().all(|field| names.insert(field.name().as_str()))
+        !is_limit(child) && schema.fields().iter().all(|field| names.insert(field.name().as_str()))
     };
     !(is_unsafe_join || has_grouping_sets || any.is::<RecursiveQueryExec>())
-        && node.children().into_iter().all(|child| passes_filters(child) && is_safe_subtree(child))
+        && node.children().into_iter().all(|child| passes_filters(child) && allows_dynamic_filters(child))
 }
 
 #[cfg(test)]

@@ -504,29 +504,25 @@ impl IcebergTable {
         files: &[(TableFile, Applicable)],
         exact: bool,
     ) -> Vec<ColumnStatistics> {
-        let with_extremes = exact && state.config().get_extension::<extremes::Wanted>().is_some();
+        let is_wanted = exact && state.config().get_extension::<extremes::Wanted>().is_some();
         self.columns
             .columns
             .iter()
             .enumerate()
             .map(|(index, column)| {
-                if !wanted.contains(&index) {
+                if !is_wanted || !wanted.contains(&index) {
                     return ColumnStatistics::new_unknown();
                 }
                 let nulls: Option<u64> = files
                     .iter()
                     .map(|(file, _)| file.entry.data_file().null_value_counts().get(&column.id).copied())
                     .sum();
-                let null_count = match nulls.and_then(|nulls| usize::try_from(nulls).ok()) {
-                    Some(nulls) if exact => Precision::Exact(nulls),
-                    Some(nulls) => Precision::Inexact(nulls),
-                    None => Precision::Absent,
-                };
+                let null_count = nulls
+                    .and_then(|nulls| usize::try_from(nulls).ok())
+                    .map_or(Precision::Absent, Precision::Exact);
                 let files = files.iter().map(|(file, _)| file.entry.data_file());
-                let extremes = with_extremes
-                    .then(|| extremes::of(files, column.id, self.schema.field(index).data_type()));
+                let extremes = extremes::of(files, column.id, self.schema.field(index).data_type());
                 let (min_value, max_value) = extremes
-                    .flatten()
                     .map(|(min, max)| (Precision::Exact(min), Precision::Exact(max)))
                     .unwrap_or_default();
                 ColumnStatistics { null_count, min_value, max_value, ..ColumnStatistics::new_unknown() }

@@ -8,7 +8,6 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::{
     AggregateFunction, InList, InSubquery, ScalarFunction, SetComparison, WindowFunction,
 };
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     Between, BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Subquery,
     WindowFunctionDefinition,
@@ -158,17 +157,4 @@ fn make_subquery_canonical(subquery: &mut Subquery) -> DfResult<bool> {
     let projection = Projection::try_new(columns, Arc::clone(&subquery.subquery))?;
     subquery.subquery = Arc::new(LogicalPlan::Projection(projection));
     Ok(true)
-}
-
-/// Applies `change` to `expr`, or to each key of a grouping set, and keeps the names by which later nodes refer to them.
-pub(super) fn keeping_name(
-    expr: Expr,
-    change: &impl Fn(Expr) -> DfResult<Transformed<Expr>>,
-) -> DfResult<Transformed<Expr>> {
-    if matches!(expr, Expr::GroupingSet(_)) {
-        return expr.map_children(|key| keeping_name(key, change));
-    }
-    let name = NamePreserver::new_for_projection().save(&expr);
-    let changed = change(expr)?;
-    Ok(if changed.transformed { changed.update_data(|expr| name.restore(expr)) } else { changed })
 }

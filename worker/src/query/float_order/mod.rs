@@ -24,16 +24,17 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
+use super::rewriting::{keeping_name, rewrite_expressions};
 use canonical::CANONICAL;
 pub(super) use canonical::{canonical_argument, canonical_array};
-use expressions::{is_canonical, keeping_name, make_canonical};
+use expressions::{is_canonical, make_canonical};
 
 #[derive(Debug)]
 pub(super) struct FloatOrder;
 
 impl AnalyzerRule for FloatOrder {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> DfResult<LogicalPlan> {
-        plan.transform_up_with_subqueries(|plan| rewrite_expressions(plan)?.transform_data(rewrite_keys))
+        plan.transform_up_with_subqueries(|plan| rewrite_comparisons(plan)?.transform_data(rewrite_keys))
             .data()
     }
 
@@ -42,17 +43,9 @@ impl AnalyzerRule for FloatOrder {
     }
 }
 
-fn rewrite_expressions(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+fn rewrite_comparisons(plan: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let schema = merge_schema(&plan.inputs());
-    let rewrite = |expr| expressions::rewrite(expr, &schema);
-    let names_its_output = matches!(
-        plan,
-        LogicalPlan::Projection(_)
-            | LogicalPlan::Aggregate(_)
-            | LogicalPlan::Window(_)
-            | LogicalPlan::Distinct(_)
-    );
-    plan.map_expressions(|expr| if names_its_output { keeping_name(expr, &rewrite) } else { rewrite(expr) })
+    rewrite_expressions(plan, &|expr| expressions::rewrite(expr, &schema))
 }
 
 /// Rewrites what the node itself compares.
