@@ -6,6 +6,7 @@
 //! Imports no crate of this workspace. Must never hold policy of the coordinator or the worker.
 
 pub mod buffers;
+pub mod case_variants;
 pub mod clock;
 mod compat;
 pub mod container;

@@ -5,6 +5,8 @@ use crate::types::SqlType;
 
 /// The largest precision of a decimal.
 pub const MOST_DIGITS: u8 = 38;
+/// Every decimal of this precision survives a round trip through DOUBLE.
+const DOUBLE_DIGITS: u8 = 15;
 
 /// The type that holds the values of two types; `None` is a column without values.
 pub fn merged(a: Option<SqlType>, b: Option<SqlType>) -> Option<SqlType> {
@@ -102,7 +104,9 @@ fn digits(ty: &SqlType) -> Option<(u8, u8)> {
 /// Two unlike numbers.
 fn number(a: &SqlType, b: &SqlType) -> SqlType {
     let (Some((before, behind)), Some((before_b, behind_b))) = (digits(a), digits(b)) else {
-        return SqlType::Float64;
+        let is_wide =
+            |ty: &SqlType| matches!(ty, SqlType::Decimal(precision, _) if *precision > DOUBLE_DIGITS);
+        return if is_wide(a) || is_wide(b) { SqlType::String } else { SqlType::Float64 };
     };
     let (before, behind) = (before.max(before_b), behind.max(behind_b));
     let is_decimal = matches!(a, SqlType::Decimal(..)) || matches!(b, SqlType::Decimal(..));
@@ -110,7 +114,7 @@ fn number(a: &SqlType, b: &SqlType) -> SqlType {
         // Unlike integers.
         _ if !is_decimal && before < 20 => SqlType::Int64,
         precision if precision <= MOST_DIGITS => SqlType::Decimal(precision, behind),
-        _ => SqlType::Float64,
+        _ => SqlType::String,
     }
 }
 
@@ -129,7 +133,9 @@ mod tests {
         assert_eq!(merge(SqlType::Int32, SqlType::Int64), "BIGINT");
         assert_eq!(merge(SqlType::Int64, SqlType::UInt64), "DECIMAL(20, 0)");
         assert_eq!(merge(SqlType::Decimal(10, 2), SqlType::Decimal(12, 4)), "DECIMAL(12, 4)");
-        assert_eq!(merge(SqlType::Decimal(38, 2), SqlType::Decimal(38, 4)), "DOUBLE");
+        assert_eq!(merge(SqlType::Decimal(38, 2), SqlType::Decimal(38, 4)), "VARCHAR");
+        assert_eq!(merge(SqlType::Decimal(15, 2), SqlType::Float64), "DOUBLE");
+        assert_eq!(merge(SqlType::Decimal(20, 2), SqlType::Float64), "VARCHAR");
         assert_eq!(merge(SqlType::Boolean, SqlType::Int64), "VARCHAR");
         assert_eq!(merge(SqlType::Date, SqlType::Timestamp), "TIMESTAMP");
         assert_eq!(merge(SqlType::Date, SqlType::String), "VARCHAR");

@@ -72,6 +72,12 @@ pub fn default_property(field_id: i32) -> String {
     format!("stevedore.field.{field_id}.default")
 }
 
+/// The table property that holds the type that schema evolution inferred for a field. While the column has that type,
+/// loads reject the values that it would change.
+pub fn inferred_type_property(field_id: i32) -> String {
+    format!("stevedore.field.{field_id}.inferred-type")
+}
+
 impl TableSchema {
     /// The column of a name: exact first, then in any case.
     pub fn column(&self, name: &str) -> Option<&Column> {

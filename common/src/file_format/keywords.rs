@@ -180,6 +180,21 @@ keyword_enums! {
         /// Month, day, year.
         Mdy = "MDY",
     }
+    /// EPOCH_UNIT: the unit of numbers that are loaded into TIMESTAMP columns.
+    #[derive(Default)]
+    EpochUnit {
+        /// Inferred for each column from the magnitude of its values.
+        #[default]
+        Auto = "AUTO",
+        /// Seconds since 1970-01-01 UTC.
+        Seconds = "SECONDS" | "SECOND" | "S",
+        /// Milliseconds since 1970-01-01 UTC.
+        Milliseconds = "MILLISECONDS" | "MILLISECOND" | "MS",
+        /// Microseconds since 1970-01-01 UTC.
+        Microseconds = "MICROSECONDS" | "MICROSECOND" | "US",
+        /// Nanoseconds since 1970-01-01 UTC.
+        Nanoseconds = "NANOSECONDS" | "NANOSECOND" | "NS",
+    }
     /// BINARY_FORMAT.
     BinaryFormat {
         /// Hexadecimal digits.

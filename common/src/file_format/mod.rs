@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Error, Result};
 
 pub use keywords::{
-    BinaryFormat, Compression, DateOrder, DecimalSeparator, EmptyFieldAs, EncodingErrorMode, FormatKind,
-    MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
+    BinaryFormat, Compression, DateOrder, DecimalSeparator, EmptyFieldAs, EncodingErrorMode, EpochUnit,
+    FormatKind, MissingFieldAs, NullFieldAs, OptionValue, QuoteStyle,
 };
 pub use traits::{FormatTraits, Parts, Records};
 
@@ -81,6 +81,12 @@ pub struct FileFormat {
     /// DATE_ORDER (CSV, TSV).
     #[serde(default, skip_serializing_if = "is_default")]
     pub date_order: DateOrder,
+    /// EPOCH_UNIT.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub epoch_unit: EpochUnit,
+    /// ERROR_ON_UNKNOWN_FIELD (NDJSON, JSON): a record with a field that matches no column of the table is rejected.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub error_on_unknown_field: bool,
     /// The options that were set, in the statement's order, canonical; the others are defaults.
     pub explicit: Vec<String>,
 }
@@ -120,8 +126,13 @@ impl FileFormat {
             comment_prefix,
             decimal_separator,
             date_order,
+            epoch_unit,
+            error_on_unknown_field,
             explicit: _,
         } = self;
+        if *epoch_unit != EpochUnit::Auto || *error_on_unknown_field {
+            return 2;
+        }
         let is_new_for_text =
             field_delimiter.is_empty() || !null_if.is_empty() || *missing_field_as != MissingFieldAs::Error;
         let is_new = *parse_header
@@ -162,6 +173,8 @@ impl FileFormat {
             comment_prefix: String::new(),
             decimal_separator: DecimalSeparator::default(),
             date_order: DateOrder::default(),
+            epoch_unit: EpochUnit::default(),
+            error_on_unknown_field: false,
             explicit: Vec::new(),
         }
     }
@@ -282,6 +295,8 @@ impl FileFormat {
                 self.decimal_separator = DecimalSeparator::parse(option, value.as_text(option)?)?;
             }
             "DATE_ORDER" => self.date_order = DateOrder::parse(option, value.as_text(option)?)?,
+            "EPOCH_UNIT" => self.epoch_unit = EpochUnit::parse(option, value.as_text(option)?)?,
+            "ERROR_ON_UNKNOWN_FIELD" => self.error_on_unknown_field = value.as_bool(option)?,
             // `allowed_options` and this match name the same options.
             other => return Err(Error::internal(format!("option {other} is listed but not handled"))),
         }
@@ -321,6 +336,8 @@ impl FileFormat {
             "COMMENT_PREFIX" => quoted(&self.comment_prefix),
             "DECIMAL_SEPARATOR" => quoted(self.decimal_separator.as_str()),
             "DATE_ORDER" => self.date_order.to_string(),
+            "EPOCH_UNIT" => self.epoch_unit.to_string(),
+            "ERROR_ON_UNKNOWN_FIELD" => self.error_on_unknown_field.to_string(),
             _ => String::new(),
         }
     }
@@ -448,6 +465,15 @@ mod tests {
         .unwrap();
         let text = r"TYPE = CSV FIELD_DELIMITER = '§\x01' NULL_DISPLAY = '\\N\'s' RECORD_DELIMITER = '\r\n'";
         assert_eq!(format.to_string(), text);
+    }
+
+    #[test]
+    fn options_that_older_workers_would_ignore_need_level_2() {
+        let level =
+            |option| FileFormat::from_options(&options(&[("TYPE", "NDJSON"), option])).unwrap().level();
+        assert_eq!(level(("EPOCH_UNIT", "ms")), 2);
+        assert_eq!(level(("ERROR_ON_UNKNOWN_FIELD", "true")), 2);
+        assert_eq!(level(("EPOCH_UNIT", "auto")), 0);
     }
 
     #[test]

@@ -79,6 +79,7 @@ const CSV: FormatTraits = FormatTraits {
         "ENCODING_ERROR_MODE",
         "OUTPUT_HEADER",
         "QUOTE_STYLE",
+        "EPOCH_UNIT",
     ],
 };
 const TSV: FormatTraits = FormatTraits {
@@ -104,6 +105,7 @@ const TSV: FormatTraits = FormatTraits {
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "OUTPUT_HEADER",
+        "EPOCH_UNIT",
     ],
     ..CSV
 };
@@ -123,6 +125,8 @@ const NDJSON: FormatTraits = FormatTraits {
         "ENCODING_ERROR_MODE",
         "BINARY_FORMAT",
         "NAN_DISPLAY",
+        "EPOCH_UNIT",
+        "ERROR_ON_UNKNOWN_FIELD",
     ],
 };
 const JSON: FormatTraits =
@@ -134,13 +138,13 @@ const PARQUET: FormatTraits = FormatTraits {
     parts: Parts::Indexed,
     is_unloaded: true,
     level: 0,
-    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "USE_LOGIC_TYPE"],
+    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "USE_LOGIC_TYPE", "EPOCH_UNIT"],
 };
 const ORC: FormatTraits = FormatTraits {
     extensions: &["orc"],
     magic: b"ORC",
     is_unloaded: false,
-    options: &["COMPRESSION", "MISSING_FIELD_AS"],
+    options: &["COMPRESSION", "MISSING_FIELD_AS", "EPOCH_UNIT"],
     ..PARQUET
 };
 const AVRO: FormatTraits = FormatTraits {
@@ -154,7 +158,7 @@ const ARROW: FormatTraits = FormatTraits {
     extensions: &["arrow", "feather"],
     magic: b"ARROW1",
     is_unloaded: false,
-    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF"],
+    options: &["COMPRESSION", "MISSING_FIELD_AS", "NULL_IF", "EPOCH_UNIT"],
     ..PARQUET
 };
 const ARROW_STREAM: FormatTraits =

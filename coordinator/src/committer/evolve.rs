@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use iceberg::spec::{NestedFieldRef, Schema, SchemaRef, TableMetadata, TableMetadataRef};
 use stevedore_common::name_mapping::after_adding;
-use stevedore_common::schema::{Column, new_iceberg_field, type_property};
+use stevedore_common::schema::{Column, inferred_type_property, new_iceberg_field, type_property};
 use stevedore_common::{Error, Result};
 
 use super::alter::{check_partition_names, rebuilt};
@@ -30,7 +30,10 @@ pub struct Evolution {
 /// Invalid input where they make no valid table.
 pub fn with_columns(schema: &Schema, columns: &[Column]) -> Result<(Schema, HashMap<String, String>)> {
     let fields = schema.as_struct().fields().iter().cloned().chain(columns.iter().map(reserved_field));
-    let properties = columns.iter().map(|column| (type_property(column.id), column.ty.to_string())).collect();
+    let types = |column: &Column| {
+        [type_property(column.id), inferred_type_property(column.id)].map(|key| (key, column.ty.to_string()))
+    };
+    let properties = columns.iter().flat_map(types).collect();
     Ok((rebuilt(schema, fields.collect())?, properties))
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::stream::{FuturesOrdered, Stream, StreamExt, TryStreamExt};
+use stevedore_common::case_variants::number_case_variants;
 use stevedore_common::file_identity::FileEntry;
 use stevedore_common::merged_type::merged;
 use stevedore_common::schema::{Column, TableSchema};
@@ -33,6 +34,8 @@ const QUESTIONS_AT_ONCE: usize = 4;
 #[derive(Debug)]
 pub struct FileColumns {
     case_sensitive: bool,
+    /// Names that differ only in case were found in one JSON record, and get a column each.
+    keeps_case_variants: bool,
     columns: Vec<(String, Option<SqlType>)>,
     places: HashMap<String, usize>,
 }
@@ -44,12 +47,12 @@ fn folded(name: &str) -> String {
 impl FileColumns {
     /// None yet; names that differ in case only are one column unless the load tells them apart.
     pub fn new(case_sensitive: bool) -> Self {
-        Self { case_sensitive, columns: Vec::new(), places: HashMap::new() }
+        Self { case_sensitive, keeps_case_variants: false, columns: Vec::new(), places: HashMap::new() }
     }
 
     /// Adds a column of some file. Without a type only NULLs were seen.
     pub fn add(&mut self, name: String, ty: Option<SqlType>) {
-        let key = if self.case_sensitive { name.clone() } else { folded(&name) };
+        let key = if self.case_sensitive || self.keeps_case_variants { name.clone() } else { folded(&name) };
         let place = *self.places.entry(key).or_insert(self.columns.len());
         match self.columns.get_mut(place) {
             Some((_, known)) => *known = merged(known.take(), ty),
@@ -63,6 +66,11 @@ impl FileColumns {
     /// Invalid input for names that differ in case only, where the load tells them apart, and for those that no
     /// column of a table may have.
     pub fn new_to(&self, table: &TableSchema) -> Result<Vec<Column>> {
+        let mut columns = self.columns.clone();
+        if self.keeps_case_variants {
+            let known: Vec<&str> = table.columns.iter().map(|column| column.name.as_str()).collect();
+            number_case_variants(columns.iter_mut().map(|(name, _)| name), &known);
+        }
         // By folded name: the name as it is, and whose it is.
         let mut names: HashMap<String, (&str, &str)> = table
             .columns
@@ -70,7 +78,7 @@ impl FileColumns {
             .map(|column| (folded(&column.name), (column.name.as_str(), "the table")))
             .collect();
         let mut new = Vec::new();
-        for (name, ty) in &self.columns {
+        for (name, ty) in &columns {
             match names.get(&folded(name)) {
                 None => {
                     check_column_name(name)?;
@@ -120,6 +128,8 @@ pub async fn columns_of_files(
     let chunks = files.try_filter(has_bytes).take(most).try_chunks(at_once.max(1));
     let mut chunks = std::pin::pin!(chunks);
     let mut columns = FileColumns::new(plan.case_sensitive);
+    // A single worker sees the whole sample, and has merged the spellings that no record has together.
+    columns.keeps_case_variants = plan.format.kind.is_json() && !plan.case_sensitive;
     let mut asked = FuturesOrdered::new();
     loop {
         while asked.len() < QUESTIONS_AT_ONCE

@@ -26,7 +26,8 @@ use crate::text::EachBatch;
 #[derive(Debug)]
 pub(crate) struct BatchPlan {
     pub(crate) spec: Arc<DecodeSpec>,
-    pub(crate) rules: ValueRules,
+    /// For each column.
+    rules: Vec<ValueRules>,
     schema: SchemaRef,
     columns: Vec<ColumnInfo>,
     most_rows: usize,
@@ -40,6 +41,7 @@ impl BatchPlan {
     pub(crate) fn new(spec: Arc<DecodeSpec>) -> Result<Self> {
         let schema = spec.text_schema();
         let rules = ValueRules::new(&spec)?;
+        let rules: Vec<ValueRules> = (0..spec.columns.len()).map(|i| rules.of_column(&spec, i)).collect();
         let columns = spec
             .columns
             .iter()
@@ -50,7 +52,7 @@ impl BatchPlan {
                     Some(ty) => ty.clone(),
                     None => SqlType::from_arrow_field(field)?,
                 };
-                builder(&ty, &rules, Room::default())?;
+                builder(&ty, &rules[i], Room::default())?;
                 Ok(ColumnInfo {
                     number: spec.number(i),
                     name: column.name.clone(),
@@ -140,9 +142,10 @@ impl<'a> BatchAssembler<'a> {
         let builders = plan
             .columns
             .iter()
-            .map(|column| {
+            .zip(&plan.rules)
+            .map(|(column, rules)| {
                 let bytes = column.text.expected(rows).min(block.bytes.len());
-                builder(&column.ty, &plan.rules, Room { rows, bytes })
+                builder(&column.ty, rules, Room { rows, bytes })
             })
             .collect::<Result<Vec<_>>>()?;
         Ok(Self {

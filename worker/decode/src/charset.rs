@@ -181,6 +181,23 @@ impl Transcoder {
     }
 }
 
+/// The start of a file that is not valid UTF-8, decoded from the encoding that was detected for it. `None` if it is
+/// not valid in that one either, or is UTF-8 with a few damaged bytes.
+pub(crate) fn decode_legacy(label: &str, bytes: &[u8], is_whole: bool) -> Option<String> {
+    let (mut valid, mut invalid) = (0, 0);
+    for chunk in bytes.utf8_chunks() {
+        valid += chunk.valid().chars().filter(|c| !c.is_ascii()).count();
+        invalid += usize::from(!chunk.invalid().is_empty());
+    }
+    if valid >= invalid {
+        return None;
+    }
+    let mut decoder = Encoding::for_label(label.as_bytes())?.new_decoder_without_bom_handling();
+    let mut text = String::with_capacity(decoder.max_utf8_buffer_length(bytes.len())?);
+    let (_, _, has_errors) = decoder.decode_to_string(bytes, &mut text, is_whole);
+    (!has_errors).then_some(text)
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

@@ -17,6 +17,7 @@ pub(crate) mod columnar;
 pub(crate) mod csv;
 pub mod decompress;
 pub mod errors;
+pub mod findings;
 pub mod json;
 pub mod limits;
 pub mod look;

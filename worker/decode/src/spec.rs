@@ -9,6 +9,8 @@ use stevedore_common::file_format::{FileFormat, MissingFieldAs};
 use stevedore_common::types::SqlType;
 
 use crate::errors;
+use crate::findings::{Finding, Findings};
+use crate::parse::epoch_unit::Epochs;
 use crate::parse::notation::Notation;
 
 /// Where the values of an output column come from.
@@ -73,6 +75,10 @@ pub struct CastOptions {
     pub lossless: bool,
     /// How numbers and dates are written in text that is cast. Fields of files go by their format.
     pub notation: Notation,
+    /// How numbers become timestamps.
+    pub epochs: Epochs,
+    /// Schema evolution chose the type. Under `lossless`, not even a FLOAT rounds a fraction then.
+    pub inferred: bool,
 }
 
 impl Default for CastOptions {
@@ -83,6 +89,8 @@ impl Default for CastOptions {
             invalid_json_as_null: false,
             lossless: false,
             notation: Notation::default(),
+            epochs: Epochs::default(),
+            inferred: false,
         }
     }
 }
@@ -99,8 +107,8 @@ pub struct DecodeSpec {
     /// CSV and TSV without PARSE_HEADER: the number of fields a record must have (ERROR_ON_COLUMN_COUNT_MISMATCH);
     /// `None`: any.
     pub record_fields: Option<usize>,
-    /// CSV and TSV under PARSE_HEADER, where a table takes columns by their names: all that it has. Others of a file are
-    /// told ([`crate::text::BlockDecoder::left_out`]).
+    /// Where a table takes columns by their names: all that it has. Other columns of a file are reported: those of CSV
+    /// and TSV by [`crate::text::BlockDecoder::left_out`], those of other formats in `findings`.
     pub table: Option<Arc<Vec<String>>>,
     /// Text formats: one column with the list of each record's fields as they are (of JSON the record)
     /// instead of `columns`; what inference looks at.
@@ -123,6 +131,10 @@ pub struct DecodeSpec {
     pub expected: Option<Arc<ExpectedColumns>>,
     /// Settings of casts.
     pub cast: CastOptions,
+    /// Settings of casts for each of `columns`, in the time zone of `cast`; empty: `cast` for all.
+    pub column_casts: Vec<CastOptions>,
+    /// Collects the notes of a load.
+    pub findings: Option<Arc<Findings>>,
     /// Rows a batch, at most (default 8192).
     pub batch_rows: usize,
     /// Deepest JSON nesting accepted (default 128).
@@ -153,6 +165,8 @@ impl DecodeSpec {
             sampled: false,
             expected: None,
             cast: CastOptions::default(),
+            column_casts: Vec::new(),
+            findings: None,
             batch_rows: 8192,
             max_nesting: 128,
             max_block_bytes: Self::MAX_BLOCK_BYTES,
@@ -193,6 +207,33 @@ impl DecodeSpec {
         self.evolves
             || self.format.missing_field_as == MissingFieldAs::FieldDefault
             || self.said_elsewhere.contains(&column.name)
+    }
+
+    /// The settings of the casts into the n-th column.
+    pub fn cast_of(&self, index: usize) -> &CastOptions {
+        self.column_casts.get(index).unwrap_or(&self.cast)
+    }
+
+    /// Whether a field is named like a column of the table that the statement's column list omits.
+    pub(crate) fn is_omitted(&self, field: &str) -> bool {
+        let Some(table) = self.table.as_ref().filter(|table| table.len() > self.columns.len()) else {
+            return false;
+        };
+        let same = |name: &String| name.eq_ignore_ascii_case(field);
+        table.iter().any(same) && !self.columns.iter().any(|column| same(&column.name))
+    }
+
+    /// Reports a field of a file that no column took, where a table takes columns by their names.
+    pub(crate) fn report_unmatched(&self, field: &str) {
+        if self.table.is_some() && !self.is_omitted(field) {
+            self.report(Finding::UnmatchedField, field);
+        }
+    }
+
+    pub(crate) fn report(&self, finding: Finding, name: &str) {
+        if let Some(findings) = &self.findings {
+            findings.add(finding, name);
+        }
     }
 
     /// The number that row errors give to the n-th column.

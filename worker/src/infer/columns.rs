@@ -2,8 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use stevedore_common::merged_type::merged;
 use stevedore_common::types::SqlType;
+
+use super::column_type::ColumnType;
 
 /// Files of a column that are named; of the others only the number is told.
 const MOST_NAMES: usize = 20;
@@ -12,8 +13,7 @@ const MOST_NAMES: usize = 20;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FileColumn {
     pub(super) name: String,
-    /// `None`: only NULLs were seen.
-    pub(super) ty: Option<SqlType>,
+    pub(super) ty: ColumnType,
     pub(super) nullable: bool,
 }
 
@@ -95,14 +95,14 @@ impl Merge {
 
     /// The place of a column of a file that has `of_file`, as loads match names: the exact one first. Two columns of
     /// one file are never the same.
-    fn place(&mut self, name: &str, of_file: &HashSet<&str>) -> usize {
+    fn place(&mut self, name: &str, of_file: &HashSet<&str>, used: &HashSet<usize>) -> usize {
         if let Some(place) = self.places.get(name) {
             return *place;
         }
         let next = self.columns.len();
         let folded = name.to_lowercase();
         let place = match self.folded.get(&folded) {
-            Some(place) if !self.case_sensitive => {
+            Some(place) if !self.case_sensitive && !used.contains(place) => {
                 let other = self.columns.get(*place).map(|merged| merged.column.name.as_str());
                 if other.is_some_and(|other| of_file.contains(other)) { next } else { *place }
             }
@@ -120,12 +120,13 @@ impl Merge {
         self.files += 1;
         let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
         let of_file: HashSet<&str> = names.iter().map(String::as_str).collect();
+        let mut used = HashSet::new();
         for (place, column) in columns.into_iter().enumerate() {
-            let known = if self.by_place { place } else { self.place(&column.name, &of_file) };
+            let known = if self.by_place { place } else { self.place(&column.name, &of_file, &used) };
+            used.insert(known);
             match self.columns.get_mut(known) {
                 Some(merged_column) => {
-                    let ty = merged_column.column.ty.take();
-                    merged_column.column.ty = merged(ty, column.ty);
+                    merged_column.column.ty.add(column.ty);
                     merged_column.column.nullable |= column.nullable;
                     merged_column.files += 1;
                     if merged_column.names.len() < MOST_NAMES {
@@ -139,7 +140,7 @@ impl Merge {
 
     /// The names in order of appearance with their types.
     pub(super) fn types(self) -> Vec<(String, Option<SqlType>)> {
-        self.columns.into_iter().map(|merged| (merged.column.name, merged.column.ty)).collect()
+        self.columns.into_iter().map(|merged| (merged.column.name, merged.column.ty.sql_type())).collect()
     }
 
     pub(super) fn finish(self) -> Vec<InferredColumn> {
@@ -150,7 +151,7 @@ impl Merge {
                 let filenames = shown_names(&merged.names.join(", "), merged.names.len(), merged.files);
                 InferredColumn {
                     name: merged.column.name,
-                    ty: merged.column.ty.unwrap_or(SqlType::String),
+                    ty: merged.column.ty.sql_type().unwrap_or(SqlType::String),
                     nullable: merged.column.nullable || merged.files < files,
                     filenames,
                 }
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     fn column(name: &str, ty: Option<SqlType>, nullable: bool) -> FileColumn {
-        FileColumn { name: name.to_owned(), ty, nullable }
+        FileColumn { name: name.to_owned(), ty: ty.map(ColumnType::from).unwrap_or_default(), nullable }
     }
 
     #[test]
@@ -201,6 +202,7 @@ mod tests {
         assert_eq!(names(true, &[&["id"], &["ID", "x"]]), "id ID x");
         assert_eq!(names(false, &[&["a", "A"], &["A", "a"]]), "a A");
         assert_eq!(names(false, &[&["A"], &["a", "A"]]), "A a");
+        assert_eq!(names(false, &[&["ID"], &["id", "Id"]]), "ID Id");
     }
 
     #[test]

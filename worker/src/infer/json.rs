@@ -1,6 +1,6 @@
-//! Which columns JSON objects have: BIGINT, DECIMAL(38,0) where a whole number is beyond it, DOUBLE where a number has
-//! a fraction, BOOLEAN, VARCHAR where scalars differ or no number holds one, VARIANT where a value is nested. In order
-//! of appearance. Values are looked at as they are written, so that a number of any size is one.
+//! Which columns JSON objects have, in order of appearance: the first of BIGINT, DOUBLE and DECIMAL that holds all
+//! numbers, BOOLEAN, VARCHAR where scalars differ or no type holds a number, VARIANT where a value is nested, and on
+//! request DATE and TIMESTAMP. Keys that differ only in case are one column, unless some record has two of them.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -8,12 +8,14 @@ use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use stevedore_common::merged_type::{MOST_DIGITS, merged};
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result as AnyResult};
 use stevedore_decode::json::floats::with_numbers_for_floats;
 use stevedore_decode::names::name_unnamed_field;
+use stevedore_decode::parse::inference::{Numbers, time_type};
+use stevedore_decode::parse::notation::Notation;
 
+use super::column_type::ColumnType;
 use super::columns::FileColumn;
 
 /// The most columns of a file.
@@ -27,9 +29,27 @@ pub(crate) struct Objects {
     case_sensitive: bool,
     /// One more than these are kept.
     most_columns: usize,
-    columns: Vec<(String, Option<SqlType>)>,
-    /// By name; where it is not case-sensitive by that in lower case.
+    /// Whether strings may be dates and timestamps.
+    finds_times: bool,
+    records: u64,
+    spellings: Vec<Spelling>,
+    /// Indexes of `spellings` by name.
     places: HashMap<String, usize>,
+    /// The first spelling of each name in lower case.
+    folded: HashMap<String, usize>,
+}
+
+/// A key as it is written.
+#[derive(Debug)]
+struct Spelling {
+    name: String,
+    ty: ColumnType,
+    /// The first spelling that differs from it in case at most. The fields below are kept there.
+    first: usize,
+    /// The last record that had one of these spellings, and which.
+    last_seen: (u64, usize),
+    /// Some record had two of them.
+    are_distinct: bool,
 }
 
 impl Objects {
@@ -38,8 +58,11 @@ impl Objects {
             null_if,
             case_sensitive,
             most_columns: usize::MAX,
-            columns: Vec::new(),
+            finds_times: false,
+            records: 0,
+            spellings: Vec::new(),
             places: HashMap::new(),
+            folded: HashMap::new(),
         }
     }
 
@@ -48,50 +71,78 @@ impl Objects {
         Self { most_columns: MOST_COLUMNS, ..self }
     }
 
+    /// The same with DATE and TIMESTAMP for strings that are such, or without.
+    pub(super) fn with_times(self, finds_times: bool) -> Self {
+        Self { finds_times, ..self }
+    }
+
     /// Adds a record.
     ///
     /// # Errors
     /// Why it is no JSON object.
     pub(crate) fn add(&mut self, record: &str) -> Result<(), String> {
         let with_numbers;
+        let mut has_float_words = false;
         let parsed = match serde_json::from_str(record) {
             Ok(members) => Ok(members),
             // Python writes NaN and Infinity without quotes: values of a DOUBLE.
             Err(error) => match with_numbers_for_floats(record) {
                 Some(record) => {
-                    with_numbers = record;
+                    (with_numbers, has_float_words) = (record, true);
                     serde_json::from_str(&with_numbers)
                 }
                 None => Err(error),
             },
         };
         let Members(members) = parsed.map_err(|e| format!("invalid JSON: {e}"))?;
+        self.records += 1;
         for (name, value) in members {
-            if self.columns.len() > self.most_columns {
+            if self.spellings.len() > self.most_columns {
                 break;
             }
-            let ty = self.type_of(value.get());
-            let next = self.columns.len();
-            let key = if self.case_sensitive { name.to_string() } else { name.to_lowercase() };
-            let place = *self.places.entry(key).or_insert(next);
-            match self.columns.get_mut(place) {
-                Some((_, known)) => *known = merged(known.take(), ty),
-                None => self.columns.push((name.into_owned(), ty)),
-            }
+            let ty = match value.get() {
+                // What stands for those words.
+                "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
+                value => self.type_of(value),
+            };
+            let place = self.place_of(&name);
+            self.spellings[place].ty.add(ty);
+            let first = self.spellings[place].first;
+            let first = &mut self.spellings[first];
+            let (record, other) = std::mem::replace(&mut first.last_seen, (self.records, place));
+            first.are_distinct |= record == self.records && other != place;
         }
         Ok(())
     }
 
-    /// The type of a value as it is written; `None` is null.
-    fn type_of(&self, value: &str) -> Option<SqlType> {
-        Some(match value.as_bytes().first() {
-            Some(b'n') | None => return None,
-            Some(b't' | b'f') => SqlType::Boolean,
-            Some(b'{' | b'[') => SqlType::Variant,
-            Some(b'"') if self.is_null(value) => return None,
-            Some(b'"') => SqlType::String,
-            Some(_) => number(value),
-        })
+    fn place_of(&mut self, name: &str) -> usize {
+        if let Some(place) = self.places.get(name) {
+            return *place;
+        }
+        let place = self.spellings.len();
+        let first = if self.case_sensitive {
+            place
+        } else {
+            *self.folded.entry(name.to_lowercase()).or_insert(place)
+        };
+        self.places.insert(name.to_owned(), place);
+        let (name, ty) = (name.to_owned(), ColumnType::default());
+        self.spellings.push(Spelling { name, ty, first, last_seen: (0, place), are_distinct: false });
+        place
+    }
+
+    /// The type of a value as it is written.
+    fn type_of(&self, value: &str) -> ColumnType {
+        match value.as_bytes() {
+            [b'n', ..] | [] => ColumnType::default(),
+            [b't' | b'f', ..] => SqlType::Boolean.into(),
+            [b'{' | b'[', ..] => SqlType::Variant.into(),
+            [b'"', ..] if self.is_null(value) => ColumnType::default(),
+            [b'"', text @ .., b'"'] if self.finds_times => {
+                time_type(text, Notation::default()).unwrap_or(SqlType::String).into()
+            }
+            other => Numbers::of_json(other).map_or_else(|| SqlType::String.into(), ColumnType::from),
+        }
     }
 
     fn is_null(&self, string: &str) -> bool {
@@ -101,9 +152,23 @@ impl Objects {
     }
 
     /// The columns with their types; without one where only nulls were seen.
-    pub(crate) fn types(mut self) -> Vec<(String, Option<SqlType>)> {
-        name_unnamed_field(self.columns.iter_mut().map(|(name, _)| name));
-        self.columns
+    pub(crate) fn types(self) -> Vec<(String, Option<SqlType>)> {
+        self.columns().into_iter().map(|column| (column.name, column.ty.sql_type())).collect()
+    }
+
+    fn columns(self) -> Vec<FileColumn> {
+        let mut columns: Vec<FileColumn> = Vec::new();
+        let mut column_of = Vec::with_capacity(self.spellings.len());
+        for (place, Spelling { name, ty, first, .. }) in self.spellings.iter().enumerate() {
+            column_of.push(columns.len());
+            if *first == place || self.spellings[*first].are_distinct {
+                columns.push(FileColumn { name: name.clone(), ty: ty.clone(), nullable: true });
+            } else {
+                columns[column_of[*first]].ty.add(ty.clone());
+            }
+        }
+        name_unnamed_field(columns.iter_mut().map(|column| &mut column.name));
+        columns
     }
 
     /// The columns.
@@ -111,26 +176,13 @@ impl Objects {
     /// # Errors
     /// Invalid input for names that are data rather than columns.
     pub(super) fn finish(self) -> AnyResult<Vec<FileColumn>> {
-        if self.columns.len() > MOST_COLUMNS {
+        if self.spellings.len() > MOST_COLUMNS {
             return Err(Error::invalid(format!(
                 "the records have more than {MOST_COLUMNS} fields of different names"
             ))
             .hint("load them as one VARIANT column: COPY INTO t FROM (SELECT $1 FROM …)"));
         }
-        let column = |(name, ty)| FileColumn { name, ty, nullable: true };
-        Ok(self.types().into_iter().map(column).collect())
-    }
-}
-
-/// The type of a number: text where no type of numbers holds it.
-fn number(text: &str) -> SqlType {
-    let digits = text.strip_prefix('-').unwrap_or(text);
-    let is_whole = digits.bytes().all(|byte| byte.is_ascii_digit());
-    match is_whole {
-        true if text.parse::<i64>().is_ok() => SqlType::Int64,
-        true if digits.len() <= usize::from(MOST_DIGITS) => SqlType::Decimal(MOST_DIGITS, 0),
-        false if text.parse::<f64>().is_ok_and(f64::is_finite) => SqlType::Float64,
-        _ => SqlType::String,
+        Ok(self.columns())
     }
 }
 
@@ -205,7 +257,7 @@ mod tests {
         assert!(objects.add("[1]").is_err_and(|reason| reason.contains("an object")));
         assert!(objects.add("{\"a\":").is_err_and(|reason| reason.contains("invalid JSON")));
         let columns: Vec<(String, Option<String>)> =
-            finish(objects).into_iter().map(|c| (c.name, c.ty.map(|ty| ty.to_string()))).collect();
+            finish(objects).into_iter().map(|c| (c.name, c.ty.sql_type().map(|ty| ty.to_string()))).collect();
         let expected = [
             ("v", Some("VARIANT")),
             ("a", Some("DOUBLE")),
@@ -233,7 +285,7 @@ mod tests {
     fn numbers_of_any_size_have_a_type_that_holds_them() -> Result<(), String> {
         let big = "{\"n\":18446744073709551615}";
         assert_eq!(types(&[], &[big, "{\"n\":9007199254740993}"])?, "n DECIMAL(38, 0)");
-        assert_eq!(types(&[], &[big, "{\"n\":0.5}"])?, "n DOUBLE");
+        assert_eq!(types(&[], &[big, "{\"n\":0.5}"])?, "n DECIMAL(38, 1)");
         let too_long = format!("{{\"n\":-1{}}}", "0".repeat(38));
         assert_eq!(types(&[], &["{\"n\":1}", &too_long])?, "n VARCHAR");
         assert_eq!(types(&[], &["{\"t\":1,\"big\":1e400}"])?, "t BIGINT, big VARCHAR");
@@ -258,8 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn names_that_differ_in_case_are_one_column() -> Result<(), String> {
-        assert_eq!(types(&[], &[r#"{"id":1}"#, r#"{"ID":2.5,"\u0049d":null}"#])?, "id DOUBLE");
+    fn names_that_differ_in_case_are_one_column_unless_a_record_has_both() -> Result<(), String> {
+        assert_eq!(types(&[], &[r#"{"id":1}"#, r#"{"ID":2.5,"ID":3}"#, r#"{"\u0049d":null}"#])?, "id DOUBLE");
+        assert_eq!(types(&[], &[r#"{"E":1}"#, r#"{"e":"x","E":2}"#])?, "E BIGINT, e VARCHAR");
         let mut objects = Objects::new(Vec::new(), true);
         objects.add(r#"{"id":1,"ID":2}"#)?;
         assert_eq!(objects.types().len(), 2);

@@ -8,7 +8,9 @@
 //! Must never: read more of a text file than its first records need, guess a type that would change a
 //! value (`007` is text). Fails with the name of the file that cannot be read.
 
+mod column_type;
 mod columns;
+mod encodings;
 pub(crate) mod json;
 mod look;
 mod text;
@@ -17,6 +19,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use futures::{StreamExt, TryStreamExt};
+use stevedore_common::case_variants::number_case_variants;
 use stevedore_common::error::ResultExt;
 use stevedore_common::file_format::FileFormat;
 use stevedore_common::storage::Store;
@@ -30,6 +33,7 @@ use crate::query::stage_scan::is_positional;
 use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
 pub use columns::InferredColumn;
 use columns::{FileColumn, Merge};
+pub(crate) use encodings::is_utf8_beyond_ascii;
 pub use look::{FileLook, look_at};
 use text::{FieldTypes, Matching};
 
@@ -59,7 +63,7 @@ pub struct ParquetFacts {
 
 /// The columns of files in order of appearance, merged over all of them; of text files from the first
 /// `max_records` of each. Names that differ in case only are one column, unless they are `case_sensitive` or of
-/// one file.
+/// one file; two keys of one JSON record are numbered as in a CSV header.
 ///
 /// # Errors
 /// A file that cannot be read, by its name.
@@ -78,7 +82,8 @@ pub async fn infer_columns(
         .map(|task| {
             let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
             async move {
-                let found = columns_of(&task, &store, &format, case_sensitive, max_records, &resources).await;
+                let depth = Depth { records: max_records, finds_times: true };
+                let found = columns_of(&task, &store, &format, case_sensitive, depth, &resources).await;
                 Ok::<_, Error>((found.context(|| format!("file '{}'", task.name))?.columns, task.name))
             }
         })
@@ -87,7 +92,11 @@ pub async fn infer_columns(
     while let Some((columns, name)) = found.try_next().await? {
         merge.add(&name, columns);
     }
-    Ok(merge.finish())
+    let mut columns = merge.finish();
+    if format.kind.is_json() && !case_sensitive {
+        number_case_variants(columns.iter_mut().map(|column| &mut column.name), &[]);
+    }
+    Ok(columns)
 }
 
 /// How much of text files is looked at.
@@ -124,14 +133,15 @@ pub async fn columns_in_order(
         };
         let (now, later) = files.split_at(at_once.min(files.len()));
         files = later;
-        let most = sample.records_per_file.min(left).max(1);
+        // A table cannot widen a TIMESTAMP to VARCHAR when later files turn out to hold other strings.
+        let depth = Depth { records: sample.records_per_file.min(left).max(1), finds_times: false };
         let mut found = futures::stream::iter(now.to_vec())
             .map(|task| {
                 let (store, format, resources) = (store.clone(), format.clone(), resources.clone());
                 async move {
                     let found = match format.kind.is_delimited() {
                         true => header_columns(&task, &store, &format, case_sensitive, &resources).await,
-                        false => columns_of(&task, &store, &format, case_sensitive, most, &resources).await,
+                        false => columns_of(&task, &store, &format, case_sensitive, depth, &resources).await,
                     };
                     (found, task.name)
                 }
@@ -153,6 +163,14 @@ pub async fn columns_in_order(
     Ok(merge.types())
 }
 
+/// How closely one text file is examined.
+#[derive(Debug, Clone, Copy)]
+struct Depth {
+    records: usize,
+    /// Whether strings in JSON may be dates and timestamps.
+    finds_times: bool,
+}
+
 /// What was found in one file.
 struct Looked {
     columns: Vec<FileColumn>,
@@ -165,14 +183,14 @@ async fn columns_of(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    max_records: usize,
+    depth: Depth,
     resources: &WorkerResources,
 ) -> Result<Looked> {
     if format.kind.is_text() {
-        return text_columns(task, store, format, case_sensitive, max_records, resources).await;
+        return text_columns(task, store, format, case_sensitive, depth, resources).await;
     }
     let columns = file_columns(task, store, format, resources).await?;
-    let column = |(name, ty, nullable): (String, SqlType, bool)| FileColumn { name, ty: Some(ty), nullable };
+    let column = |(name, ty, nullable): (String, SqlType, bool)| FileColumn { name, ty: ty.into(), nullable };
     Ok(Looked { columns: columns.into_iter().map(column).collect(), records: 0 })
 }
 
@@ -185,7 +203,7 @@ async fn header_columns(
     resources: &WorkerResources,
 ) -> Result<Looked> {
     let names = header_names(task, store, format, case_sensitive, resources).await?;
-    let column = |name: String| FileColumn { name, ty: Some(SqlType::String), nullable: true };
+    let column = |name: String| FileColumn { name, ty: SqlType::String.into(), nullable: true };
     Ok(Looked { columns: names.into_iter().map(column).collect(), records: 0 })
 }
 
@@ -271,7 +289,7 @@ async fn text_columns(
     store: &Store,
     format: &FileFormat,
     case_sensitive: bool,
-    max_records: usize,
+    Depth { records: max_records, finds_times }: Depth,
     resources: &WorkerResources,
 ) -> Result<Looked> {
     let is_json = format.kind.is_json();
@@ -287,7 +305,8 @@ async fn text_columns(
     }
     let has_header = !is_json && format.parse_header;
     let (nan, notation) = (format.nan_display.clone(), Notation::of(&format));
-    let mut objects = json::Objects::new(format.null_if.clone(), case_sensitive).bounded();
+    let mut objects =
+        json::Objects::new(format.null_if.clone(), case_sensitive).bounded().with_times(finds_times);
     let mut spec = DecodeSpec::new(format, Vec::new());
     spec.raw_records = true;
     spec.batch_rows = max_records.saturating_add(1).min(BATCH_RECORDS);

@@ -1,15 +1,14 @@
 //! Which types the text of a field has.
 //!
 //! A type is only said where every value of the column reads as that type and means the same: digits with
-//! leading zeros, integers beyond 64 bits and `t` or `f` stay text.
+//! leading zeros, integers beyond 64 bits, codes such as `12E3`, times with nanoseconds and `t` or `f` stay text.
 
-use stevedore_common::merged_type::merged;
 use stevedore_common::types::SqlType;
 use stevedore_decode::header::column_names;
-use stevedore_decode::parse::datetime::{Zone, parse_date, parse_timestamp};
-use stevedore_decode::parse::notation::{self, Notation};
-use stevedore_decode::parse::number::{parse_float, parse_integer};
+use stevedore_decode::parse::inference::{Numbers, time_type};
+use stevedore_decode::parse::notation::Notation;
 
+use super::column_type::ColumnType;
 use super::columns::FileColumn;
 
 /// The longest text that may be something else than text.
@@ -20,52 +19,40 @@ const MOST_DIGITS: usize = 18;
 /// The type of the values of a field so far.
 #[derive(Debug, Default)]
 pub(super) struct FieldTypes {
-    ty: Option<SqlType>,
+    ty: ColumnType,
 }
 
 impl FieldTypes {
     /// Adds a value; an empty one says nothing.
     pub(super) fn add(&mut self, text: &str, nan: &str, notation: Notation) {
-        if text.is_empty() || self.ty == Some(SqlType::String) {
-            return;
+        if !text.is_empty() && !self.ty.is_string() {
+            self.ty.add(type_of(text, nan, notation).unwrap_or_else(|| SqlType::String.into()));
         }
-        self.ty = merged(self.ty.take(), Some(type_of(text, nan, notation)));
     }
 }
 
-fn type_of(text: &str, nan: &str, notation: Notation) -> SqlType {
+/// `None` for text.
+fn type_of(text: &str, nan: &str, notation: Notation) -> Option<ColumnType> {
     let text = text.trim_ascii();
     let bytes = text.as_bytes();
     if bytes.is_empty() || bytes.len() > LONGEST {
-        return SqlType::String;
+        return None;
     }
+    let time = || time_type(bytes, notation).map(ColumnType::from);
     let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
     match digits {
         // No number begins with 0, and many days do.
-        [b'0', b'0'..=b'9', ..] => notation::day_type(bytes, notation).unwrap_or(SqlType::String),
-        [first, ..] if first.is_ascii_digit() || *first == b'.' => {
-            if digits.iter().all(u8::is_ascii_digit) {
-                // Longer ones are numbers of accounts and the like.
-                let is_number = digits.len() <= MOST_DIGITS && parse_integer::<i64>(bytes, false).is_ok();
-                return if is_number { SqlType::Int64 } else { SqlType::String };
-            }
-            if notation != Notation::default() {
-                return notation::type_of(bytes, notation).unwrap_or(SqlType::String);
-            }
-            if parse_float::<f64>(bytes, nan.as_bytes()).is_ok() {
-                return SqlType::Float64;
-            }
-            if bytes.len() <= 10 && parse_date(bytes).is_ok() {
-                return SqlType::Date;
-            }
-            if parse_timestamp(bytes, Zone::Utc).is_ok() {
-                return SqlType::Timestamp;
-            }
-            SqlType::String
+        [b'0', b'0'..=b'9', ..] => time(),
+        // Numbers of accounts and the like.
+        _ if digits.len() > MOST_DIGITS && digits.iter().all(u8::is_ascii_digit) => None,
+        [b'0'..=b'9' | b'.', ..] => {
+            Numbers::of_field(bytes, notation.separator).map(ColumnType::from).or_else(time)
         }
-        _ if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => SqlType::Boolean,
-        _ if text == nan => SqlType::Float64,
-        _ => SqlType::String,
+        _ if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => {
+            Some(SqlType::Boolean.into())
+        }
+        _ if text == nan => Some(Numbers::NOT_FINITE.into()),
+        _ => None,
     }
 }
 
@@ -78,14 +65,15 @@ pub(super) enum Matching {
 
 /// The columns of records: by the header's names, else `c1`, `c2`, …
 pub(super) fn columns(names: &[String], fields: &[FieldTypes], matching: Matching) -> Vec<FileColumn> {
-    let ty = |place: usize| fields.get(place).and_then(|field| field.ty.clone());
+    let ty = |place: usize| fields.get(place).map(|field| field.ty.clone()).unwrap_or_default();
     let mut count = names.len().max(fields.len());
     let case_sensitive = match matching {
         Matching::ByPlace => false,
         Matching::ByName { case_sensitive } => {
             // A delimiter at the end of lines makes no column.
-            let is_open_end =
-                |place: usize| names.get(place).is_none_or(String::is_empty) && ty(place).is_none();
+            let is_open_end = |place: usize| {
+                names.get(place).is_none_or(String::is_empty) && ty(place).sql_type().is_none()
+            };
             if count > 1 && count <= names.len() + 1 && is_open_end(count - 1) {
                 count -= 1;
             }
@@ -105,7 +93,7 @@ mod tests {
     fn column(values: &[&str]) -> String {
         let mut field = FieldTypes::default();
         values.iter().for_each(|value| field.add(value, "NaN", Notation::default()));
-        field.ty.map_or("-".to_owned(), |ty| ty.to_string())
+        field.ty.sql_type().map_or("-".to_owned(), |ty| ty.to_string())
     }
 
     #[test]
@@ -116,6 +104,22 @@ mod tests {
         assert_eq!(column(&["2024-05-01", "1999-12-31"]), "DATE");
         assert_eq!(column(&["2024-05-01 10:00:00", "2024-05-01T10:00:00.5Z", "2024-05-01"]), "TIMESTAMP");
         assert_eq!(column(&["", ""]), "-");
+    }
+
+    #[test]
+    fn numbers_are_doubles_only_if_no_digit_is_lost() {
+        for values in [
+            &["0.30000000000000004", "0.10000000000000001"][..],
+            &["1.000000000000000056e-01", "6.02214076e23", "1E-7", "1E5"],
+            &["1e5", "2e10"],
+            &["-0", "1"],
+        ] {
+            assert_eq!(column(values), "DOUBLE", "{values:?}");
+        }
+        assert_eq!(column(&["1.50", "1.000000000000000001"]), "DECIMAL(38, 18)");
+        assert_eq!(column(&["12345678901234567.89"]), "DECIMAL(38, 2)");
+        assert_eq!(column(&["9007199254740993", "0.5"]), "DECIMAL(38, 1)");
+        assert_eq!(column(&["2024-05-01 10:00:00.123456000"]), "TIMESTAMP");
     }
 
     #[test]
@@ -130,7 +134,8 @@ mod tests {
             ("12.5", SqlType::String),
             ("007,5", SqlType::String),
         ] {
-            assert_eq!(type_of(text, "NaN", notation), ty, "{text}");
+            let found = type_of(text, "NaN", notation).and_then(|ty| ty.sql_type());
+            assert_eq!(found.unwrap_or(SqlType::String), ty, "{text}");
         }
     }
 
@@ -149,6 +154,12 @@ mod tests {
             &["inf"],
             &["192.168.0.1"],
             &["1-2"],
+            &["12E3", "7E2", "450"],
+            &["2024-05-01 10:00:00.123456789"],
+            &["0001-01-01 00:00:00+01"],
+            &["1e400"],
+            &["1.000000000000000001", "NaN"],
+            &["1.000000000000000001", "1e30"],
         ] {
             assert_eq!(column(values), "VARCHAR", "{values:?}");
         }

@@ -5,6 +5,8 @@
 //! columns is compiled anew for files that have others. Where a bad row costs its whole
 //! file, [`whole_files`] has the rows until the file is known to be good.
 
+mod epoch_units;
+
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,7 +34,7 @@ use crate::read::{
     Consumer, FileEvent, FileRead, Joining, WorkerResources, file_columns, is_fault_of_file, read_files_for,
 };
 use crate::storage_access::storage_spec;
-use crate::transform::{Folders, LoadedBatch, Transform, TransformRequest, target_columns};
+use crate::transform::{Folders, LoadRules, LoadedBatch, Transform, TransformRequest, target_columns};
 use crate::write::{BatchSink, foreign_types};
 
 /// Rows that are made ready in one go, about.
@@ -75,6 +77,7 @@ struct Transforms {
     /// See [`Transform::with_foreign_types`].
     foreign_types: Vec<Option<DataType>>,
     folders: Folders,
+    rules: LoadRules,
     compiled: Mutex<HashMap<Columns, Arc<Transform>>>,
 }
 
@@ -98,7 +101,7 @@ impl Transforms {
             evolves: self.source.evolves,
             folders: &self.folders,
         };
-        let transform = Transform::compile(&self.engine, request).await?;
+        let transform = Transform::compile_with(&self.engine, request, &self.rules).await?;
         let mut transform = transform.with_foreign_types(self.foreign_types.clone());
         if let Some(rows) = self.batch_rows {
             transform = transform.with_batch_rows(rows);
@@ -160,7 +163,7 @@ impl Input {
         let format = self.transform.spec().format.clone();
         let adviser = Arc::new(Adviser::new(self.store.clone(), format, self.resources.clone()));
         let tasks = Arc::clone(&self.files);
-        self.read_by_columns(files, consumer)
+        epoch_units::read(self, files, consumer)
             .then(move |(index, event)| {
                 let (adviser, tasks) = (Arc::clone(&adviser), Arc::clone(&tasks));
                 async move {
@@ -351,7 +354,9 @@ impl SliceRunner {
             Some(rule) => whole_files::load(&input, rule, &mut states, sink, counters).await?,
             None => load_rows(&input, &mut policy, &mut states, sink, counters).await?,
         }
-        Ok(states.iter().map(FileState::report).collect())
+        let mut reports: Vec<FileReport> = states.iter().map(FileState::report).collect();
+        add_notes(&mut reports, input.transforms.iter().flat_map(|transforms| transforms.rules.notes()));
+        Ok(reports)
     }
 
     /// The store and format of some files.
@@ -380,6 +385,7 @@ impl SliceRunner {
         let transforms = Transforms {
             engine: self.engine.clone(),
             source: CopySource { scan: None, ..source.clone() },
+            rules: LoadRules::new(table, &target.properties, &format),
             format,
             case_sensitive: scan.case_sensitive,
             table: table.clone(),
@@ -476,6 +482,17 @@ impl SliceRunner {
             Some(error) => Err(error.into()),
             None => Ok(Err(unreadable)),
         }
+    }
+}
+
+/// Adds notes about all files to their reports, which hold one each: each to the report with the shortest note so far.
+fn add_notes(reports: &mut [FileReport], notes: impl Iterator<Item = String>) {
+    for note in notes {
+        let Some(report) = reports.iter_mut().min_by_key(|report| report.note.len()) else { return };
+        if !report.note.is_empty() {
+            report.note.push_str("; ");
+        }
+        report.note.push_str(&note);
     }
 }
 

@@ -21,7 +21,7 @@ use stevedore_proto::v1::{FileTask, StageScan};
 use crate::infer::json::Objects;
 use crate::infer::{
     FileLook, InferredColumn, ParquetFacts, Sample, columns_in_order, first_record_fields, header_names,
-    infer_columns, inspect_parquet, look_at,
+    infer_columns, inspect_parquet, is_utf8_beyond_ascii, look_at,
 };
 use crate::query::folder_columns::add_inferred;
 use crate::query::stage_scan::{StageBatch, StageFile, StageReader, file_format};
@@ -85,6 +85,34 @@ impl StageFiles {
             }
         }
         Ok(Vec::new())
+    }
+
+    /// Where a legacy encoding was detected for some file, states the encoding of the UTF-8 files among `looks`.
+    ///
+    /// # Errors
+    /// Bad data for a UTF-8 file that is not among them, and so would be read in that encoding.
+    async fn protect_utf8(&self, scan: &StageScan, store: &Store, looks: &mut [FileLook]) -> Result<()> {
+        let is_detected =
+            |file: &&FileLook| file.look.likely_encoding == Some(file.look.format.encoding.as_str());
+        let Some(legacy) = looks.iter().find(is_detected).cloned() else { return Ok(()) };
+        for (index, task) in scan.files.iter().filter(|file| file.size > 0).take(SAMPLE_FILES).enumerate() {
+            let own = looks.get_mut(index).map(|file| &mut file.look.format);
+            let format = own.as_deref().unwrap_or(&legacy.look.format);
+            if !format.kind.is_text() || !is_utf8_beyond_ascii(task, store, format, &self.resources).await {
+                continue;
+            }
+            let Some(own) = own else {
+                return Err(Error::bad_data(format!(
+                    "the files differ in their encoding: '{}' is {}, '{}' is UTF-8",
+                    legacy.name, legacy.look.format.encoding, task.name
+                ))
+                .hint("read them separately, or set ENCODING in the file format"));
+            };
+            if !own.explicit.iter().any(|option| option == "ENCODING") {
+                own.explicit.push("ENCODING".to_owned());
+            }
+        }
+        Ok(())
     }
 
     async fn infer_json(&self, scan: &StageScan, format: &FileFormat) -> Result<Vec<(String, SqlType)>> {
@@ -188,7 +216,9 @@ impl StageReader for StageFiles {
                 async move { look_at(&task, &store, asked.as_ref(), &resources).await }
             })
             .collect();
-        stream::iter(looks).buffered(FILES_AT_ONCE).try_collect().await
+        let mut looks: Vec<FileLook> = stream::iter(looks).buffered(FILES_AT_ONCE).try_collect().await?;
+        self.protect_utf8(scan, &store, &mut looks).await?;
+        Ok(looks)
     }
 
     async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetFacts>> {

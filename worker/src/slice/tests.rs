@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 //! Slices end to end on a local folder: files and queries in, Parquet and reports out.
 
+mod epoch_units;
 mod skip_file;
 mod streams;
 

@@ -31,9 +31,10 @@ use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
-use stevedore_decode::spec::{ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
+use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
 
 use super::defaults::DefaultValue;
+use super::rules::{LoadRules, with_epochs};
 use super::{Output, OutputSource, StandIn, Transform, TransformRequest};
 use crate::query::file_columns::{FileColumn, Metadata};
 use crate::query::folder_columns::{FolderColumn, is_same_name};
@@ -54,6 +55,15 @@ impl Transform {
     /// Invalid input for unknown columns, a wrong number of expressions, types that can never be cast;
     /// not supported for anything but a plain SELECT … WHERE.
     pub async fn compile(engine: &QueryEngine, request: TransformRequest<'_>) -> Result<Self> {
+        Self::compile_with(engine, request, &LoadRules::default()).await
+    }
+
+    /// As [`Transform::compile`], under the rules of a load.
+    pub(crate) async fn compile_with(
+        engine: &QueryEngine,
+        request: TransformRequest<'_>,
+        rules: &LoadRules,
+    ) -> Result<Self> {
         let state = engine.session(request.settings)?;
         let mut cast = functions::cast_options(request.settings)?;
         cast.invalid_json_as_null = request.disable_variant_check;
@@ -62,14 +72,19 @@ impl Transform {
         cast.notation = Notation::of(request.format);
         let now = Utc::now();
         let targets = target_columns(request.table, request.field_ids)?;
+        let casts: Vec<CastOptions> = targets.iter().map(|column| rules.cast_of(column, &cast)).collect();
         let mut compiled = if request.sql.is_empty() {
             by_match(&state, &request, &targets, now)?
         } else {
-            by_select(&state, &request, &targets, now).await?
+            by_select(&state, &request, &targets, rules, &casts, now).await?
         };
         compiled.spec.case_sensitive = request.case_sensitive;
         compiled.spec.evolves = request.evolves;
         compiled.spec.cast = cast.clone();
+        let cast_of =
+            |target: &Option<usize>| target.and_then(|target| casts.get(target)).unwrap_or(&cast).clone();
+        compiled.spec.column_casts = compiled.decoded_for.iter().map(cast_of).collect();
+        compiled.spec.findings.clone_from(&rules.findings);
         let mut sources: HashMap<i32, (usize, OutputSource)> = targets
             .iter()
             .zip(compiled.sources)
@@ -90,7 +105,13 @@ impl Transform {
                 } else {
                     DefaultValue::compile(&state, column, number, &for_defaults, now)?
                 };
-                Ok(Output { column: column.clone(), number, source, default })
+                Ok(Output {
+                    column: column.clone(),
+                    number,
+                    source,
+                    default,
+                    cast: rules.cast_of(column, &cast),
+                })
             })
             .collect::<Result<Vec<_>>>()?;
         let decoded: Vec<Option<usize>> = (0..compiled.input.fields().len())
@@ -142,6 +163,8 @@ struct Compiled {
     filter: Option<Arc<dyn PhysicalExpr>>,
     /// One for each target column.
     sources: Vec<OutputSource>,
+    /// For each decoded column, the target column that it is decoded for, if it is for one alone.
+    decoded_for: Vec<Option<usize>>,
 }
 
 /// The columns of a table with these ids; all of them where there are none.
@@ -230,12 +253,13 @@ fn by_match(
     if !of_file.is_empty() {
         spec.numbers = decoded.iter().map(|index| index + 1).collect();
     }
-    if request.format.parse_header {
+    if !positional {
         let names = request.table.columns.iter().map(|column| column.name.clone());
         spec.table = Some(Arc::new(names.collect()));
     }
     stand_in(&mut spec, &stand_ins);
-    Ok(Compiled { spec, file_columns, stand_ins, input, filter: None, sources })
+    let decoded_for = decoded.into_iter().map(Some).collect();
+    Ok(Compiled { spec, file_columns, stand_ins, input, filter: None, sources, decoded_for })
 }
 
 /// Has a decoder mark the rows that lack a column for which a folder stands in.
@@ -268,6 +292,8 @@ async fn by_select(
     state: &SessionState,
     request: &TransformRequest<'_>,
     targets: &[&Column],
+    rules: &LoadRules,
+    casts: &[CastOptions],
     now: DateTime<Utc>,
 ) -> Result<Compiled> {
     let mut statement = parse(request.sql)?;
@@ -283,14 +309,18 @@ async fn by_select(
     }
 
     let notation = Notation::of(request.format);
-    let projection =
-        projection.into_iter().map(|expr| casts_of_fields(expr, notation)).collect::<Result<Vec<_>>>()?;
-    let filter = filter.map(|filter| casts_of_fields(filter, notation)).transpose()?;
+    let as_in_format = |expr| rules.with_stated_unit(casts_of_fields(expr, notation)?);
+    let projection = projection.into_iter().map(as_in_format).collect::<Result<Vec<_>>>()?;
+    let filter = filter.map(as_in_format).transpose()?;
     let mut uses: HashMap<String, usize> = HashMap::new();
     for expr in projection.iter().chain(&filter) {
         count_columns(expr, &mut uses)?;
     }
-    let mut projection: Vec<Expr> = projection.into_iter().map(Expr::unalias).collect();
+    let mut projection: Vec<Expr> = projection
+        .into_iter()
+        .zip(casts)
+        .map(|(expr, cast)| with_epochs(expr.unalias(), &cast.epochs))
+        .collect();
     let mut direct: Vec<Option<String>> = vec![None; projection.len()];
     // People know a column that is decoded for one target by that one's number.
     let mut numbers: HashMap<String, usize> = HashMap::new();
@@ -299,10 +329,11 @@ async fn by_select(
             projection.iter_mut().zip(targets).zip(&mut direct).enumerate()
         {
             let Some((name, innermost)) = cast_chain(expr) else { continue };
+            let lossless = casts.get(index).is_some_and(|cast| cast.lossless);
             let column = match sources.get_mut(&name) {
                 Some(SourceColumn::Decoded(column)) => column,
                 Some(SourceColumn::File(FileColumn::Folder(column)))
-                    if uses.get(&name) == Some(&1) && !(request.lossless && innermost.is_some()) =>
+                    if uses.get(&name) == Some(&1) && !(lossless && innermost.is_some()) =>
                 {
                     column.context =
                         CastContext { column_number: index + 1, column_name: target.name.clone() };
@@ -317,7 +348,7 @@ async fn by_select(
             if uses.get(&name) != Some(&1) || column.source == ColumnSource::WholeRow {
                 continue;
             }
-            if request.lossless && innermost.is_some() {
+            if lossless && innermost.is_some() {
                 // The decoder would refuse what this cast may change.
                 continue;
             }
@@ -356,7 +387,7 @@ async fn by_select(
     let used: HashSet<usize> =
         exprs.iter().chain(&filter).flat_map(collect_columns).map(|column| column.index()).collect();
     let mut columns = Vec::new();
-    let mut column_numbers = Vec::new();
+    let (mut column_numbers, mut decoded_for) = (Vec::new(), Vec::new());
     let mut own_types = false;
     let (mut file_columns, mut stand_ins) = (Vec::new(), Vec::new());
     let mut kept = Vec::new();
@@ -370,6 +401,7 @@ async fn by_select(
                     columns.push(column.clone());
                     let column_number = numbers.get(name).copied().unwrap_or(columns.len());
                     column_numbers.push(column_number);
+                    decoded_for.push(numbers.get(name).map(|number| number - 1));
                     if let Some(folder) = sources.stand_ins.get(name) {
                         let context = CastContext { column_number, column_name: column.name.clone() };
                         let folder = FolderColumn { folder: folder.clone(), ty: source.sql_type(), context };
@@ -406,7 +438,7 @@ async fn by_select(
     if by_own_types && request.format.kind.says_columns() {
         spec.expected = Some(Arc::new(ExpectedColumns::Same(request.source_columns.to_vec())));
     }
-    Ok(Compiled { spec, file_columns, stand_ins, input, filter, sources })
+    Ok(Compiled { spec, file_columns, stand_ins, input, filter, sources, decoded_for })
 }
 
 /// Source columns in order, by the name that the SELECT has for them.

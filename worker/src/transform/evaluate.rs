@@ -61,7 +61,7 @@ pub(super) fn apply(transform: &Transform, decoded: DecodedBatch, file: &StageFi
     let columns = transform
         .outputs
         .iter()
-        .map(|output| column(transform, output, &input, &defaulted, &mut rejects))
+        .map(|output| column(output, &input, &defaulted, &mut rejects))
         .collect::<Result<Vec<ArrayRef>>>()?;
     for ((output, values), stored) in transform.outputs.iter().zip(&columns).zip(&transform.foreign_types) {
         if let Some(stored) = stored {
@@ -162,7 +162,6 @@ fn reject_all(rows: impl Iterator<Item = usize>, why: &str, rejects: &mut Reject
 
 /// One column of the table, of its type; rows in `rejects` hold anything.
 fn column(
-    transform: &Transform,
     output: &Output,
     input: &RecordBatch,
     defaulted: &[Option<BooleanArray>],
@@ -180,7 +179,7 @@ fn column(
                 .with_metadata(field.metadata().clone());
             let context =
                 CastContext { column_number: output.number, column_name: output.column.name.clone() };
-            let cast = kernel::cast_column(&values, &field, &output.column.ty, &transform.cast, &context)?;
+            let cast = kernel::cast_column(&values, &field, &output.column.ty, &output.cast, &context)?;
             for (row, message) in cast.rejects {
                 rejects.entry(row).or_insert(message);
             }

@@ -10,6 +10,7 @@
 mod compile;
 mod defaults;
 mod evaluate;
+mod rules;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use crate::read::FileDefaults;
 pub(crate) use compile::target_columns;
 pub use defaults::DefaultValue;
 pub(crate) use defaults::zero_text;
+pub(crate) use rules::LoadRules;
 
 /// What a transform is compiled from.
 #[derive(Debug, Clone, Copy)]
@@ -123,6 +125,7 @@ struct Output {
     number: usize,
     source: OutputSource,
     default: Option<DefaultValue>,
+    cast: CastOptions,
 }
 
 #[derive(Debug)]

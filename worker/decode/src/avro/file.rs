@@ -14,7 +14,7 @@ use super::blocks::BlockGroup;
 use super::codec::BlockCodec;
 use super::header::{AvroHeader, write_long};
 use super::schema::{PlainSchema, UUID_MARK, plain};
-use crate::cast::UUID_EXTENSION;
+use crate::cast::{UUID_EXTENSION, WIDE_DECIMAL_SCALE};
 use crate::columnar::{ColumnPlan, FileColumn, HeldRows, columns_in_sql, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
@@ -194,7 +194,7 @@ fn columns(own: &[u8], header: &AvroHeader) -> Result<Vec<FileColumn>> {
     Ok(schema.fields().iter().map(|field| column(field.as_ref())).collect())
 }
 
-/// The field with UUIDs marked by their Arrow extension, at any depth.
+/// The field with UUIDs marked by their Arrow extension and wide decimals by their scale, at any depth.
 fn with_uuids(field: &Field) -> Field {
     let walk = |field: &FieldRef| Arc::new(with_uuids(field));
     let data_type = match field.data_type() {
@@ -208,8 +208,11 @@ fn with_uuids(field: &Field) -> Field {
     };
     let marked = field.metadata().contains_key(UUID_MARK);
     let extension = marked.then(|| (EXTENSION_NAME.to_owned(), UUID_EXTENSION.to_owned()));
+    let scale = field.metadata().get_key_value(WIDE_DECIMAL_SCALE);
+    let scale = scale.map(|(key, scale)| (key.clone(), scale.clone()));
     // The library's own remarks are of no use to anybody.
-    Field::new(field.name(), data_type, field.is_nullable()).with_metadata(extension.into_iter().collect())
+    Field::new(field.name(), data_type, field.is_nullable())
+        .with_metadata(extension.into_iter().chain(scale).collect())
 }
 
 /// The batches of some blocks, in order. After an error it yields nothing more.

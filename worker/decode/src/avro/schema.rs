@@ -10,6 +10,8 @@ use std::collections::HashMap;
 use serde_json::{Map, Value, json};
 use stevedore_common::error::{Error, Result};
 
+use crate::cast::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
+
 /// The attribute that marks a fixed of 16 bytes as a UUID.
 pub(super) const UUID_MARK: &str = "stevedore.uuid";
 /// Types in a schema, once named ones stand where they are used.
@@ -207,7 +209,10 @@ impl<'a> Walk<'a> {
                 Some((precision, scale)) => {
                     json!({ "type": kind, "logicalType": logical, "precision": precision, "scale": scale })
                 }
-                None => json!(kind),
+                None => match wide_scale(object, None) {
+                    Some(scale) => json!({ "type": kind, WIDE_DECIMAL_SCALE: scale }),
+                    None => json!(kind),
+                },
             },
             ("int", "date" | "time-millis")
             | (
@@ -233,6 +238,8 @@ impl<'a> Walk<'a> {
                     json["logicalType"] = "decimal".into();
                     json["precision"] = precision.into();
                     json["scale"] = scale.into();
+                } else if let Some(scale) = wide_scale(object, Some(size)) {
+                    json[WIDE_DECIMAL_SCALE] = scale.into();
                 }
             }
             "duration" if size == 12 => json["logicalType"] = "duration".into(),
@@ -251,17 +258,34 @@ fn full_name(name: &str, namespace: &str) -> String {
     if namespace.is_empty() { name.to_owned() } else { format!("{namespace}.{name}") }
 }
 
-/// Precision and scale of a decimal, where they are valid.
+/// Precision and scale of a decimal, where they are valid and the library reads it.
 fn decimal(object: &Map<String, Value>, size: Option<u64>) -> Option<(u64, u64)> {
-    let precision = object.get("precision").and_then(Value::as_u64)?;
-    let scale = object.get("scale").map_or(Some(0), Value::as_u64)?;
-    // The digits that so many bytes of two's complement can hold.
     let most = match size {
-        Some(0) => 0,
-        Some(bytes) if bytes <= 32 => ((bytes * 8 - 1) as f64 * std::f64::consts::LOG10_2).floor() as u64,
+        Some(bytes @ ..=32) => digits_of(bytes),
         Some(_) => 0,
         None => 76,
     };
-    (1..=most.min(76)).contains(&precision).then_some(())?;
+    precision_and_scale(object, most)
+}
+
+/// The scale of a decimal that is too wide for the library. BigQuery counts a partial digit: 77 in 32 bytes.
+fn wide_scale(object: &Map<String, Value>, size: Option<u64>) -> Option<u64> {
+    let most = match size {
+        Some(..32) => 0,
+        Some(bytes) => digits_of(bytes) + 1,
+        None => u64::MAX,
+    };
+    precision_and_scale(object, most.min(MAX_WIDE_DIGITS as u64)).map(|(_, scale)| scale)
+}
+
+/// The digits that so many bytes of two's complement can hold.
+fn digits_of(bytes: u64) -> u64 {
+    ((bytes * 8).saturating_sub(1) as f64 * std::f64::consts::LOG10_2).floor() as u64
+}
+
+fn precision_and_scale(object: &Map<String, Value>, max_precision: u64) -> Option<(u64, u64)> {
+    let precision = object.get("precision").and_then(Value::as_u64)?;
+    let scale = object.get("scale").map_or(Some(0), Value::as_u64)?;
+    (1..=max_precision).contains(&precision).then_some(())?;
     (scale <= precision).then_some((precision, scale))
 }

@@ -11,6 +11,7 @@ use stevedore_common::types::SqlType;
 
 use super::{Env, Reject, arrow_error, convert_plain, show};
 use crate::parse::lossless::{float_is, is_same_number, would_change};
+use crate::parse::number::Float;
 use crate::spec::CastOptions;
 
 /// Whether a cast may change values without refusing them.
@@ -34,7 +35,8 @@ pub(super) fn without_changed(
     let field = to.to_field("", true);
     let back = convert_plain(&values, &field, to, from, &plain, &mut Vec::new())?;
     let differs = compute::kernels::cmp::distinct(before, &back).map_err(arrow_error)?;
-    let changed = |row: &usize| values.is_valid(*row) && !is_kept(before, &values, *row);
+    let changed =
+        |row: &usize| values.is_valid(*row) && !is_kept(before, &values, *row, env.options.inferred);
     let changed: Vec<usize> = differs.values().set_indices().filter(changed).collect();
     if changed.is_empty() {
         return Ok(values);
@@ -42,19 +44,21 @@ pub(super) fn without_changed(
     let mut mask = vec![false; values.len()];
     for row in changed {
         mask[row] = true;
-        let reason = would_change(to, &show(&values, row)).into();
+        let reason = would_change(to, &show(&values, row), env.options.inferred).into();
         rejects.push(Reject { row, value: show(before, row), reason });
     }
     compute::nullif(&values, &BooleanArray::from(mask)).map_err(arrow_error)
 }
 
 /// Whether a value that does not come back as it was has lost nothing that counts.
-fn is_kept(before: &ArrayRef, values: &ArrayRef, row: usize) -> bool {
+fn is_kept(before: &ArrayRef, values: &ArrayRef, row: usize, inferred: bool) -> bool {
     let number = || show(before, row);
     if let Some(floats) = values.as_primitive_opt::<Float64Type>() {
-        float_is(floats.value(row), number)
+        float_is(floats.value(row), number().as_bytes(), inferred)
     } else if let Some(floats) = values.as_primitive_opt::<Float32Type>() {
-        float_is(floats.value(row), number)
+        // Printing each element of a vector would be slow.
+        let value = floats.value(row);
+        !inferred && value.rounds_fractions_only() || float_is(value, number().as_bytes(), inferred)
     } else {
         is_same_number(&number(), &show(values, row))
     }

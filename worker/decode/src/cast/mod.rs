@@ -15,6 +15,7 @@ mod source;
 pub mod temporal;
 mod text;
 mod variant;
+mod wide_decimal;
 
 use std::borrow::Cow;
 
@@ -28,6 +29,7 @@ use stevedore_common::types::SqlType;
 pub use matrix::check;
 pub use source::natural_type;
 pub(crate) use source::{INTERVAL_EXTENSION, UUID_EXTENSION};
+pub(crate) use wide_decimal::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
 
 use crate::errors;
 use crate::parse::datetime::Zone;
@@ -205,7 +207,9 @@ pub(crate) fn plain_or_null(
     from: &Field,
     options: &CastOptions,
 ) -> Result<(ArrayRef, Field)> {
-    let (array, field) = source::plain(array, from, &Env::new(options)?, &mut Vec::new())?;
+    // Nobody would learn of a value that LOSSLESS turned into NULL here.
+    let options = CastOptions { lossless: false, ..options.clone() };
+    let (array, field) = source::plain(array, from, &Env::new(&options)?, &mut Vec::new())?;
     Ok((array, field.into_owned()))
 }
 

@@ -15,9 +15,10 @@ use arrow::datatypes::{
 use stevedore_common::error::Result;
 use stevedore_common::types::{EXTENSION_NAME, SqlType};
 
-use super::{Env, Reject, arrow_error, numeric, reject_new_nulls, temporal};
+use super::{Env, Reject, arrow_error, numeric, reject_new_nulls, temporal, wide_decimal};
 use crate::names::name_unnamed;
 use crate::parse::datetime::{OUT_OF_YEARS, Zone};
+use crate::parse::lossless::SKIPPED_TIME;
 
 /// The canonical extension of UUIDs; they are VARCHAR in SQL.
 pub(crate) const UUID_EXTENSION: &str = "arrow.uuid";
@@ -51,7 +52,11 @@ fn reads_as_text(data_type: &DataType) -> bool {
 /// # Errors
 /// Where the dialect has nothing for it.
 pub fn natural_type(field: &Field) -> Result<SqlType> {
-    if is_uuid(field) || is_interval(field) || reads_as_text(field.data_type()) {
+    if is_uuid(field)
+        || is_interval(field)
+        || wide_decimal::scale_of(field).is_some()
+        || reads_as_text(field.data_type())
+    {
         return Ok(SqlType::String);
     }
     match field.data_type() {
@@ -98,6 +103,10 @@ pub(super) fn plain<'a>(
     env: &Env<'_>,
     rejects: &mut Vec<Reject>,
 ) -> Result<(ArrayRef, Cow<'a, Field>)> {
+    if let Some(scale) = wide_decimal::scale_of(from) {
+        let text = wide_decimal::to_text(array, scale, rejects)?;
+        return Ok((text, Cow::Owned(Field::new(from.name(), DataType::Utf8, true))));
+    }
     let to = match from.data_type() {
         DataType::Dictionary(_, value) => {
             let unpacked = compute::cast(array, value).map_err(arrow_error)?;
@@ -178,7 +187,11 @@ fn timestamps(array: &ArrayRef, env: &Env<'_>, rejects: &mut Vec<Reject>) -> Res
         return Err(super::wrong_layout(array, "Timestamp"));
     };
     let zone = if zone.is_some() { Zone::Utc } else { env.zone };
+    let checks_zone = env.options.lossless && matches!(zone, Zone::Named(_));
     let instant = |micros: Option<i64>| {
+        if checks_zone && micros.is_some_and(|local| !zone.has_local_time(local)) {
+            return Err(SKIPPED_TIME);
+        }
         temporal::instant(micros.and_then(|micros| temporal::local_to_utc(micros, zone)))
     };
     type Micros = TimestampMicrosecondType;

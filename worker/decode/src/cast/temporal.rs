@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, PrimitiveArray};
+use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray};
 use arrow::datatypes::{
     ArrowPrimitiveType, DataType, Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type,
     TimestampMicrosecondType as Micros,
@@ -17,9 +17,11 @@ use stevedore_common::types::SqlType;
 
 use super::{Env, Reject, arrow_cast, numeric, wrong_layout};
 use crate::parse::datetime::{DAYS, INSTANTS, OUT_OF_YEARS, Zone};
-use crate::parse::epoch::{
-    NO_DAY, NO_TIME, date_from_integer, timestamp_from_integer, timestamp_from_millionths,
-};
+use crate::parse::decimal::power_of_ten;
+use crate::parse::epoch::{NO_DAY, NO_TIME, date_from_integer};
+use crate::parse::epoch_unit::Epochs;
+
+const INEXACT: &str = "TIMESTAMP would change it: it has nanoseconds, or is a local time that does not exist";
 
 /// Microseconds of a day.
 pub const MICROS_PER_DAY: i64 = 86_400_000_000;
@@ -135,7 +137,11 @@ pub(super) fn convert(
     rejects: &mut Vec<Reject>,
 ) -> Result<ArrayRef> {
     use SqlType::{Date, Decimal, Float64, Timestamp, TimestampTz};
-    let zone = env.zone;
+    let (zone, epochs) = (env.zone, &env.options.epochs);
+    let check_exact = |millionths: i128| match env.options.lossless && !epochs.is_exact(millionths, zone) {
+        true => Err(INEXACT),
+        false => Ok(()),
+    };
     let instants =
         |values: PrimitiveArray<Micros>| -> Result<ArrayRef> { Ok(Arc::new(values.with_timezone("UTC"))) };
     match (from, to) {
@@ -173,8 +179,9 @@ pub(super) fn convert(
         }
         (from, Timestamp | TimestampTz) if from.is_integer() => {
             let integers = arrow_cast(array, &DataType::Int64, NO_TIME, rejects)?;
-            instants(numeric::map::<Int64Type, Micros>(integers.as_primitive(), rejects, |value| {
-                timestamp_from_integer(value, zone)
+            instants(numeric::map::<Int64Type, Micros>(&countable(&integers, epochs), rejects, |value| {
+                let micros = epochs.of_integer(value, zone)?;
+                check_exact(i128::from(value) * 1_000_000).map(|()| micros)
             }))
         }
         (Float64, Date) => {
@@ -182,8 +189,8 @@ pub(super) fn convert(
             Ok(Arc::new(numeric::map::<Float64Type, Date32Type>(array.as_primitive(), rejects, day)))
         }
         (Float64, Timestamp | TimestampTz) => {
-            instants(numeric::map::<Float64Type, Micros>(array.as_primitive(), rejects, |value| {
-                timestamp_from_millionths(millionths(value).ok_or(NO_TIME)?, zone)
+            instants(numeric::map::<Float64Type, Micros>(&countable(array, epochs), rejects, |value| {
+                epochs.of_millionths(millionths(value).ok_or(NO_TIME)?, zone)
             }))
         }
         (Decimal(_, scale), Date) => {
@@ -194,12 +201,27 @@ pub(super) fn convert(
             Ok(Arc::new(numeric::map::<Decimal128Type, Date32Type>(array.as_primitive(), rejects, day)))
         }
         (Decimal(_, scale), Timestamp | TimestampTz) => {
-            instants(numeric::map::<Decimal128Type, Micros>(array.as_primitive(), rejects, |value| {
+            instants(numeric::map::<Decimal128Type, Micros>(&countable(array, epochs), rejects, |value| {
+                if env.options.lossless && value % power_of_ten(scale.saturating_sub(6).into()) != 0 {
+                    return Err(INEXACT);
+                }
                 let millionths = numeric::rescale(value, *scale, 6, i128::MAX).map_err(|_| NO_TIME)?;
-                timestamp_from_millionths(millionths, zone)
+                let micros = epochs.of_millionths(millionths, zone)?;
+                check_exact(millionths).map(|()| micros)
             }))
         }
         _ => Err(wrong_layout(array, "a date, a timestamp or an integer")),
+    }
+}
+
+/// The numbers with 0 in place of the arbitrary values under NULLs, which must not count for the unit of a column.
+fn countable<T: ArrowPrimitiveType>(array: &ArrayRef, epochs: &Epochs) -> PrimitiveArray<T> {
+    let numbers = array.as_primitive::<T>();
+    match epochs {
+        Epochs::Inferred(_) if numbers.null_count() > 0 => {
+            numbers.iter().collect::<PrimitiveArray<T>>().with_data_type(array.data_type().clone())
+        }
+        _ => numbers.clone(),
     }
 }
 

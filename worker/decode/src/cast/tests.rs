@@ -159,7 +159,11 @@ fn lossless_is_one_rule_for_text_and_numbers() {
         &["!DECIMAL(10, 2) would make it 10.50", "10.49"],
     );
     check(decimals(vec![25, 20], 10, 1), "BIGINT", &["!BIGINT would make it 3", "2"]);
-    check(decimals(vec![1, 12345678901234567890123], 38, 20), "DOUBLE", &["1e-20", "123.45678901234568"]);
+    check(
+        decimals(vec![1, 12345678901234567890123], 38, 20),
+        "DOUBLE",
+        &["1e-20", "!DOUBLE would make it 123.45678901234568"],
+    );
     check(
         Arc::new(Float64Array::from(vec![0.1, 16777217.0, 1e-300])),
         "FLOAT",

@@ -64,6 +64,8 @@ pub(super) fn from_text(
         nan: b"NaN".to_vec(),
         lossless: env.options.lossless,
         notation: env.options.notation,
+        epochs: env.options.epochs.clone(),
+        inferred: env.options.inferred,
     };
     if let Some(values) = with_parser(to, &rules, Strings { strings, to, rejects }) {
         return Ok(values);

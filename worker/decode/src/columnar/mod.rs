@@ -13,6 +13,7 @@ mod held;
 mod layout;
 mod part_rows;
 mod plan;
+mod precision;
 mod rows;
 
 pub(crate) use calendar::{Calendars, FIRST_GREGORIAN, change_leaves, gregorian_day, to_gregorian};

@@ -97,11 +97,14 @@ impl ColumnPlan {
             outputs.push(Output { column: column.clone(), ty, source });
         }
         let whole = outputs.iter().any(|output| matches!(output.source, Source::WholeRow));
-        let read = (0..columns.len())
+        let read: Vec<usize> = (0..columns.len())
             .filter(|i| {
                 whole || outputs.iter().any(|o| matches!(o.source, Source::Column(column) if column == *i))
             })
             .collect();
+        for (_, column) in columns.iter().enumerate().filter(|(i, _)| read.binary_search(i).is_err()) {
+            spec.report_unmatched(&column.name);
+        }
         let fields: Vec<Field> =
             outputs.iter().map(|output| output.ty.to_field(&output.column.name, true)).collect();
         let schema = Arc::new(Schema::new(fields));

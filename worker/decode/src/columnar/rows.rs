@@ -12,8 +12,11 @@ use stevedore_common::types::SqlType;
 use super::calendar::to_gregorian;
 use super::layout::settle;
 use super::plan::{ColumnPlan, Output, Source, is_text};
+use super::precision::{exceeds_double, rows_with_nanoseconds};
 use crate::cast::{self, CastContext};
 use crate::errors;
+use crate::findings::Finding;
+use crate::parse::lossless::CUT_NANOSECONDS;
 use crate::spec::{DecodedBatch, RowError};
 use crate::variant;
 
@@ -52,6 +55,8 @@ impl ColumnPlan {
         for (index, output) in self.outputs.iter().enumerate() {
             let first = rejected.len();
             let values = self.column(batch, index, output, &mut rejected)?;
+            self.reject_nanoseconds(batch, index, &values, &mut rejected)?;
+            rejected[first..].sort_by_key(|(row, _, _)| *row);
             let default = matches!(output.source, Source::Missing) && output.column.has_default;
             if !output.column.nullable && !default && values.logical_null_count() > 0 {
                 let known: Vec<usize> = rejected[first..].iter().map(|(row, _, _)| *row).collect();
@@ -93,11 +98,60 @@ impl ColumnPlan {
         Ok(DecodedBatch { batch, row_numbers, lines, defaulted, errors, input_bytes })
     }
 
-    /// The array of a column of the file within a batch.
-    fn source(&self, batch: &RecordBatch, column: usize) -> Result<(ArrayRef, Field)> {
+    /// The array of a column of the file within a batch, as its library gives it.
+    fn raw<'a>(&self, batch: &'a RecordBatch, column: usize) -> Result<&'a ArrayRef> {
         let position = self.read.binary_search(&column);
         let array = position.ok().and_then(|position| batch.columns().get(position));
-        self.settled(array.ok_or_else(|| Error::internal("a column was not read"))?, column)
+        array.ok_or_else(|| Error::internal("a column was not read"))
+    }
+
+    /// The same as casts take it.
+    fn source(&self, batch: &RecordBatch, column: usize) -> Result<(ArrayRef, Field)> {
+        self.settled(self.raw(batch, column)?, column)
+    }
+
+    /// The rows of a file's column that LOSSLESS rejects for their nanoseconds. Without LOSSLESS, lost precision is
+    /// reported instead.
+    fn too_precise(&self, array: &ArrayRef, column: usize, output: usize) -> Option<BooleanBuffer> {
+        let (column, ty) = (&self.columns[column], &self.outputs[output].ty);
+        let nanoseconds = || rows_with_nanoseconds(array, column.field.data_type());
+        if self.spec.cast_of(output).lossless {
+            return nanoseconds();
+        }
+        self.spec.findings.as_ref()?;
+        if *ty == SqlType::Float64 && exceeds_double(array) {
+            self.spec.report(Finding::RoundedIntegers, &column.name);
+        } else if *ty != SqlType::Date && nanoseconds().is_some() {
+            self.spec.report(Finding::CutNanoseconds, &column.name);
+        }
+        None
+    }
+
+    fn reject_nanoseconds(
+        &self,
+        batch: &RecordBatch,
+        index: usize,
+        values: &ArrayRef,
+        rejected: &mut Vec<Rejected>,
+    ) -> Result<()> {
+        let output = &self.outputs[index];
+        let columns = match output.source {
+            Source::Column(column) => column..column + 1,
+            Source::WholeRow => 0..self.columns.len(),
+            Source::Missing => 0..0,
+        };
+        for column in columns {
+            let Some(rows) = self.too_precise(self.raw(batch, column)?, column, index) else { continue };
+            rejected.extend(rows.set_indices().map(|row| {
+                let (value, name) = (format!("{}…", cast::show(values, row)), &output.column.name);
+                (
+                    row,
+                    index,
+                    errors::invalid_value(&value, self.spec.number(index), name, &output.ty, CUT_NANOSECONDS),
+                )
+            }));
+        }
+        Ok(())
     }
 
     /// An array of a column of the file as casts take it.
@@ -143,10 +197,13 @@ impl ColumnPlan {
         column: usize,
         output: usize,
     ) -> Result<Option<ArrayRef>> {
-        let output = &self.outputs[output];
+        if self.too_precise(array, column, output).is_some() {
+            return Ok(None);
+        }
+        let (options, output) = (self.spec.cast_of(output), &self.outputs[output]);
         let (array, from) = self.settled(array, column)?;
         let context = CastContext { column_number: 0, column_name: String::new() };
-        let cast = cast::cast(&array, &from, &output.ty, &self.spec.cast, &context)?;
+        let cast = cast::cast(&array, &from, &output.ty, options, &context)?;
         let refused = !output.column.nullable && cast.values.logical_null_count() > 0;
         Ok((cast.rejects.is_none() && !refused).then_some(cast.values))
     }
@@ -158,7 +215,7 @@ impl ColumnPlan {
         output: &Output,
         rejected: &mut Vec<Rejected>,
     ) -> Result<ArrayRef> {
-        let options = &self.spec.cast;
+        let options = self.spec.cast_of(index);
         let mut convert = |array: &ArrayRef, from: &Field, ty: &SqlType, name: &str| -> Result<ArrayRef> {
             let context =
                 CastContext { column_number: self.spec.number(index), column_name: name.to_owned() };

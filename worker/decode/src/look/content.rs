@@ -7,6 +7,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_common::{Error, Result};
 
+use crate::charset::decode_legacy;
 use crate::decompress::Decompressor;
 use crate::limits::DecompressLimits;
 
@@ -153,11 +154,14 @@ pub(super) fn content(
         let likely = detector.guess(None, Utf8Detection::Deny).name();
         (1 + memchr::memchr_iter(b'\n', &decoded.as_bytes()[..before]).count(), likely)
     });
+    let likely = malformed.filter(|_| by_mark.or(unmarked).is_none()).map(|(_, likely)| likely);
+    let legacy = likely.and_then(|likely| decode_legacy(likely, &text, is_whole));
+    let encoding = legacy.as_ref().and(likely).or(unmarked.filter(|_| known.is_none()).map(Encoding::name));
     Ok(Content::Text(Box::new(Text {
-        text: decoded.into_owned(),
+        text: legacy.unwrap_or_else(|| decoded.into_owned()),
         is_whole,
         codec,
-        encoding: known.is_none().then_some(()).and(unmarked).map(Encoding::name),
+        encoding,
         malformed,
     })))
 }
@@ -219,7 +223,7 @@ mod tests {
         assert_eq!(text("a.csv", &marked).encoding, None);
         assert_eq!(text("a.csv", &marked).text, found.text);
         let latin = text("a.csv", b"name\nMalm\xf6\n");
-        assert_eq!((latin.encoding, latin.malformed), (None, Some((2, "windows-1252"))));
+        assert_eq!((latin.encoding, latin.malformed), (Some("windows-1252"), Some((2, "windows-1252"))));
         let cut = content("a.csv", "a,ö".as_bytes().split_last().unwrap().1, false, None).unwrap();
         assert!(matches!(cut, Content::Text(text) if text.malformed.is_none() && text.text == "a,"));
     }

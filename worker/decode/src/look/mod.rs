@@ -2,8 +2,8 @@
 //!
 //! Comes in: the name and the first bytes of a file, and what the user has said of its format, which always holds.
 //! Goes out: a [`FileFormat`] that reads the file, with the options that differ from the defaults set, how sure it
-//! is, and why. Pure: no I/O, no clock. It guesses options, never values: what may be read in two ways (`01/02/2024`, a
-//! legacy encoding) is left as it is, with a note that names the option.
+//! is, and why. Pure: no I/O, no clock. It guesses options, never values: what may be read in two ways (`01/02/2024`)
+//! is left as it is, with a note that names the option.
 //!
 //! `content` tells formats, codecs and encodings by their bytes; `separators` tries separators and quotes on the
 //! first records; `table_top` finds the first record of the table and whether it names the columns; `values` looks at
@@ -171,6 +171,12 @@ fn packing(look: &mut Look, head: &Head<'_>, text: &Text) {
     if let Some((line, likely)) = text.malformed {
         look.confidence = Confidence::Unsure;
         look.likely_encoding = Some(likely);
+        if text.encoding == Some(likely) {
+            let note = format!(
+                "line {line} is not valid UTF-8, so the file is read as {likely}; ENCODING overrides this"
+            );
+            return look.notes.push(note);
+        }
         look.notes.push(format!(
             "line {line} holds bytes that are no {}; ENCODING = '{likely}' is likely: look whether names come out right",
             if says(&look.format, "ENCODING") { look.format.encoding.as_str() } else { "UTF-8" }

@@ -24,7 +24,7 @@ impl Sampled {
     pub(crate) fn of_type(ty: &SqlType) -> Option<Self> {
         match ty {
             SqlType::Int64 | SqlType::Decimal(_, 0) => Some(Self::WholeNumbers),
-            SqlType::Float64 => Some(Self::Numbers),
+            SqlType::Float64 | SqlType::Decimal(..) => Some(Self::Numbers),
             SqlType::Boolean => Some(Self::Booleans),
             _ => None,
         }

@@ -18,6 +18,7 @@ use stevedore_common::{Error, Result};
 
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
+use crate::errors::cut;
 use crate::json::floats::FLOATS_ONLY;
 use crate::parse::columns::Marks;
 use crate::spec::{ColumnSource, DecodeSpec};
@@ -71,8 +72,9 @@ impl NdjsonDecoder {
             }
             slots.push(slot);
         }
+        let names = Names::new(names, spec.case_sensitive);
         Ok(Self {
-            names: Names::new(names, spec.case_sensitive),
+            names: if spec.of_table { names.of_table() } else { names },
             slots,
             required,
             plan: BatchPlan::new(spec)?,
@@ -132,11 +134,11 @@ impl BlockDecoder for NdjsonDecoder {
             Sampled::of_type(ty)
         };
         let mut records = Records::new(&self.names, &block, spec.max_nesting, &self.required);
-        records.tell_unknown = spec.evolves;
+        records.tell_unknown = spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
         let mut batches = BatchAssembler::new(&self.plan, &block, self.names.len() * 4)?;
         loop {
             records.fill(rows_at_once.min(batches.room()));
-            if let Some((row, name)) = records.unknown() {
+            if let Some((row, name)) = records.unknown().first().filter(|_| spec.evolves) {
                 let place = records.lines().get(*row).map_or(String::new(), |line| format!("line {line}: "));
                 return Err(unknown_field(name, &place));
             }
@@ -152,6 +154,9 @@ impl BlockDecoder for NdjsonDecoder {
                     Problem::NotAnObject => "expected an object".to_owned(),
                     Problem::Missing(slot) => self.missing_field(*slot),
                 });
+            }
+            for (row, name) in records.unknown().iter().filter(|(_, name)| !spec.is_omitted(name)) {
+                batches.reject(*row, || format!("field '{}' matches no column of the table", cut(name)));
             }
             let cells = |i: usize| JsonCells {
                 bytes,
@@ -171,6 +176,7 @@ impl BlockDecoder for NdjsonDecoder {
             if batches.room() == 0 {
                 let position = records.position();
                 if each(batches.finish(position)?)?.is_break() {
+                    report_unmatched(&records, spec);
                     return Ok(block.rest(
                         position,
                         records.line(),
@@ -180,8 +186,16 @@ impl BlockDecoder for NdjsonDecoder {
                 }
             }
         }
+        report_unmatched(&records, spec);
         batches.finish_block(each)?;
         Ok(None)
+    }
+}
+
+/// Reports the fields that were dropped from rows that load.
+fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec) {
+    if !records.tell_unknown {
+        records.unmatched().for_each(|name| spec.report_unmatched(&name));
     }
 }
 

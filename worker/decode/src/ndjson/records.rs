@@ -3,9 +3,13 @@
 //! Fields mostly come in the same order from record to record, so each name is first compared with the
 //! one that followed the last time (and the few after it, for fields that are left out); only then is it
 //! looked up. A name matches exactly, or, where no field of the record does, in any case. Of equal names
-//! the last one counts. Values of unknown fields are checked and skipped.
+//! the last one counts. A table has no two columns that differ only in case, so one with `id` and `Id_2` takes
+//! the field `Id` in the latter. Values of unknown fields are checked and skipped.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
+
+use stevedore_common::case_variants::unnumbered;
 
 use super::shape::Shape;
 use crate::blocks::TextBlock;
@@ -22,6 +26,8 @@ pub(crate) struct Names {
     exact: HashMap<Vec<u8>, usize>,
     /// By lower-case name; empty if the case matters.
     any_case: HashMap<Vec<u8>, Vec<usize>>,
+    /// The slots of names like `Id_2` by their fields, `Id`.
+    numbered: HashMap<Vec<u8>, usize>,
 }
 
 /// What a name in a file stands for.
@@ -31,6 +37,8 @@ enum Target {
     Exact(usize),
     /// Wanted names that differ from it in case only.
     AnyCase(Vec<usize>),
+    /// The name that it has with a number, unless the record has that field too; then as `AnyCase`.
+    Numbered(usize, Vec<usize>),
 }
 
 impl Names {
@@ -42,7 +50,14 @@ impl Names {
                 any_case.entry(name.to_lowercase().into_bytes()).or_default().push(slot);
             }
         }
-        Self { names, exact, any_case }
+        Self { names, exact, any_case, numbered: HashMap::new() }
+    }
+
+    /// The same for the columns of a table.
+    pub(crate) fn of_table(self) -> Self {
+        let fields =
+            self.names.iter().enumerate().filter_map(|(slot, name)| Some((unnumbered(name)?.into(), slot)));
+        Self { numbered: fields.rev().collect(), ..self }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -65,7 +80,10 @@ impl Names {
         }
         let lower = std::str::from_utf8(name).ok().map(str::to_lowercase);
         match lower.and_then(|lower| self.any_case.get(lower.as_bytes())) {
-            Some(slots) => Target::AnyCase(slots.clone()),
+            Some(slots) => match self.numbered.get(name) {
+                Some(slot) => Target::Numbered(*slot, slots.clone()),
+                None => Target::AnyCase(slots.clone()),
+            },
             None => Target::Unknown,
         }
     }
@@ -102,6 +120,14 @@ pub(crate) struct Span {
 struct Known {
     text: Vec<u8>,
     target: Target,
+    /// Whether its value went to no column in some record.
+    is_unmatched: bool,
+}
+
+impl Known {
+    fn name(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.text.get(1..self.text.len().saturating_sub(2)).unwrap_or_default())
+    }
 }
 
 /// Names that are remembered in the order of the file.
@@ -125,10 +151,14 @@ pub(crate) struct Records<'a> {
     /// For each slot whether its field must be there.
     required: &'a [bool],
     any_required: bool,
-    /// Whether fields that are not wanted are told of.
+    /// Whether the records with fields that no column takes are listed.
     pub(crate) tell_unknown: bool,
-    /// The first of them, and its record.
-    unknown: Option<(usize, String)>,
+    /// Those fields, each with its record.
+    unknown: Vec<(usize, String)>,
+    /// The first such field whose name is not remembered.
+    unremembered: Option<String>,
+    /// The fields of the current record that match no name exactly: place in `order`, start and end of the value.
+    inexact: Vec<(usize, u32, u32)>,
     order: Vec<Known>,
     by_name: HashMap<Vec<u8>, usize>,
     scratch: Vec<u8>,
@@ -156,7 +186,9 @@ impl<'a> Records<'a> {
             required,
             any_required: required.iter().any(|required| *required),
             tell_unknown: false,
-            unknown: None,
+            unknown: Vec::new(),
+            unremembered: None,
+            inexact: Vec::new(),
             order: Vec::new(),
             by_name: HashMap::new(),
             scratch: Vec::new(),
@@ -184,9 +216,15 @@ impl<'a> Records<'a> {
         &self.with_floats
     }
 
-    /// The first field that is not wanted, and which of the records has it.
-    pub(crate) fn unknown(&self) -> Option<&(usize, String)> {
-        self.unknown.as_ref()
+    /// Under `tell_unknown`: the fields that no column takes, each with its record.
+    pub(crate) fn unknown(&self) -> &[(usize, String)] {
+        &self.unknown
+    }
+
+    /// The names of the fields that no column took, in all records so far.
+    pub(crate) fn unmatched(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        let remembered = self.order.iter().filter(|known| known.is_unmatched).map(Known::name);
+        remembered.chain(self.unremembered.as_deref().map(Cow::Borrowed))
     }
 
     /// How far it is.
@@ -224,6 +262,7 @@ impl<'a> Records<'a> {
     pub(crate) fn fill(&mut self, rows: usize) {
         self.lines.clear();
         self.problems.clear();
+        self.unknown.clear();
         self.with_floats.clear();
         self.spans.clear();
         let (mut shape, mut others) = (None, 0);
@@ -262,7 +301,7 @@ impl<'a> Records<'a> {
                 Err(error) if error.reason == NOT_AN_OBJECT => Some(Problem::NotAnObject),
                 Err(error) => {
                     // What is no JSON has no fields.
-                    self.unknown.take_if(|(record, _)| *record == self.lines.len());
+                    self.unknown.retain(|(record, _)| *record != self.lines.len());
                     self.spans[row..row + slots].fill((0, MISSING));
                     Some(Problem::Invalid { column: error.at.min(end) - start + 1, reason: error.reason })
                 }
@@ -276,7 +315,11 @@ impl<'a> Records<'a> {
                     self.problems.extend(problem.map(|problem| (self.lines.len(), problem)));
                 }
             }
-            if self.lines.is_empty() && problem.is_none() && self.elements.is_none() {
+            if self.lines.is_empty()
+                && problem.is_none()
+                && self.elements.is_none()
+                && self.unknown.is_empty()
+            {
                 shape = self.shape_of_first(start, end);
             }
             self.lines.push(line);
@@ -358,6 +401,7 @@ impl<'a> Records<'a> {
     ) -> Result<usize, JsonError> {
         let bytes = &self.bytes[..line_end];
         let mut missing = self.names.len();
+        self.inexact.clear();
         if bytes[at] != b'{' {
             let (end, _) = skip_value_of::<FLOATS>(bytes, at, self.max_nesting)?;
             let end = skip_space(bytes, end);
@@ -391,7 +435,9 @@ impl<'a> Records<'a> {
                                 for slot in slots {
                                     missing -= other_case(&mut self.spans[row + slot], start, end);
                                 }
+                                self.inexact.push((index, start as u32, end));
                             }
+                            Target::Numbered(..) => self.inexact.push((index, start as u32, end)),
                         }
                     }
                     // Too many names to remember: `name_at` left it in `scratch`.
@@ -401,11 +447,15 @@ impl<'a> Records<'a> {
                             missing -= usize::from(span.1 == MISSING);
                             *span = (start as u32, end);
                         }
-                        Target::Unknown if self.tell_unknown && self.unknown.is_none() => {
+                        Target::Unknown if self.tell_unknown || self.unremembered.is_none() => {
                             let name = String::from_utf8_lossy(&self.scratch).into_owned();
-                            self.unknown = Some((self.lines.len(), name));
+                            self.unknown.extend(self.tell_unknown.then(|| (self.lines.len(), name.clone())));
+                            self.unremembered.get_or_insert(name);
                         }
                         Target::Unknown => {}
+                        Target::Numbered(slot, _) => {
+                            missing -= other_case(&mut self.spans[row + slot], start, end)
+                        }
                         Target::AnyCase(slots) => {
                             for slot in slots {
                                 missing -= other_case(&mut self.spans[row + slot], start, end);
@@ -427,17 +477,48 @@ impl<'a> Records<'a> {
                 }
             }
         }
+        if !self.inexact.is_empty() {
+            missing -= self.settle_inexact(row);
+        }
         at = skip_space(bytes, at);
         if at == line_end { Ok(missing) } else { Err(trailing(at)) }
     }
 
+    /// Places the fields of numbered columns, and finds those that lost their column to a field in another case.
+    /// Returns how many slots got their first value.
+    fn settle_inexact(&mut self, row: usize) -> usize {
+        let mut filled = 0;
+        for (index, start, end) in &self.inexact {
+            if let Target::Numbered(own, others) = &self.order[*index].target {
+                let (first, last) = self.spans[row + own];
+                let is_free = last == MISSING || first & OTHER_CASE != 0;
+                for slot in if is_free { std::slice::from_ref(own) } else { others } {
+                    filled += other_case(&mut self.spans[row + slot], *start as usize, *end);
+                }
+            }
+        }
+        for field in 0..self.inexact.len() {
+            let (index, start, _) = self.inexact[field];
+            let has_it = |slot: &usize| self.spans[row + slot].0 == start | OTHER_CASE;
+            let is_taken = match &self.order[index].target {
+                Target::AnyCase(slots) => slots.iter().any(has_it),
+                Target::Numbered(own, others) => has_it(own) || others.iter().any(has_it),
+                Target::Exact(_) | Target::Unknown => true,
+            };
+            // Of equal names the last one counts.
+            if !is_taken && self.inexact[field + 1..].iter().all(|(later, ..)| *later != index) {
+                self.order[index].is_unmatched = true;
+                if self.tell_unknown {
+                    self.note_unknown(index);
+                }
+            }
+        }
+        filled
+    }
+
     #[cold]
     fn note_unknown(&mut self, index: usize) {
-        if self.unknown.is_none() {
-            let text = &self.order[index].text;
-            let name = text.get(1..text.len().saturating_sub(2)).unwrap_or_default();
-            self.unknown = Some((self.lines.len(), String::from_utf8_lossy(name).into_owned()));
-        }
+        self.unknown.push((self.lines.len(), self.order[index].name().into_owned()));
     }
 
     /// The name that begins at `at`: where its value begins, after the colon, and which known name it is.
@@ -489,7 +570,7 @@ impl<'a> Records<'a> {
         text.extend_from_slice(b"\":");
         let target = self.names.target(&self.scratch);
         self.by_name.insert(self.scratch.clone(), self.order.len());
-        self.order.push(Known { text, target });
+        self.order.push(Known { text, is_unmatched: target == Target::Unknown, target });
         Ok((colon + 1, Some(self.order.len() - 1)))
     }
 }

@@ -11,7 +11,8 @@ use chrono::{Offset, TimeZone};
 use stevedore_common::{Error, Result as AnyResult};
 
 use super::decimal::Digits;
-use super::epoch::{NO_TIME, calendar_day, timestamp_from_integer, timestamp_from_millionths};
+use super::epoch::{NO_TIME, calendar_day};
+use super::epoch_unit::Epochs;
 use super::number::plain_integer;
 use super::short::{eight_digits, three_pairs};
 use super::{Reason, trim};
@@ -73,6 +74,14 @@ impl Zone {
             Self::Fixed(seconds) => local - i64::from(seconds) * MICROS_PER_SECOND,
             Self::Named(zone) => local - i64::from(named_offset(zone, local)) * MICROS_PER_SECOND,
         }
+    }
+
+    /// Whether the clocks ever show a local time, in microseconds.
+    #[inline]
+    pub(crate) fn has_local_time(self, local: i64) -> bool {
+        let Self::Named(zone) = self else { return true };
+        chrono::DateTime::from_timestamp_micros(local)
+            .is_none_or(|at| zone.offset_from_local_datetime(&at.naive_utc()).earliest().is_some())
     }
 }
 
@@ -156,7 +165,7 @@ fn compact_date(text: &[u8]) -> Option<i32> {
 /// Whether a text that is a date has a time of day behind it which a DATE does not hold.
 pub(crate) fn has_time(text: &[u8]) -> bool {
     let time = loose_date(trim(text)).and_then(|(_, rest)| time_of_day(rest));
-    time.is_some_and(|(micros, _)| micros != 0)
+    time.is_some_and(|(micros, _)| micros != 0 || has_nanoseconds(text))
 }
 
 /// `Y-M-D` or `Y/M/D` with one or two digits for month and day, and what follows it.
@@ -284,10 +293,36 @@ fn offset(text: &[u8]) -> Option<i32> {
 /// Says what is expected.
 #[inline]
 pub fn parse_timestamp(text: &[u8], zone: Zone) -> Result<i64, Reason> {
+    parse_timestamp_with(text, zone, &Epochs::ByMagnitude)
+}
+
+/// As [`parse_timestamp`], with a rule for numbers.
+#[inline]
+pub(crate) fn parse_timestamp_with(text: &[u8], zone: Zone, epochs: &Epochs) -> Result<i64, Reason> {
     if let Some((local, offset)) = fixed_timestamp(text) {
         return instant(local, offset, zone);
     }
-    timestamp_slowly(text, zone)
+    timestamp_slowly(text, zone, epochs)
+}
+
+/// Whether the seconds of a time have digits other than 0 beyond microseconds.
+#[inline]
+pub(crate) fn has_nanoseconds(text: &[u8]) -> bool {
+    // No date with such a time is shorter than `1/1/24 0:00:00.0000001`.
+    if text.len() < 22 {
+        return false;
+    }
+    match text.iter().position(|byte| *byte == b':').map(|colon| &text[colon..]) {
+        Some([b':', _, _, b':', _, _, b'.' | b',', fraction @ ..]) => {
+            fraction.iter().take_while(|byte| byte.is_ascii_digit()).skip(6).any(|digit| *digit != b'0')
+        }
+        _ => false,
+    }
+}
+
+/// Whether a day and what [`time_of_day`] read after it are a local time that the clocks of a zone skip.
+pub(super) fn is_skipped(days: i32, time: Option<(i64, Option<i32>)>, zone: Zone) -> bool {
+    matches!(time, Some((micros, None)) if !zone.has_local_time(i64::from(days) * MICROS_PER_DAY + micros))
 }
 
 #[inline(always)]
@@ -314,7 +349,7 @@ fn fixed_timestamp(text: &[u8]) -> Option<(i64, Option<i32>)> {
 }
 
 #[cold]
-fn timestamp_slowly(text: &[u8], zone: Zone) -> Result<i64, Reason> {
+fn timestamp_slowly(text: &[u8], zone: Zone, epochs: &Epochs) -> Result<i64, Reason> {
     let text = trim(text);
     if let Some((days, rest)) = loose_date(text) {
         let day = i64::from(days) * MICROS_PER_DAY;
@@ -325,10 +360,10 @@ fn timestamp_slowly(text: &[u8], zone: Zone) -> Result<i64, Reason> {
         return instant(day + time, offset, zone);
     }
     match plain_integer(text) {
-        Some(value) => timestamp_from_integer(value, zone),
+        Some(value) => epochs.of_integer(value, zone),
         None => {
             let number = Digits::parse(text).map_err(|_| INVALID_TIMESTAMP)?;
-            timestamp_from_millionths(number.scaled(6, true).map_err(|_| NO_TIME)?, zone)
+            epochs.of_millionths(number.scaled(6, true).map_err(|_| NO_TIME)?, zone)
         }
     }
 }

@@ -83,16 +83,29 @@ impl<'a> Digits<'a> {
         if ours.is_none() || theirs.is_none() {
             return ours == theirs;
         }
-        let significant =
-            |number: &Self| number.digits().skip_while(|digit| *digit == b'0').collect::<Vec<_>>();
-        let (mut digits, mut others) = (significant(self), significant(other));
-        let length = digits.len().max(others.len());
-        digits.resize(length, b'0');
-        others.resize(length, b'0');
-        self.negative == other.negative && ours == theirs && digits == others
+        self.negative == other.negative && ours == theirs && self.significant().eq(other.significant())
     }
 
-    fn digits(&self) -> impl Iterator<Item = u8> {
+    /// The digits from the first to the last that is not 0.
+    fn significant(&self) -> impl Iterator<Item = u8> {
+        self.digits().skip_while(|digit| *digit == b'0').take(self.precision())
+    }
+
+    /// How many digits there are from the first to the last that is not 0.
+    pub(crate) fn precision(&self) -> usize {
+        let Some(first) = self.digits().position(|digit| digit != b'0') else { return 0 };
+        let trailing = self.digits().rev().take_while(|digit| *digit == b'0').count();
+        self.whole.len() + self.fraction.len() - first - trailing
+    }
+
+    /// How many digits the value needs before the point and after it.
+    pub(crate) fn width(&self) -> (u32, u32) {
+        let leading = self.leading().unwrap_or_default();
+        let count = |digits: i64| u32::try_from(digits.max(0)).unwrap_or(u32::MAX);
+        (count(leading), count(self.precision() as i64 - leading))
+    }
+
+    fn digits(&self) -> impl DoubleEndedIterator<Item = u8> {
         self.whole.iter().chain(self.fraction).copied()
     }
 

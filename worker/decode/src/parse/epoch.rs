@@ -15,7 +15,8 @@
 //! Days and times since 1970 are taken in the years 1900 to 2199 only. Beyond them a number is more likely to be in
 //! another unit, and the bounds are such that no number has two meanings. What that costs: seconds from 1970-08-08 to
 //! 1970-09-12 are days of the calendar, and milliseconds of 1969 and 1970 are seconds or an error, as are the finer
-//! units. Numbers may have fractions, as of a second, where they are not written as a day.
+//! units. Numbers may have fractions, as of a second, where they are not written as a day. Loads read all numbers of a
+//! column in one unit: see [`super::epoch_unit`].
 
 use super::Reason;
 use super::datetime::{MICROS_PER_DAY, MICROS_PER_SECOND, Zone, days_from_date};
@@ -88,7 +89,7 @@ pub(crate) fn timestamp_from_millionths(value: i128, zone: Zone) -> Result<i64, 
 
 /// What a whole number is in a TIMESTAMP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Moment {
+pub(super) enum Moment {
     /// A time of the calendar, in microseconds as if it were UTC.
     Local(i64),
     /// So many of a unit, of which a second has `per_second`.
@@ -96,7 +97,7 @@ enum Moment {
 }
 
 #[inline(always)]
-fn moment(value: i64) -> Option<Moment> {
+pub(super) fn moment(value: i64) -> Option<Moment> {
     if (19_000_000..22_000_000).contains(&value) {
         return calendar_day(value).map(|days| Moment::Local(i64::from(days) * MICROS_PER_DAY));
     }

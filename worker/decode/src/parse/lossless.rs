@@ -3,14 +3,15 @@
 //! | into | is a change | is none |
 //! |---|---|---|
 //! | integers, DECIMAL | digits that the type has no place for: `2.5` into INT, `10.495` into DECIMAL(10, 2) | `2.0`, `1.50`, `2e1` |
-//! | FLOAT, DOUBLE | a digit before the point: 9007199254740993 becomes 9007199254740992; a small number that becomes 0 | the rounding of a fraction, as of `0.1` |
-//! | numbers, from text | zeros in front (`007`, `-0`) and `+`: the text is a code, not a number. A DOUBLE keeps the sign of `-0` | `0.5`, white space around |
+//! | DOUBLE | digits that it does not give back: 9007199254740993, `1.000000000000000001`; a small number that becomes 0 | `0.1`, and a DOUBLE printed with any number of digits: `0.10000000000000001` |
+//! | FLOAT | the same before the point | the rounding of a fraction, unless the type was inferred |
+//! | numbers, from text | zeros in front (`007`, `-0`), `+`, and `12E3` into integers: the text is a code, not a number. A DOUBLE keeps the sign of `-0` | `0.5`, white space around |
 //! | BOOLEAN, from numbers | any but 0 and 1 | |
 //! | DATE | a time of day | midnight |
+//! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that they repeat |
 //!
-//! A TIMESTAMP is microseconds: finer digits are its own rounding, as those of a DOUBLE. A number that is out of
-//! range is an error with and without LOSSLESS. Text is checked by its parser (`values`), arrays of other types by
-//! the casts (`crate::cast`); both ask the functions here.
+//! A number that is out of range is an error with and without LOSSLESS. Text is checked by its parser (`values`), arrays
+//! of other types by the casts (`crate::cast`); both ask the functions here.
 
 use super::decimal::Digits;
 use super::number::Float;
@@ -18,10 +19,33 @@ use super::{Reason, trim};
 
 /// Of an element in a nested value. The messages about fields say what the value would become.
 pub(crate) const CHANGED: Reason = "the type of an element would change its value";
+pub(crate) const CUT_NANOSECONDS: Reason =
+    "TIMESTAMP holds microseconds, so its nanoseconds would be truncated";
+pub(crate) const SKIPPED_TIME: Reason =
+    "this local time does not exist in the session's time zone; set timezone to the zone of the data";
 
-/// `INT would make it 3`.
-pub(crate) fn would_change(ty: &stevedore_common::types::SqlType, changed: &str) -> String {
-    format!("{ty} would make it {changed}")
+/// `INT would make it 3`; with a remedy if schema evolution `inferred` the type.
+pub(crate) fn would_change(ty: &stevedore_common::types::SqlType, changed: &str, inferred: bool) -> String {
+    let remedy = match inferred {
+        true => {
+            ", and schema evolution inferred that type; declare the column with a wider type, or cast the value in the \
+             SELECT of the COPY"
+        }
+        false => "",
+    };
+    format!("{ty} would make it {changed}{remedy}")
+}
+
+/// Whether a text is more likely a code than scientific notation: `12E3`, `7E2` and `12e3`, but not `1e3`, `1E+3` or
+/// `1.2E3`.
+pub(crate) fn is_code(text: &[u8]) -> bool {
+    let (mantissa, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    match (mantissa, rest) {
+        ([_, ..], [b'E', exponent @ ..]) | ([_, _, ..], [b'e', exponent @ ..]) => {
+            exponent.first().is_some_and(u8::is_ascii_digit)
+        }
+        _ => false,
+    }
 }
 
 /// Whether the text of a number is written as numbers are, and not as a code.
@@ -40,26 +64,82 @@ pub(crate) fn decimal_keeps(text: &[u8], scale: u32) -> bool {
             || Digits::parse(text).is_ok_and(|digits| digits.fits_scale(scale)))
 }
 
-/// Whether a FLOAT or DOUBLE has all of a number's text.
+/// Whether an integer type has all of a number's text.
 #[inline]
-pub(crate) fn float_keeps<T: Float>(text: &[u8], value: T) -> bool {
-    let text = trim(text);
-    (is_plain(text) || text == b"-0") && float_is(value, || text)
+pub(crate) fn integer_keeps(text: &[u8]) -> bool {
+    if text.iter().all(u8::is_ascii_digit) {
+        return is_plain(text);
+    }
+    decimal_keeps(text, 0) && !is_code(trim(text))
 }
 
-/// Whether a FLOAT or DOUBLE is a number but for the rounding of its fraction; `number` is asked for its text where
-/// the size does not tell.
-pub(crate) fn float_is<T: Float, N: AsRef<[u8]>>(value: T, number: impl FnOnce() -> N) -> bool {
-    if value.rounds_fractions_only() {
+/// Whether a FLOAT or DOUBLE has all of a number's text; see [`float_is`].
+#[inline]
+pub(crate) fn float_keeps<T: Float + Into<f64>>(text: &[u8], value: T, inferred: bool) -> bool {
+    let text = trim(text);
+    (is_plain(text) || text == b"-0") && float_is(value, text, inferred)
+}
+
+/// Whether a FLOAT or DOUBLE gives a number back when it is printed with as many digits. Whoever declares a FLOAT wants
+/// fractions rounded, so these count only if the type was `inferred`.
+#[inline]
+pub(crate) fn float_is<T: Float + Into<f64>>(value: T, number: &[u8], inferred: bool) -> bool {
+    let is_double = size_of::<T>() == size_of::<f64>();
+    let (safe_digits, least) = match is_double {
+        true => (f64::DIGITS as usize, f64::MIN_POSITIVE),
+        false => (f32::DIGITS as usize, f64::from(f32::MIN_POSITIVE)),
+    };
+    let wide: f64 = value.into();
+    let is_normal = wide.abs() >= least;
+    if number.len() <= safe_digits && is_normal
+        || !is_double && !inferred && value.rounds_fractions_only()
+        || prints_as(wide, number) == Some(true)
+    {
         return true;
     }
-    let number = number();
     // What is no row of digits is NaN or infinite on both sides.
-    let Ok(number) = Digits::parse(number.as_ref()) else { return true };
-    // Programs write a DOUBLE with as many digits as tell it from others, or with all it has.
-    [value.shortest(), value.exact_digits()]
-        .iter()
-        .any(|text| Digits::parse(text.as_bytes()).is_ok_and(|digits| digits.is_same(&number)))
+    let (text, Ok(number)) = (number, Digits::parse(number)) else { return true };
+    let is_number = |text: String| Digits::parse(text.as_bytes()).is_ok_and(|digits| digits.is_same(&number));
+    match number.precision() {
+        0 => true,
+        digits if digits <= safe_digits && is_normal => true,
+        // Zeros at the end of an integer are digits too.
+        _ if !text.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E')) => {
+            is_number(value.exact_digits()) || is_number(value.shortest())
+        }
+        digits => {
+            is_number(format!("{wide:.*e}", digits.min(MAX_DOUBLE_DIGITS) - 1)) || is_number(value.shortest())
+        }
+    }
+}
+
+/// No DOUBLE has more significant decimal digits.
+const MAX_DOUBLE_DIGITS: usize = 767;
+
+/// Whether a value, rounded to as many decimal places as a number has, is that number. Spares printing for the common
+/// case; `None` for an exponent, and for sizes that the integers here cannot hold.
+#[inline]
+fn prints_as(value: f64, number: &[u8]) -> Option<bool> {
+    let (mut digits, mut places) = (0u64, None);
+    for byte in number.strip_prefix(b"-").unwrap_or(number) {
+        match byte {
+            b'0'..=b'9' => {
+                digits = digits.checked_mul(10)?.checked_add(u64::from(byte - b'0'))?;
+                places = places.map(|places: u32| places + 1);
+            }
+            b'.' => places = Some(0),
+            _ => return None,
+        }
+    }
+    if value == 0.0 {
+        return Some(digits == 0);
+    }
+    // The value is mantissa × 2^(exponent - 1075), and 10^places is 5^places × 2^places.
+    let (bits, places) = (value.abs().to_bits(), places.unwrap_or(0));
+    let (mantissa, exponent) = (bits & ((1 << 52) - 1) | (1 << 52), (bits >> 52) as u32);
+    let scaled = u128::from(mantissa) * u128::from(5u64.checked_pow(places)?);
+    let shift = 1075u32.checked_sub(exponent + places).filter(|shift| (1..128).contains(shift))?;
+    Some((scaled + (1 << (shift - 1))) >> shift == u128::from(digits))
 }
 
 /// Whether two texts are the same number.
@@ -104,10 +184,15 @@ mod tests {
     }
 
     #[test]
-    fn floats_round_fractions_and_nothing_else() {
+    fn floats_keep_the_digits_that_they_give_back() {
         for (text, double, single) in [
             ("0.1", true, true),
-            ("0.12345678901234567890", true, true),
+            ("0.12345678901234567890", false, true),
+            ("1.000000000000000001", false, true),
+            ("0.10000000000000001", true, true),
+            ("1.000000000000000056e-01", true, true),
+            ("0.250000000000000000000000", true, true),
+            ("99999999999999.99", false, false),
             ("9007199254740992", true, true),
             ("9007199254740993", false, false),
             ("12345678901234567000", true, false),
@@ -125,10 +210,11 @@ mod tests {
             ("NaN", true, true),
             ("-inf", true, true),
         ] {
-            let keeps = float_keeps::<f64>(text.as_bytes(), parse_float(text.as_bytes(), b"NaN").unwrap());
+            let keeps =
+                float_keeps::<f64>(text.as_bytes(), parse_float(text.as_bytes(), b"NaN").unwrap(), false);
             assert_eq!(keeps, double, "{text}");
             if let Ok(value) = parse_float::<f32>(text.as_bytes(), b"NaN") {
-                assert_eq!(float_keeps(text.as_bytes(), value), single, "{text} as FLOAT");
+                assert_eq!(float_keeps(text.as_bytes(), value, false), single, "{text} as FLOAT");
             }
         }
     }
@@ -136,9 +222,16 @@ mod tests {
     proptest! {
         #[test]
         fn what_a_float_writes_is_kept(value in any::<f64>()) {
-            for text in [format!("{value}"), format!("{value:e}")] {
-                prop_assert!(float_keeps(text.as_bytes(), value), "{}", text);
+            for text in [format!("{value}"), format!("{value:e}"), format!("{value:.16e}")] {
+                prop_assert!(float_keeps(text.as_bytes(), value, false), "{}", text);
             }
+        }
+
+        #[test]
+        fn the_arithmetic_agrees_with_printing(whole in 0u64..100_000, fraction in 0u64..100_000_000_000_000) {
+            let text = format!("{whole}.{fraction:014}");
+            let value: f64 = text.parse().unwrap();
+            prop_assert_eq!(prints_as(value, text.as_bytes()), Some(format!("{value:.14}") == text));
         }
 
         #[test]
@@ -148,7 +241,7 @@ mod tests {
             prop_assert!(decimal_keeps(text.as_bytes(), 0));
             let double = value as f64;
             let comes_back = double as i128 == i128::from(value) || format!("{double}") == text;
-            prop_assert_eq!(float_keeps(text.as_bytes(), double), comes_back);
+            prop_assert_eq!(float_keeps(text.as_bytes(), double, false), comes_back);
         }
     }
 }

@@ -11,6 +11,8 @@ pub(crate) mod columns;
 pub mod datetime;
 pub mod decimal;
 pub mod epoch;
+pub mod epoch_unit;
+pub mod inference;
 pub(crate) mod literal;
 pub mod lossless;
 pub mod notation;

@@ -7,14 +7,15 @@
 
 use std::borrow::Cow;
 
-use arrow::datatypes::{ArrowPrimitiveType, Date32Type, TimestampMicrosecondType};
+use arrow::datatypes::{Date32Type, TimestampMicrosecondType};
 use stevedore_common::file_format::{DateOrder, DecimalSeparator, FileFormat};
 use stevedore_common::types::SqlType;
 
 use super::datetime::{
-    INVALID_DATE, INVALID_TIMESTAMP, MICROS_PER_DAY, Zone, days_from_date, digits, instant, time_of_day,
+    INVALID_DATE, INVALID_TIMESTAMP, MICROS_PER_DAY, days_from_date, digits, instant, is_skipped, time_of_day,
 };
 use super::decimal::Digits;
+use super::lossless::SKIPPED_TIME;
 use super::values::{DateText, Native, TimestampText, ValueText};
 use super::{INVALID_DIGIT, Reason, trim};
 
@@ -98,7 +99,7 @@ pub(crate) fn hint(text: &[u8], ty: &SqlType, reason: Reason) -> Option<String> 
 /// Calls `read` with a number's text as it is written with a decimal point and without thousands separators; `None`
 /// where its separators are not where they belong. What has none is passed on as it is.
 #[inline]
-fn with_point<R>(text: &[u8], read: impl FnOnce(&[u8]) -> R) -> Option<R> {
+pub(super) fn with_point<R>(text: &[u8], read: impl FnOnce(&[u8]) -> R) -> Option<R> {
     let text = trim(text);
     if !text.iter().any(|byte| matches!(byte, b',' | b'.' | b' ' | 0x80..)) {
         return Some(read(text));
@@ -234,7 +235,8 @@ impl ValueText for OrderedDate {
 /// TIMESTAMP under DATE_ORDER.
 pub(crate) struct OrderedTimestamp {
     pub(crate) order: DateOrder,
-    pub(crate) zone: Zone,
+    /// Reads what is not in that order.
+    pub(crate) iso: TimestampText,
 }
 
 impl ValueText for OrderedTimestamp {
@@ -242,17 +244,24 @@ impl ValueText for OrderedTimestamp {
 
     fn parse(&self, text: &[u8]) -> Result<i64, Reason> {
         let Some((days, rest)) = ordered_day(trim(text), self.order) else {
-            return TimestampText(self.zone).parse(text);
+            return self.iso.parse(text);
         };
         let (micros, offset) = match rest {
             [] => (0, None),
             rest => ordered_time(rest).ok_or(INVALID_TIMESTAMP)?,
         };
-        instant(i64::from(days) * MICROS_PER_DAY + micros, offset, self.zone)
+        instant(i64::from(days) * MICROS_PER_DAY + micros, offset, self.iso.zone)
     }
 
-    fn keeps(&self, _: &[u8], _: <TimestampMicrosecondType as ArrowPrimitiveType>::Native) -> bool {
-        true
+    fn keeps(&self, text: &[u8], value: i64) -> bool {
+        self.loss(text).is_none() && self.iso.keeps(text, value)
+    }
+
+    fn loss(&self, text: &[u8]) -> Option<Reason> {
+        match ordered_day(trim(text), self.order) {
+            Some((days, rest)) if is_skipped(days, ordered_time(rest), self.iso.zone) => Some(SKIPPED_TIME),
+            _ => self.iso.loss(text),
+        }
     }
 }
 
@@ -260,6 +269,7 @@ impl ValueText for OrderedTimestamp {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::parse::datetime::Zone;
     use crate::parse::values::{DecimalText, FloatText};
     use arrow::datatypes::Float64Type;
     use proptest::prelude::*;
@@ -350,8 +360,9 @@ mod tests {
     #[test]
     fn times_follow_days_in_any_order() {
         let berlin = Zone::parse("Europe/Berlin").unwrap();
-        let time = |text: &str, order| OrderedTimestamp { order, zone: berlin }.parse(text.as_bytes());
-        let iso = |text: &str| TimestampText(berlin).parse(text.as_bytes());
+        let in_berlin = || TimestampText { zone: berlin, epochs: Default::default() };
+        let time = |text: &str, order| OrderedTimestamp { order, iso: in_berlin() }.parse(text.as_bytes());
+        let iso = |text: &str| in_berlin().parse(text.as_bytes());
         for (text, order, instant) in [
             ("31.12.2024 23:59", DateOrder::Dmy, "2024-12-31 23:59:00"),
             ("31.12.2024, 23:59:07", DateOrder::Dmy, "2024-12-31 23:59:07"),
@@ -425,7 +436,8 @@ mod tests {
         fn any_bytes_are_an_answer(text in proptest::collection::vec(any::<u8>(), 0..80)) {
             for order in [DateOrder::Dmy, DateOrder::Mdy] {
                 let _ = is_date(&text, order);
-                let _ = OrderedTimestamp { order, zone: Zone::Utc }.parse(&text);
+                let iso = TimestampText { zone: Zone::Utc, epochs: Default::default() };
+                let _ = OrderedTimestamp { order, iso }.parse(&text);
             }
             let _ = is_number(&text, DecimalSeparator::Comma);
             let _ = hint(&text, &SqlType::Int32, INVALID_DIGIT);

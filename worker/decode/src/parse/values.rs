@@ -18,10 +18,14 @@ use stevedore_common::file_format::{DateOrder, DecimalSeparator};
 use stevedore_common::types::SqlType;
 
 use super::Reason;
-use super::datetime::{Zone, has_time, parse_date, parse_timestamp};
-use super::decimal::parse_decimal;
-use super::decimal::scaled_fraction;
-use super::lossless::{CHANGED, decimal_keeps, float_keeps, would_change};
+use super::datetime::{
+    Zone, has_nanoseconds, has_time, is_skipped, loose_date, parse_date, parse_timestamp_with, time_of_day,
+};
+use super::decimal::{Digits, parse_decimal, scaled_fraction};
+use super::epoch_unit::Epochs;
+use super::lossless::{
+    CHANGED, CUT_NANOSECONDS, SKIPPED_TIME, decimal_keeps, float_keeps, integer_keeps, would_change,
+};
 use super::notation::{CommaNumber, Notation, OrderedDate, OrderedTimestamp};
 use super::number::{Float, Integer, parse_float, parse_integer};
 use super::short;
@@ -47,6 +51,11 @@ pub(crate) trait ValueText: Send {
     /// Whether the value is all that its text says.
     fn keeps(&self, text: &[u8], value: Native<Self>) -> bool;
 
+    /// What a value does not keep of its text, where showing the value would not explain it.
+    fn loss(&self, _text: &[u8]) -> Option<Reason> {
+        None
+    }
+
     /// The reason for a text that was refused, for the message about it.
     fn in_words(&self, _text: &[u8], reason: Reason) -> Cow<'static, str> {
         reason.into()
@@ -66,6 +75,10 @@ pub(crate) struct TextRules {
     pub(crate) lossless: bool,
     /// How numbers and dates are written.
     pub(crate) notation: Notation,
+    /// How numbers become timestamps.
+    pub(crate) epochs: Epochs,
+    /// Schema evolution chose the type.
+    pub(crate) inferred: bool,
 }
 
 /// Something that is done with the parser of a type, whichever that is.
@@ -83,7 +96,11 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         rules: &TextRules,
         then: W,
     ) -> Option<W::Output> {
-        Some(if rules.lossless { then.with(Lossless::new(parser, ty)) } else { then.with(parser) })
+        Some(if rules.lossless {
+            then.with(Lossless { inferred: rules.inferred, ..Lossless::new(parser, ty) })
+        } else {
+            then.with(parser)
+        })
     }
     fn number<W: WithParser, P: ValueText + 'static>(
         parser: P,
@@ -101,7 +118,8 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
             number(IntegerText::<$arrow>::new(rules.truncate), ty, rules, then)
         };
     }
-    let (zone, order) = (rules.zone, rules.notation.date_order);
+    let order = rules.notation.date_order;
+    let iso = || TimestampText { zone: rules.zone, epochs: rules.epochs.clone() };
     match ty {
         SqlType::Int8 => integer!(Int8Type),
         SqlType::Int16 => integer!(Int16Type),
@@ -111,7 +129,12 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         SqlType::UInt16 => integer!(UInt16Type),
         SqlType::UInt32 => integer!(UInt32Type),
         SqlType::UInt64 => integer!(UInt64Type),
-        SqlType::Float32 => number(FloatText::<Float32Type>::new(&rules.nan), ty, rules, then),
+        SqlType::Float32 => number(
+            FloatText::<Float32Type> { inferred: rules.inferred, ..FloatText::new(&rules.nan) },
+            ty,
+            rules,
+            then,
+        ),
         SqlType::Float64 => number(FloatText::<Float64Type>::new(&rules.nan), ty, rules, then),
         SqlType::Decimal(precision, scale) => {
             number(DecimalText { precision: *precision, scale: *scale }, ty, rules, then)
@@ -119,10 +142,10 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
         SqlType::Date if order == DateOrder::Ymd => checked(DateText, ty, rules, then),
         SqlType::Date => checked(OrderedDate(order), ty, rules, then),
         SqlType::Timestamp | SqlType::TimestampTz if order == DateOrder::Ymd => {
-            checked(TimestampText(zone), ty, rules, then)
+            checked(iso(), ty, rules, then)
         }
         SqlType::Timestamp | SqlType::TimestampTz => {
-            checked(OrderedTimestamp { order, zone }, ty, rules, then)
+            checked(OrderedTimestamp { order, iso: iso() }, ty, rules, then)
         }
         _ => None,
     }
@@ -154,23 +177,24 @@ impl<T: ArrowPrimitiveType<Native: Integer>> ValueText for IntegerText<T> {
     }
 
     fn keeps(&self, text: &[u8], _: T::Native) -> bool {
-        decimal_keeps(text, 0)
+        integer_keeps(text)
     }
 }
 
 /// FLOAT and DOUBLE. `nan` is the text of NaN, besides those that everybody knows.
 pub(crate) struct FloatText<T> {
     nan: Vec<u8>,
+    inferred: bool,
     ty: PhantomData<fn() -> T>,
 }
 
 impl<T> FloatText<T> {
     pub(crate) fn new(nan: &[u8]) -> Self {
-        Self { nan: nan.to_vec(), ty: PhantomData }
+        Self { nan: nan.to_vec(), inferred: false, ty: PhantomData }
     }
 }
 
-impl<T: ArrowPrimitiveType<Native: Float>> ValueText for FloatText<T> {
+impl<T: ArrowPrimitiveType<Native: Float + Into<f64>>> ValueText for FloatText<T> {
     type Arrow = T;
 
     #[inline(always)]
@@ -189,7 +213,7 @@ impl<T: ArrowPrimitiveType<Native: Float>> ValueText for FloatText<T> {
     }
 
     fn keeps(&self, text: &[u8], value: T::Native) -> bool {
-        text == self.nan || float_keeps(text, value)
+        text == self.nan || float_keeps(text, value, self.inferred)
     }
 }
 
@@ -235,19 +259,37 @@ impl ValueText for DateText {
     }
 }
 
-/// TIMESTAMP; text without a zone is read in this one.
-pub(crate) struct TimestampText(pub(crate) Zone);
+/// TIMESTAMP.
+pub(crate) struct TimestampText {
+    /// The zone of text without one.
+    pub(crate) zone: Zone,
+    pub(crate) epochs: Epochs,
+}
 
 impl ValueText for TimestampText {
     type Arrow = TimestampMicrosecondType;
 
     #[inline(always)]
     fn parse(&self, text: &[u8]) -> Result<i64, Reason> {
-        parse_timestamp(text, self.0)
+        parse_timestamp_with(text, self.zone, &self.epochs)
     }
 
-    fn keeps(&self, _: &[u8], _: i64) -> bool {
-        true
+    fn keeps(&self, text: &[u8], _: i64) -> bool {
+        let is_exact = |number: Digits<'_>| {
+            number.fits_scale(6)
+                && number.scaled(6, true).is_ok_and(|value| self.epochs.is_exact(value, self.zone))
+        };
+        self.loss(text).is_none() && Digits::parse(text.trim_ascii()).ok().is_none_or(is_exact)
+    }
+
+    #[inline]
+    fn loss(&self, text: &[u8]) -> Option<Reason> {
+        if has_nanoseconds(text) {
+            return Some(CUT_NANOSECONDS);
+        }
+        let Zone::Named(_) = self.zone else { return None };
+        let (days, rest) = loose_date(text.trim_ascii())?;
+        is_skipped(days, time_of_day(rest), self.zone).then_some(SKIPPED_TIME)
     }
 }
 
@@ -255,11 +297,12 @@ impl ValueText for TimestampText {
 pub(crate) struct Lossless<P> {
     parser: P,
     ty: SqlType,
+    inferred: bool,
 }
 
 impl<P> Lossless<P> {
     pub(crate) fn new(parser: P, ty: &SqlType) -> Self {
-        Self { parser, ty: ty.clone() }
+        Self { parser, ty: ty.clone(), inferred: false }
     }
 }
 
@@ -279,7 +322,10 @@ impl<P: ValueText> ValueText for Lossless<P> {
     #[cold]
     fn in_words(&self, text: &[u8], reason: Reason) -> Cow<'static, str> {
         match self.parser.parse(text) {
-            Ok(value) => would_change(&self.ty, &shown::<P::Arrow>(value, &self.ty)).into(),
+            Ok(value) => match self.parser.loss(text) {
+                Some(loss) => loss.into(),
+                None => would_change(&self.ty, &shown::<P::Arrow>(value, &self.ty), self.inferred).into(),
+            },
             Err(_) => self.parser.in_words(text, reason),
         }
     }

@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
 use stevedore_decode::cast::check_field;
+use stevedore_decode::parse::epoch_unit::Epochs;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::CastOptions;
 
@@ -72,6 +73,14 @@ pub(crate) fn cast_of_fields(function: &ScalarUDF, notation: Notation) -> Option
     Some(ScalarUDF::new_from_impl(CastFunction { notation, ..cast.clone() }))
 }
 
+/// The same cast with a rule for numbers that become timestamps; `None` for other functions. TRY_CAST takes no inferred
+/// unit: it would turn the numbers of other units into NULL.
+pub(crate) fn cast_with_epochs(function: &ScalarUDF, epochs: &Epochs) -> Option<ScalarUDF> {
+    let cast = function.inner().as_any().downcast_ref::<CastFunction>()?;
+    let applies = !(cast.lenient && matches!(epochs, Epochs::Inferred(_)));
+    applies.then(|| ScalarUDF::new_from_impl(CastFunction { epochs: epochs.clone(), ..cast.clone() }))
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct CastFunction {
     name: String,
@@ -81,6 +90,7 @@ struct CastFunction {
     timezone: String,
     truncate: bool,
     notation: Notation,
+    epochs: Epochs,
     signature: Signature,
 }
 
@@ -94,6 +104,7 @@ impl CastFunction {
             timezone: options.timezone.clone(),
             truncate: options.truncate,
             notation: options.notation,
+            epochs: options.epochs.clone(),
             signature: Signature::any(arguments, Volatility::Immutable),
         }
     }
@@ -113,6 +124,7 @@ impl CastFunction {
             timezone: self.timezone.clone(),
             truncate: self.truncate,
             notation: self.notation,
+            epochs: self.epochs.clone(),
             ..CastOptions::default()
         }
     }

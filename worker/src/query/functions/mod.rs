@@ -37,7 +37,7 @@ use stevedore_decode::spec::CastOptions;
 
 pub(crate) use arithmetic::{DIV, DIVIDE, divides_as_double};
 pub(crate) use bounded::bounded;
-pub(crate) use cast::{CAST, TRY_CAST, cast_of_fields};
+pub(crate) use cast::{CAST, TRY_CAST, cast_of_fields, cast_with_epochs};
 pub(crate) use checked::Arithmetic;
 pub(crate) use dates::LOCAL_TIME;
 pub(crate) use map::MAP;

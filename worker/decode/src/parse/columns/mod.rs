@@ -281,12 +281,23 @@ impl ValueRules {
                 nan: spec.format.nan_display.as_bytes().to_vec(),
                 lossless: spec.cast.lossless,
                 notation: Notation::of(&spec.format),
+                epochs: spec.cast.epochs.clone(),
+                inferred: spec.cast.inferred,
             },
             invalid_json_as_null: spec.cast.invalid_json_as_null,
             binary: spec.format.binary_format,
             max_nesting: spec.max_nesting,
             case_sensitive: spec.case_sensitive,
         })
+    }
+
+    /// Those for the n-th column.
+    pub(crate) fn of_column(&self, spec: &DecodeSpec, index: usize) -> Self {
+        let (mut rules, cast) = (self.clone(), spec.cast_of(index));
+        rules.text.lossless = cast.lossless || spec.sampled;
+        rules.text.epochs = cast.epochs.clone();
+        rules.text.inferred = cast.inferred;
+        rules
     }
 
     /// Those for values in ARRAY, MAP and TUPLE: a comma stands between them.

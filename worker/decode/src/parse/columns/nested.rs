@@ -136,6 +136,7 @@ pub(crate) struct VectorColumn {
     max_nesting: usize,
     nan: Vec<u8>,
     lossless: bool,
+    inferred: bool,
 }
 
 impl VectorColumn {
@@ -148,6 +149,7 @@ impl VectorColumn {
             max_nesting: rules.max_nesting,
             nan: rules.text.nan.clone(),
             lossless: rules.text.lossless,
+            inferred: rules.text.inferred,
         }
     }
 
@@ -164,7 +166,7 @@ impl VectorColumn {
                 return Err("expected an array of numbers");
             }
             let value = parse_float(element, &self.nan)?;
-            if self.lossless && !float_keeps(element, value) {
+            if self.lossless && !float_keeps(element, value, self.inferred) {
                 return Err(CHANGED);
             }
             self.values.push(value);

@@ -1,0 +1,187 @@
+"""A load keeps every field and every digit, or says that it did not."""
+
+import datetime
+import decimal
+import json
+
+import fastavro
+import pyarrow as pa
+import pytest
+from pyarrow import feather, orc, parquet
+
+from stevedore_server import error_of, run
+
+WRITERS = {"parquet": parquet.write_table, "orc": orc.write_table, "arrow": feather.write_feather}
+
+
+@pytest.fixture
+def load(server, database):
+    """Runs `stevedore load` into table t, which must succeed, and returns what it printed on standard error."""
+
+    def load(path):
+        done = server.load(path, "--into", f"{database}.t")
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    return load
+
+
+def write(path, text, encoding="utf-8"):
+    path.write_bytes(text.encode(encoding))
+    return path
+
+
+def column(connection, expression):
+    return [row["v"] for row in run(connection, f"SELECT {expression} AS v FROM t ORDER BY id")]
+
+
+def types(connection):
+    return {row["Field"]: row["Type"] for row in run(connection, "DESC TABLE t")}
+
+
+def test_a_new_table_gets_fields_from_beyond_the_sample(connection, files, load):
+    write(files / "00.ndjson", '{"id":1}\n' * 2500 + '{"id":0,"error":"disk full"}\n')
+    for n in range(1, 150):
+        write(files / f"{n:03}x.ndjson", '{"id":2}\n')
+    write(files / "z.ndjson", '{"id":3,"retry":true}\n')
+    load(files / "")
+    assert run(connection, "SELECT count(*) AS n, max(error) AS e, count(retry) AS r FROM t") == [
+        {"n": 2651, "e": "disk full", "r": 1}
+    ]
+
+
+def test_keys_that_differ_in_case_get_a_column_each(connection, files, load):
+    load(write(files / "a.ndjson", '{"id":1,"e":"trade","E":17}\n{"id":2,"E":18}\n'))
+    assert "note" not in load(write(files / "b.ndjson", '{"E":19,"e":"quote","ID":3}\n'))
+    assert column(connection, "e") == ["trade", None, "quote"]
+    assert column(connection, "e_2") == [17, 18, 19]
+
+
+@pytest.mark.parametrize("kind", ["ndjson", "json", "avro", "csv", *WRITERS])
+def test_fields_without_a_column_are_named(connection, files, load, kind):
+    run(connection, "CREATE TABLE t (id BIGINT, amount BIGINT)")
+    path, record = files / f"a.{kind}", {"id": 1, "amount_usd": 7}
+    if kind in WRITERS:
+        WRITERS[kind](pa.Table.from_pylist([record]), str(path))
+    elif kind == "avro":
+        schema = {"type": "record", "name": "r", "fields": [{"name": name, "type": "long"} for name in record]}
+        with path.open("wb") as out:
+            fastavro.writer(out, schema, [record])
+    else:
+        write(path, {"ndjson": json.dumps(record), "json": json.dumps([record]), "csv": "id,amount_usd\n1,7\n"}[kind])
+    assert ": amount_usd\n" in load(path)
+
+
+def test_a_key_that_loses_its_column_to_another_spelling_is_named(connection, files, load):
+    run(connection, "CREATE TABLE t (id BIGINT, name VARCHAR)")
+    assert "not loaded: Id\n" in load(write(files / "a.ndjson", '{"Id":7,"id":1,"NAME":"x"}\n'))
+    assert column(connection, "id") == [1]
+
+
+@pytest.mark.parametrize("kind", ["csv", "ndjson"])
+@pytest.mark.parametrize("before", [0, 1500])
+def test_long_numbers_keep_their_digits(connection, files, load, kind, before):
+    numbers = ["1.5"] * before + ["12345678901234567.89", "1.000000000000000001", "0.5"]
+    header, line = ("id,n\n", "%d,%s\n") if kind == "csv" else ("", '{"id":%d,"n":%s}\n')
+    load(write(files / f"a.{kind}", header + "".join(line % row for row in enumerate(numbers))))
+    assert column(connection, "n") == [decimal.Decimal(number) for number in numbers]
+
+
+def test_codes_and_nanoseconds_stay_text_and_floats_stay_double(connection, files, load):
+    load(
+        write(
+            files / "a.csv",
+            "id,sku,at,x\n1,12E3,2024-05-01T10:00:00.123456789Z,0.10000000000000001\n"
+            "2,7E2,2024-05-01T10:00:00.123456001Z,6.02E+23\n",
+        )
+    )
+    assert types(connection) == {"id": "BIGINT", "sku": "VARCHAR", "at": "VARCHAR", "x": "DOUBLE"}
+
+
+def test_dates_and_timestamps_are_found_in_json(connection, files, load):
+    load(write(files / "a.ndjson", '{"id":1,"day":"2024-05-01","at":"2024-05-01T10:00:00Z","code":"20240501"}\n'))
+    assert types(connection) == {"id": "BIGINT", "day": "DATE", "at": "TIMESTAMP", "code": "VARCHAR"}
+
+
+@pytest.mark.parametrize("kind", WRITERS)
+def test_nanoseconds_of_columnar_files_are_noted_or_rejected(connection, files, load, kind):
+    times = pa.array([1_714_557_600_123_456_000, 1_714_557_600_123_456_789], pa.timestamp("ns", "UTC"))
+    nested = pa.ListArray.from_arrays([0, 1, 2], times)
+    WRITERS[kind](pa.table({"id": [1, 2], "at": times, "times": nested}), str(files / f"a.{kind}"))
+    assert "nanoseconds were truncated to microseconds in: at, times" in load(files / f"a.{kind}")
+    for name in ["at", "times"]:
+        copy = f"COPY INTO t (id, {name}) FROM @{files.stage} FILE_FORMAT = (TYPE = {kind}) FORCE = TRUE"
+        error = error_of(connection, f"{copy} LOSSLESS = TRUE")
+        assert "row 2" in error and "nanoseconds would be truncated" in error
+
+
+def test_lossless_rejects_times_that_a_timestamp_would_change(connection, files, database):
+    run(connection, "CREATE TABLE t (id INT, at TIMESTAMP)")
+    run(connection, "SET timezone = 'Europe/Berlin'")
+    kept = ["2024-03-31 03:30:00", "2024-10-27 02:30:00", "2024-03-31 02:30:00Z", "2024-05-01 10:00:00.123456000"]
+    changed = ["2024-03-31 02:30:00", "31.03.2024 02:30", "2024-05-01 10:00:00.1234567", "1714557600123456789"]
+    write(files / "a.csv", "".join(f"{n},{text}\n" for n, text in enumerate(kept + changed)))
+    local = [datetime.datetime(2024, 3, 31, hour, 30) for hour in (1, 2)]
+    parquet.write_table(pa.table({"id": [10, 11], "at": local}), files / "a.parquet")
+    for name, options in [("a.csv", "CSV DATE_ORDER = DMY"), ("a.parquet", "PARQUET")]:
+        source = f"@{files.stage}/{name} FILE_FORMAT = (TYPE = {options})"
+        run(connection, f"COPY INTO t FROM {source} LOSSLESS = TRUE ON_ERROR = CONTINUE")
+    assert column(connection, "id") == [0, 1, 2, 3, 10]
+
+
+def test_an_inferred_epoch_unit_is_noted(connection, files, load):
+    run(connection, "CREATE TABLE t (id INT, at TIMESTAMP)")
+    assert "at in milliseconds" in load(write(files / "a.ndjson", '{"id":1,"at":1714557600000}\n'))
+
+
+@pytest.mark.parametrize(
+    ("encoding", "names"),
+    [
+        ("latin-1", ["Müller", "Jürgen Größe", "Françoise Léger"]),
+        ("utf-16", ["Müller", "北京"]),
+        ("utf-16-le", ["Müller", "Malmö"]),
+        ("gbk", ["北京市朝阳区", "上海市浦东新区", "中华人民共和国"]),
+        ("shift_jis", ["東京都のソフトウェア", "ポイントカードの表示", "こんにちは"]),
+    ],
+)
+def test_a_detected_encoding_is_applied(connection, files, load, encoding, names):
+    text = f"id,{names[0]}\n" + "".join(f"{n},{name}\n" for n, name in enumerate(names))
+    load(write(files / "a.csv", text, encoding))
+    assert [list(row.values())[1] for row in run(connection, "SELECT * FROM t ORDER BY id")] == names
+    assert [row[names[0]] for row in run(connection, f"SELECT * FROM @{files.stage} ORDER BY id")] == names
+    found = run(connection, f"SELECT column_name FROM infer_schema(location => '@{files.stage}') ORDER BY order_id")
+    assert [row["column_name"] for row in found] == ["id", names[0]]
+
+
+def test_a_detected_encoding_is_not_applied_to_utf8_files(connection, files):
+    write(files / "a.csv", "id,name\n1,Jürgen Müller\n", "latin-1")
+    write(files / "b.csv", "id,name\n2,Jürgen Müller\n")
+    assert "'b.csv' is UTF-8" in error_of(connection, f"SELECT * FROM @{files.stage}")
+
+
+def test_avro_decimals_of_77_digits(connection, files, load):
+    wide = {"logicalType": "decimal", "precision": 77, "scale": 38}
+    number = {"type": "bytes", **wide}
+    columns = {
+        "id": "long",
+        "plain": ["null", number],
+        "fixed": {"type": "fixed", "name": "f", "size": 32, **wide},
+        "list": {"type": "array", "items": number},
+        "map": {"type": "map", "values": number},
+        "record": {"type": "record", "name": "inner", "fields": [{"name": "n", "type": number}]},
+    }
+    schema = {"type": "record", "name": "r", "fields": [{"name": name, "type": ty} for name, ty in columns.items()]}
+    value = (-12345 * 10**36).to_bytes(32, "big", signed=True)
+    record = {"id": 1, "plain": value, "fixed": value, "list": [value], "map": {"k": value}, "record": {"n": value}}
+    with (files / "a.avro").open("wb") as out:
+        # fastavro refuses 77 digits in 32 bytes, so the header gets them afterwards.
+        fastavro.writer(out, json.loads(json.dumps(schema).replace("77", "76")), [record])
+    (files / "a.avro").write_bytes((files / "a.avro").read_bytes().replace(b'"precision": 76', b'"precision": 77'))
+    load(files / "a.avro")
+    text = "-123.45"
+    assert run(connection, "SELECT * FROM t") == [
+        {"id": 1, "plain": text, "fixed": text, "list": [text], "map": [("k", text)], "record": {"n": text}}
+    ]
+    run(connection, "CREATE OR REPLACE TABLE t (id INT, plain DECIMAL(20, 4), fixed DOUBLE)")
+    load(files / "a.avro")
+    assert run(connection, "SELECT plain, fixed FROM t") == [{"plain": decimal.Decimal(text), "fixed": -123.45}]

@@ -1,0 +1,236 @@
+//! One unit for all numbers that a load puts into a TIMESTAMP column.
+//!
+//! The magnitude of a single number can mislead: 9999-12-31 in milliseconds looks like 1978 in microseconds. So
+//! EPOCH_UNIT states the unit, or it is inferred for the column, and a number that suggests another unit rejects its row.
+
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+
+use stevedore_common::file_format::EpochUnit;
+
+use super::Reason;
+use super::datetime::{INSTANTS, MICROS_PER_DAY, OUT_OF_YEARS, Zone};
+use super::epoch::{Moment, moment, timestamp_from_integer, timestamp_from_millionths};
+
+/// 1980-01-01. Dates up to the year 9999 in one unit look like earlier times in the next finer one.
+const FIRST_TYPICAL: i64 = 3_652 * MICROS_PER_DAY;
+
+macro_rules! readings {
+    ($($name:literal),*) => {
+        [$(($name, concat!(
+            "the numbers of this column are read as ", $name, ", and the magnitude of this one suggests another unit; ",
+            "set EPOCH_UNIT in the file format"
+        ))),*]
+    };
+}
+
+/// The ways to read a number, finest last: the name, and the reason for a number that is read in another way.
+const READINGS: [(&str, Reason); 5] =
+    readings!("YYYYMMDD[HHMMSS]", "seconds", "milliseconds", "microseconds", "nanoseconds");
+const CALENDAR: usize = 0;
+const UNDECIDED: usize = usize::MAX;
+
+/// How numbers become timestamps.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub enum Epochs {
+    /// Each by its own magnitude, as casts in SQL do.
+    #[default]
+    ByMagnitude,
+    /// All in one unit, for the years 1 to 9999.
+    Stated {
+        /// Units in a second.
+        per_second: i64,
+    },
+    /// By magnitude, which must agree with the rest of the column.
+    Inferred(Arc<InferredUnit>),
+}
+
+impl Epochs {
+    /// For the option EPOCH_UNIT; `None` for AUTO.
+    pub fn stated(unit: EpochUnit) -> Option<Self> {
+        let per_second = match unit {
+            EpochUnit::Auto => return None,
+            EpochUnit::Seconds => 1,
+            EpochUnit::Milliseconds => 1_000,
+            EpochUnit::Microseconds => 1_000_000,
+            EpochUnit::Nanoseconds => 1_000_000_000,
+        };
+        Some(Self::Stated { per_second })
+    }
+
+    /// The timestamp of a whole number, in microseconds.
+    #[inline]
+    pub(crate) fn of_integer(&self, value: i64, zone: Zone) -> Result<i64, Reason> {
+        match self {
+            Self::ByMagnitude => timestamp_from_integer(value, zone),
+            Self::Stated { per_second: per_second @ ..=1_000_000 } => {
+                within_years(value.checked_mul(1_000_000 / per_second))
+            }
+            Self::Stated { per_second } => Ok(value.div_euclid(per_second / 1_000_000)),
+            Self::Inferred(unit) => unit.check(value, timestamp_from_integer(value, zone)?),
+        }
+    }
+
+    /// The timestamp of a number with a fraction, given in millionths.
+    pub(crate) fn of_millionths(&self, value: i128, zone: Zone) -> Result<i64, Reason> {
+        match self {
+            Self::ByMagnitude => timestamp_from_millionths(value, zone),
+            Self::Stated { per_second } => {
+                within_years(value.div_euclid(i128::from(*per_second)).try_into().ok())
+            }
+            Self::Inferred(unit) => {
+                let micros = timestamp_from_millionths(value, zone)?;
+                unit.check((value / 1_000_000) as i64, micros)
+            }
+        }
+    }
+
+    /// Whether a number in millionths, which is a valid timestamp, is a whole number of microseconds and, if it is a
+    /// local time, one that exists.
+    pub(crate) fn is_exact(&self, value: i128, zone: Zone) -> bool {
+        let read_as = match self {
+            Self::Stated { per_second } => Some(Moment::Since1970 { per_second: *per_second }),
+            _ => i64::try_from(value / 1_000_000).ok().and_then(moment),
+        };
+        match read_as {
+            Some(Moment::Since1970 { per_second }) => value % i128::from(per_second) == 0,
+            Some(Moment::Local(local)) => local % MICROS_PER_DAY == 0 || zone.has_local_time(local),
+            None => true,
+        }
+    }
+}
+
+fn within_years(micros: Option<i64>) -> Result<i64, Reason> {
+    micros.filter(|micros| INSTANTS.contains(micros)).ok_or(OUT_OF_YEARS)
+}
+
+/// The unit of one column, shared by all threads that decode it. Equal only to itself.
+///
+/// Until it is decided, numbers are counted and accepted. The owner must call [`InferredUnit::decide`] before it uses
+/// rows that were decoded while [`InferredUnit::is_pending`].
+#[derive(Debug)]
+pub struct InferredUnit {
+    /// An index of `READINGS`.
+    decided: AtomicUsize,
+    has_numbers: AtomicBool,
+    /// For each reading, the numbers that are times from 1980 on, and the others.
+    counts: [[AtomicU64; 2]; READINGS.len()],
+}
+
+impl Default for InferredUnit {
+    fn default() -> Self {
+        Self {
+            decided: AtomicUsize::new(UNDECIDED),
+            has_numbers: AtomicBool::new(false),
+            counts: Default::default(),
+        }
+    }
+}
+
+impl PartialEq for InferredUnit {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for InferredUnit {}
+
+impl Hash for InferredUnit {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        std::ptr::hash(self, state);
+    }
+}
+
+impl InferredUnit {
+    #[inline]
+    fn check(&self, whole: i64, micros: i64) -> Result<i64, Reason> {
+        // Zero is the same in all units.
+        if micros == 0 {
+            return Ok(micros);
+        }
+        let reading = match moment(whole) {
+            Some(Moment::Since1970 { per_second }) => 1 + per_second.ilog10() as usize / 3,
+            _ => CALENDAR,
+        };
+        if self.decided.load(SeqCst) == UNDECIDED {
+            self.counts[reading][usize::from(micros < FIRST_TYPICAL)].fetch_add(1, SeqCst);
+            if !self.has_numbers.load(SeqCst) {
+                self.has_numbers.store(true, SeqCst);
+            }
+        }
+        // Loaded again after counting: either this sees a concurrent decision, or the decision sees the count.
+        match self.decided.load(SeqCst) {
+            decided if decided == UNDECIDED || decided == reading => Ok(micros),
+            decided => Err(READINGS[decided].1),
+        }
+    }
+
+    /// Whether numbers were accepted that wait for a decision.
+    pub fn is_pending(&self) -> bool {
+        self.has_numbers.load(SeqCst) && self.decided.load(SeqCst) == UNDECIDED
+    }
+
+    /// The readings that some number had, with their counts.
+    fn counted(&self) -> impl Iterator<Item = ([u64; 2], usize)> {
+        let counts = self.counts.iter().map(|counts| counts.each_ref().map(|count| count.load(SeqCst)));
+        counts.zip(0..).filter(|(counts, _)| *counts != [0, 0])
+    }
+
+    /// Fixes the unit: the one in which most numbers of `sample` are times from 1980 on, else the one of most numbers.
+    /// If the sample has no number, those accepted so far count instead.
+    ///
+    /// Returns whether all numbers accepted so far are in that unit. If not, their rows must be decoded again.
+    pub fn decide(&self, sample: &Self) -> bool {
+        let rank = |([typical, others], reading): ([u64; 2], usize)| {
+            (typical, if typical == 0 { others } else { 0 }, reading)
+        };
+        let best = |unit: &Self| unit.counted().map(rank).max();
+        let Some((_, _, decided)) = best(sample).or_else(|| best(self)) else { return true };
+        self.decided.store(decided, SeqCst);
+        self.counted().all(|(_, reading)| reading == decided)
+    }
+
+    /// The name of the unit, once it is decided that the numbers count from 1970.
+    pub fn name(&self) -> Option<&'static str> {
+        let decided = Some(self.decided.load(SeqCst)).filter(|decided| *decided != CALENDAR)?;
+        READINGS.get(decided).map(|(name, _)| *name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn counted(values: &[i64]) -> (Arc<InferredUnit>, Epochs) {
+        let unit = Arc::new(InferredUnit::default());
+        let epochs = Epochs::Inferred(Arc::clone(&unit));
+        assert!(values.iter().all(|value| epochs.of_integer(*value, Zone::Utc).is_ok()));
+        (unit, epochs)
+    }
+
+    #[test]
+    fn recent_times_outvote_placeholders() {
+        let (unit, epochs) =
+            counted(&[253_402_214_400_000, -62_135_596_800_000, 86_400_000, 1_714_557_600_000]);
+        assert!(unit.is_pending());
+        assert!(!unit.decide(&InferredUnit::default()));
+        assert_eq!(unit.name(), Some("milliseconds"));
+        assert!(epochs.of_integer(86_400_000, Zone::Utc).is_err());
+        assert!(epochs.of_integer(20_240_501, Zone::Utc).is_err());
+        assert_eq!(epochs.of_integer(0, Zone::Utc), Ok(0));
+        assert_eq!(epochs.of_integer(-400_000_000_000, Zone::Utc), Ok(-400_000_000_000_000));
+    }
+
+    #[test]
+    fn the_sample_decides_for_a_later_part_of_the_file() {
+        let (sample, _) = counted(&[1_714_557_600_000]);
+        let (unit, _) = counted(&[864_000_000, 864_000_001]);
+        assert!(!unit.decide(&sample));
+        assert_eq!(unit.name(), Some("milliseconds"));
+        let (unit, _) = counted(&[0, -864_000_000, 86_400_000]);
+        assert!(unit.decide(&InferredUnit::default()));
+        assert_eq!(unit.name(), Some("seconds"));
+    }
+}

@@ -1,0 +1,131 @@
+//! Which types hold a text unchanged. Inference applies the checks of LOSSLESS, so a load accepts every value that the
+//! type was inferred from.
+
+use stevedore_common::file_format::DecimalSeparator;
+use stevedore_common::merged_type::MOST_DIGITS;
+use stevedore_common::types::SqlType;
+
+use super::datetime::Zone;
+use super::decimal::Digits;
+use super::epoch_unit::Epochs;
+use super::lossless::{decimal_keeps, float_keeps, is_code};
+use super::notation::{Notation, OrderedTimestamp, day_type, with_point};
+use super::number::{parse_float, plain_integer};
+use super::values::{TimestampText, ValueText};
+
+/// What all numbers of a column have in common.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Numbers {
+    /// Digits alone: no point, no exponent.
+    are_integers: bool,
+    fit_bigint: bool,
+    fit_double: bool,
+    /// Digits before and after the point; `None` if no DECIMAL holds some value.
+    width: Option<(u32, u32)>,
+    /// Some value could be a code, such as `12E3`.
+    has_code: bool,
+    /// Some value is neither an integer nor such a code.
+    has_float: bool,
+}
+
+impl Numbers {
+    /// NaN or an infinity.
+    pub const NOT_FINITE: Self = Self {
+        are_integers: false,
+        fit_bigint: false,
+        fit_double: true,
+        width: None,
+        has_code: false,
+        has_float: true,
+    };
+
+    /// Of a field of CSV or TSV; `None` if it is not a number.
+    pub fn of_field(text: &[u8], separator: DecimalSeparator) -> Option<Self> {
+        let number = match separator {
+            DecimalSeparator::Point => Self::of_json(text),
+            DecimalSeparator::Comma => with_point(text, Self::of_json)?,
+        }?;
+        // `1.840` with a decimal comma is whole, but is written like the amounts beside it.
+        let are_integers = number.are_integers && is_integer(text);
+        let has_code = is_code(text);
+        Some(Self { are_integers, has_code, has_float: !are_integers && !has_code, ..number })
+    }
+
+    /// Of a number in JSON, which is never a code; `None` if it is not a number.
+    pub fn of_json(text: &[u8]) -> Option<Self> {
+        let (whole, scale) = Digits::parse(text).ok()?.width();
+        let is_decimal = decimal_keeps(text, scale);
+        let are_integers = is_decimal && is_integer(text);
+        Some(Self {
+            are_integers,
+            fit_bigint: are_integers && plain_integer(text).is_some(),
+            fit_double: parse_float::<f64>(text, b"NaN").is_ok_and(|value| float_keeps(text, value, true)),
+            width: is_decimal.then_some((whole, scale)),
+            has_code: false,
+            has_float: !are_integers,
+        })
+    }
+
+    /// Of the numbers of both.
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        Self {
+            are_integers: self.are_integers && other.are_integers,
+            fit_bigint: self.fit_bigint && other.fit_bigint,
+            fit_double: self.fit_double && other.fit_double,
+            width: self.width.zip(other.width).map(|(a, b)| (a.0.max(b.0), a.1.max(b.1))),
+            has_code: self.has_code || other.has_code,
+            has_float: self.has_float || other.has_float,
+        }
+    }
+
+    /// The first of BIGINT, DOUBLE (not for integers), DECIMAL and VARCHAR that holds them all.
+    pub fn sql_type(self) -> SqlType {
+        match self.width {
+            _ if self.has_code && !self.has_float => SqlType::String,
+            _ if self.are_integers && self.fit_bigint => SqlType::Int64,
+            _ if !self.are_integers && self.fit_double => SqlType::Float64,
+            Some((whole, scale)) if whole.saturating_add(scale) <= u32::from(MOST_DIGITS) => {
+                SqlType::Decimal(MOST_DIGITS, scale as u8)
+            }
+            _ => SqlType::String,
+        }
+    }
+}
+
+fn is_integer(text: &[u8]) -> bool {
+    text.strip_prefix(b"-").unwrap_or(text).iter().all(u8::is_ascii_digit)
+}
+
+/// DATE or TIMESTAMP, if a text is one and the type holds all of it.
+pub fn time_type(text: &[u8], notation: Notation) -> Option<SqlType> {
+    let ty = day_type(text, notation)?;
+    let iso = TimestampText { zone: Zone::Utc, epochs: Epochs::ByMagnitude };
+    let parser = OrderedTimestamp { order: notation.date_order, iso };
+    parser.parse(text).is_ok_and(|value| parser.keeps(text, value)).then_some(ty)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use arrow::array::{ArrayRef, StringArray};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::cast::try_cast;
+    use crate::spec::CastOptions;
+
+    proptest! {
+        #[test]
+        fn a_lossless_load_accepts_the_values_that_its_type_was_inferred_from(
+            texts in prop::collection::vec("-?[0-9]{1,22}(\\.[0-9]{0,22})?([eE]-?[0-9]{1,3})?", 1..4),
+        ) {
+            let numbers = texts.iter().map(|text| Numbers::of_field(text.as_bytes(), DecimalSeparator::Point).unwrap());
+            let ty = numbers.reduce(Numbers::merge).unwrap().sql_type();
+            let array: ArrayRef = std::sync::Arc::new(StringArray::from(texts));
+            let options = CastOptions { lossless: true, ..CastOptions::default() };
+            let values = try_cast(&array, &SqlType::String.to_field("", true), &ty, &options).unwrap();
+            prop_assert_eq!(values.null_count(), 0, "{}", ty);
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! What a load applies column by column, and shares between its transforms: the epoch unit, exactness for types that
+//! schema evolution inferred, and the notes that result.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr::ScalarFunction;
+use stevedore_common::Result;
+use stevedore_common::file_format::FileFormat;
+use stevedore_common::schema::{Column, TableSchema, inferred_type_property};
+use stevedore_common::types::SqlType;
+use stevedore_decode::findings::Findings;
+use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
+use stevedore_decode::spec::CastOptions;
+
+use crate::query::from_datafusion;
+use crate::query::functions::cast_with_epochs;
+
+/// The rules of one load. The default treats all columns alike.
+#[derive(Debug, Default)]
+pub(crate) struct LoadRules {
+    columns: Vec<ColumnRules>,
+    /// EPOCH_UNIT.
+    stated: Epochs,
+    pub(super) findings: Option<Arc<Findings>>,
+}
+
+#[derive(Debug)]
+struct ColumnRules {
+    id: i32,
+    name: String,
+    is_inferred: bool,
+    unit: Option<Arc<InferredUnit>>,
+}
+
+impl LoadRules {
+    /// For a table with these properties.
+    pub(crate) fn new(
+        table: &TableSchema,
+        properties: &HashMap<String, String>,
+        format: &FileFormat,
+    ) -> Self {
+        let stated = Epochs::stated(format.epoch_unit);
+        let rules = |column: &Column| ColumnRules {
+            id: column.id,
+            name: column.name.clone(),
+            is_inferred: properties.get(&inferred_type_property(column.id)) == Some(&column.ty.to_string()),
+            unit: (stated.is_none() && !has_fields(&column.ty)).then(Arc::default),
+        };
+        let columns = table.columns.iter().map(rules).collect();
+        Self { columns, stated: stated.unwrap_or_default(), findings: Some(Arc::default()) }
+    }
+
+    /// The settings of the casts into a column, given those of the statement.
+    pub(super) fn cast_of(&self, column: &Column, statement: &CastOptions) -> CastOptions {
+        let Some(rules) = self.columns.iter().find(|rules| rules.id == column.id) else {
+            return statement.clone();
+        };
+        CastOptions {
+            lossless: statement.lossless || rules.is_inferred,
+            inferred: rules.is_inferred,
+            epochs: rules.unit.clone().map_or_else(|| self.stated.clone(), Epochs::Inferred),
+            ..statement.clone()
+        }
+    }
+
+    /// An expression whose casts of fields read numbers in the stated EPOCH_UNIT.
+    pub(super) fn with_stated_unit(&self, expr: Expr) -> Result<Expr> {
+        if self.stated == Epochs::ByMagnitude {
+            return Ok(expr);
+        }
+        expr.transform(|expr| Ok(Transformed::yes(with_epochs(expr, &self.stated))))
+            .data()
+            .map_err(|e| from_datafusion(&e))
+    }
+
+    /// The units of the columns that have had numbers and are not decided yet.
+    pub(crate) fn pending_units(&self) -> impl Iterator<Item = (&str, &Arc<InferredUnit>)> {
+        self.units().filter(|(_, unit)| unit.is_pending())
+    }
+
+    fn units(&self) -> impl Iterator<Item = (&str, &Arc<InferredUnit>)> {
+        self.columns.iter().filter_map(|rules| Some((rules.name.as_str(), rules.unit.as_ref()?)))
+    }
+
+    /// What the user should know about the files that were read so far.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let mut notes = self.findings.as_ref().map_or(Vec::new(), |findings| findings.notes());
+        let units: Vec<String> =
+            self.units().filter_map(|(name, unit)| Some(format!("{name} in {}", unit.name()?))).collect();
+        if !units.is_empty() {
+            notes
+                .push(format!("epoch units were inferred (EPOCH_UNIT overrides this): {}", units.join(", ")));
+        }
+        notes
+    }
+}
+
+/// Whether a type has parts with names, whose units may well differ.
+fn has_fields(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Tuple(_) | SqlType::Map(..) => true,
+        SqlType::Array(element) => has_fields(element),
+        _ => false,
+    }
+}
+
+/// If the expression is a cast of a field, the same cast with a rule for numbers.
+pub(super) fn with_epochs(expr: Expr, epochs: &Epochs) -> Expr {
+    match expr {
+        Expr::ScalarFunction(call) if call.args.first().is_some_and(is_field) => {
+            let func = cast_with_epochs(&call.func, epochs).map_or(call.func, Arc::new);
+            Expr::ScalarFunction(ScalarFunction { func, args: call.args })
+        }
+        other => other,
+    }
+}
+
+/// A column, or what functions take out of it, such as `$1:at` or `trim($2)`. Arithmetic changes the unit.
+fn is_field(expr: &Expr) -> bool {
+    match expr {
+        Expr::Column(_) => true,
+        Expr::ScalarFunction(call) => {
+            let is_text_argument =
+                |argument: &Expr| matches!(argument, Expr::Literal(value, _) if value.try_as_str().is_some());
+            call.args
+                .split_first()
+                .is_some_and(|(first, rest)| is_field(first) && rest.iter().all(is_text_argument))
+        }
+        _ => false,
+    }
+}
