@@ -12,6 +12,7 @@ mod format;
 mod input;
 mod interrupt;
 mod job;
+mod late_fields;
 mod loaded_files;
 mod plan;
 mod report;

@@ -279,7 +279,12 @@ impl Work<'_> {
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
             tell(&format!("note: table {} exists; --partition-by is for a new one", self.load.table));
         }
-        match self.run_job(&plan, ready, out).await {
+        let mut ended = self.run_job(&plan, ready, out).await;
+        if let Some(copy) = super::late_fields::for_older_cluster(&plan.copy, &ended) {
+            plan.copy = copy;
+            ended = self.run_job(&plan, ready, out).await;
+        }
+        match ended {
             Err(error) if plan.is_sampled && error.kind() == ErrorKind::BadData => {
                 self.load_by_all_records(files, &plan, ready, out, error).await
             }
@@ -306,7 +311,7 @@ impl Work<'_> {
             return Err(error);
         }
         tell(&format!(
-            "note: a value further on does not have the type of the first ones, so table {} is ({columns})",
+            "note: later records have other types or fields than the first ones, so table {} is ({columns})",
             self.load.table
         ));
         self.run_job(&plan, ready, out).await
