@@ -27,6 +27,7 @@ mod filter;
 mod flat;
 mod footer;
 mod footer_shape;
+mod int96;
 mod joined;
 mod mini_blocks;
 mod page_headers;

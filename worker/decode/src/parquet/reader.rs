@@ -136,7 +136,8 @@ impl RowGroups for Groups<'_> {
     fn column_chunks(&self, leaf: usize) -> Result<Box<dyn PageIterator>> {
         let leaf = self.leaves.get(leaf).ok_or_else(|| gone("column"))?;
         let chunks: Result<Vec<_>> = self.groups.iter().map(|group| self.pages(group, *leaf)).collect();
-        Ok(Box::new(Chunks(chunks?.into_iter())))
+        let chunks = Box::new(Chunks(chunks?.into_iter()));
+        Ok(super::int96::checked(chunks, &self.file.reader, &self.file.columns, *leaf))
     }
 
     fn row_groups(&self) -> Box<dyn Iterator<Item = &RowGroupMetaData> + '_> {
