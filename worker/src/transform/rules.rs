@@ -89,7 +89,7 @@ impl LoadRules {
     pub(crate) fn notes(&self) -> Vec<String> {
         let mut notes = self.findings.as_ref().map_or(Vec::new(), |findings| findings.notes());
         let units: Vec<String> =
-            self.units().filter_map(|(name, unit)| Some(format!("{name} in {}", unit.name()?))).collect();
+            self.units().filter_map(|(name, unit)| Some(format!("{name} in {}", unit.names()?))).collect();
         if !units.is_empty() {
             notes
                 .push(format!("epoch units were inferred (EPOCH_UNIT overrides this): {}", units.join(", ")));
@@ -111,7 +111,7 @@ fn has_fields(ty: &SqlType) -> bool {
 pub(super) fn with_epochs(expr: Expr, epochs: &Epochs) -> Expr {
     match expr {
         Expr::ScalarFunction(call) if call.args.first().is_some_and(is_field) => {
-            let func = cast_with_epochs(&call.func, epochs).map_or(call.func, Arc::new);
+            let func = cast_with_epochs(&call.func, call.args.len(), epochs).map_or(call.func, Arc::new);
             Expr::ScalarFunction(ScalarFunction { func, args: call.args })
         }
         other => other,

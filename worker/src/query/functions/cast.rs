@@ -75,7 +75,8 @@ pub(crate) fn cast_of_fields(function: &ScalarUDF, notation: Notation) -> Option
 
 /// The same cast with a rule for numbers that become timestamps; `None` for other functions. TRY_CAST takes no inferred
 /// unit: it would turn the numbers of other units into NULL.
-pub(crate) fn cast_with_epochs(function: &ScalarUDF, epochs: &Epochs) -> Option<ScalarUDF> {
+pub(crate) fn cast_with_epochs(function: &ScalarUDF, arguments: usize, epochs: &Epochs) -> Option<ScalarUDF> {
+    let function = super::dates::without_format(function).filter(|_| arguments == 1).unwrap_or(function);
     let cast = function.inner().as_any().downcast_ref::<CastFunction>()?;
     let applies = !(cast.lenient && matches!(epochs, Epochs::Inferred(_)));
     applies.then(|| ScalarUDF::new_from_impl(CastFunction { epochs: epochs.clone(), ..cast.clone() }))

@@ -102,6 +102,11 @@ fn cast_of(name: &str) -> String {
     format!("{prefix}{cast}")
 }
 
+/// The cast that such a function is with one argument; `None` for other functions.
+pub(crate) fn without_format(function: &ScalarUDF) -> Option<&ScalarUDF> {
+    function.inner().as_any().downcast_ref::<OneOrTwo>().map(|function| &function.plain)
+}
+
 /// One function of two, by the number of arguments.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct OneOrTwo {

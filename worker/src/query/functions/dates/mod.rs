@@ -17,6 +17,7 @@ use stevedore_decode::spec::CastOptions;
 
 use super::definition::Definition;
 
+pub(super) use format::without_format;
 pub(crate) use parts::LOCAL_TIME;
 pub(super) use today::today_functions;
 
