@@ -115,6 +115,37 @@ def test_nanoseconds_of_columnar_files_are_noted_or_rejected(connection, files, 
         assert "row 2" in error and "nanoseconds would be truncated" in error
 
 
+@pytest.mark.parametrize("use_dictionary", [False, True])
+def test_nanoseconds_of_int96_are_noted_or_rejected(connection, files, load, use_dictionary):
+    for name, time in [("micros", 1_714_557_600_123_456_000), ("nanos", 1_714_557_600_123_456_789)]:
+        table = pa.table({"at": pa.array([None, time], pa.timestamp("ns"))})
+        options = {"use_deprecated_int96_timestamps": True, "use_dictionary": use_dictionary}
+        parquet.write_table(table, files / f"{name}.parquet", **options)
+    assert "nanoseconds were truncated to microseconds in: at" in load(files / "nanos.parquet")
+    assert "note" not in load(files / "micros.parquet")
+    error = error_of(connection, f"COPY INTO t FROM @{files.stage}/nanos.parquet LOSSLESS = TRUE FORCE = TRUE")
+    assert "nanoseconds of INT96 column 'at'" in error and "damaged" not in error
+
+
+def test_a_new_field_of_a_struct_is_named(connection, files, load):
+    parquet.write_table(pa.table({"id": [1], "place": [{"x": 1}]}), files / "a.parquet")
+    parquet.write_table(pa.table({"id": [2], "place": [{"x": 1, "y": 2}]}), files / "b.parquet")
+    load(files / "a.parquet")
+    assert "not loaded: place.y" in load(files / "b.parquet")
+    assert "not loaded: place.z" in load(write(files / "c.ndjson", '{"id":3,"place":{"X":1,"z":2}}\n'))
+    run(connection, "CREATE TABLE evolved (id BIGINT) ENABLE_SCHEMA_EVOLUTION = true")
+    run(connection, f"COPY INTO evolved FROM @{files.stage}/a.parquet")
+    assert "field 'place.y'" in error_of(connection, f"COPY INTO evolved FROM @{files.stage}/b.parquet")
+    copy = f"COPY INTO evolved FROM @{files.stage}/c.ndjson FILE_FORMAT = (TYPE = NDJSON)"
+    assert "schema evolution inferred" in error_of(connection, copy)
+
+
+def test_integers_that_a_double_rounds_are_noted(files, load):
+    parquet.write_table(pa.table({"n": [2**53 + 1]}), files / "a.parquet")
+    parquet.write_table(pa.table({"n": [0.5]}), files / "b.parquet")
+    assert "rounded to DOUBLE in: n" in load(files / "")
+
+
 def test_lossless_rejects_times_that_a_timestamp_would_change(connection, files, database):
     run(connection, "CREATE TABLE t (id INT, at TIMESTAMP)")
     run(connection, "SET timezone = 'Europe/Berlin'")

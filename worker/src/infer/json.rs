@@ -101,7 +101,7 @@ impl Objects {
                 break;
             }
             let ty = match value.get() {
-                // What stands for those words.
+                // The placeholder for NaN and Infinity.
                 "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
                 value => self.type_of(value),
             };

@@ -66,6 +66,27 @@ pub(super) fn tuple_plan(from: &[(String, SqlType)], to: &[(String, SqlType)]) -
     }
 }
 
+/// The fields of tuples, at any depth, that a cast has no place for; each as its path below `name`.
+pub(crate) fn dropped_fields(name: &str, from: &SqlType, to: &SqlType) -> Vec<String> {
+    match (from, to) {
+        (SqlType::Array(from), SqlType::Array(to)) | (SqlType::Map(_, from), SqlType::Map(_, to)) => {
+            dropped_fields(name, from, to)
+        }
+        (SqlType::Tuple(from), SqlType::Tuple(to)) if from != to => {
+            let plan = tuple_plan(from, to).unwrap_or_default();
+            let dropped = |(place, (field, ty)): (usize, &(String, SqlType))| {
+                let path = format!("{name}.{field}");
+                match plan.iter().zip(to).find(|(source, _)| **source == Some(place)) {
+                    Some((_, (_, wanted))) => dropped_fields(&path, ty, wanted),
+                    None => vec![path],
+                }
+            };
+            from.iter().enumerate().flat_map(dropped).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]

@@ -85,6 +85,7 @@ impl ColumnPlan {
                     {
                         check_type(&columns[*index], wanted, of)?;
                     }
+                    check_fields(&columns[*index], &ty, spec, outputs.len())?;
                 }
                 Source::WholeRow => {
                     for column in &columns {
@@ -167,6 +168,26 @@ fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
         column.name
     );
     Err(Error::bad_data(message).hint(MERGE_HINT))
+}
+
+/// Reports the fields within a file's column that the type of the n-th output lacks.
+///
+/// # Errors
+/// Bad data where schema evolution inferred that type.
+fn check_fields(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output: usize) -> Result<()> {
+    if spec.findings.is_none() || !column.source.data_type().is_nested() {
+        return Ok(());
+    }
+    for field in cast::dropped_fields(&column.name, &column.natural_type()?, wanted) {
+        if spec.cast_of(output).inferred {
+            return Err(Error::bad_data(format!(
+                "field '{field}' is not in the type that schema evolution inferred for its column, {wanted}"
+            ))
+            .hint("declare the column with all fields or as VARIANT, or cast it in the SELECT of the COPY"));
+        }
+        spec.report_unmatched(&field);
+    }
+    Ok(())
 }
 
 /// Types that never cast are an error of the statement where it is planned. Here the statement is good for

@@ -2,11 +2,12 @@
 //!
 //! The magnitude of a single number can mislead: 9999-12-31 in milliseconds looks like 1978 in microseconds. So
 //! EPOCH_UNIT states the unit, or it is inferred for the column, and a number that suggests another unit rejects its row.
+//! The exception is a column that really mixes units, which shows in numbers of different units for about the same time.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize};
 
 use stevedore_common::file_format::EpochUnit;
 
@@ -16,6 +17,9 @@ use super::epoch::{Moment, moment, timestamp_from_integer, timestamp_from_millio
 
 /// 1980-01-01. Dates up to the year 9999 in one unit look like earlier times in the next finer one.
 const FIRST_TYPICAL: i64 = 3_652 * MICROS_PER_DAY;
+
+/// How close to the latest time of a column a number in another unit must come to be accepted.
+const NEARBY: u64 = 366 * MICROS_PER_DAY as u64;
 
 macro_rules! readings {
     ($($name:literal),*) => {
@@ -114,17 +118,47 @@ fn within_years(micros: Option<i64>) -> Result<i64, Reason> {
 pub struct InferredUnit {
     /// An index of `READINGS`.
     decided: AtomicUsize,
+    /// The latest time in that reading when it was decided.
+    latest: AtomicI64,
     has_numbers: AtomicBool,
-    /// For each reading, the numbers that are times from 1980 on, and the others.
-    counts: [[AtomicU64; 2]; READINGS.len()],
+    tallies: [Tally; READINGS.len()],
+}
+
+/// The numbers of one reading.
+#[derive(Debug)]
+struct Tally {
+    /// Before the decision: how many are times from 1980 on, and how many are not.
+    counts: [AtomicU64; 2],
+    earliest: AtomicI64,
+    latest: AtomicI64,
+    /// Whether some were accepted although another reading was decided.
+    is_mixed_in: AtomicBool,
+}
+
+impl Default for Tally {
+    fn default() -> Self {
+        Self {
+            counts: Default::default(),
+            earliest: AtomicI64::new(i64::MAX),
+            latest: AtomicI64::new(i64::MIN),
+            is_mixed_in: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Tally {
+    fn counts(&self) -> [u64; 2] {
+        self.counts.each_ref().map(|count| count.load(SeqCst))
+    }
 }
 
 impl Default for InferredUnit {
     fn default() -> Self {
         Self {
             decided: AtomicUsize::new(UNDECIDED),
+            latest: AtomicI64::new(0),
             has_numbers: AtomicBool::new(false),
-            counts: Default::default(),
+            tallies: Default::default(),
         }
     }
 }
@@ -154,17 +188,26 @@ impl InferredUnit {
             Some(Moment::Since1970 { per_second }) => 1 + per_second.ilog10() as usize / 3,
             _ => CALENDAR,
         };
+        let tally = &self.tallies[reading];
         if self.decided.load(SeqCst) == UNDECIDED {
-            self.counts[reading][usize::from(micros < FIRST_TYPICAL)].fetch_add(1, SeqCst);
-            if !self.has_numbers.load(SeqCst) {
-                self.has_numbers.store(true, SeqCst);
-            }
+            tally.earliest.fetch_min(micros, SeqCst);
+            tally.latest.fetch_max(micros, SeqCst);
+            tally.counts[usize::from(micros < FIRST_TYPICAL)].fetch_add(1, SeqCst);
+            self.has_numbers.store(true, SeqCst);
         }
         // Loaded again after counting: either this sees a concurrent decision, or the decision sees the count.
         match self.decided.load(SeqCst) {
             decided if decided == UNDECIDED || decided == reading => Ok(micros),
+            _ if self.is_nearby(micros) => {
+                tally.is_mixed_in.store(true, SeqCst);
+                Ok(micros)
+            }
             decided => Err(READINGS[decided].1),
         }
+    }
+
+    fn is_nearby(&self, micros: i64) -> bool {
+        micros >= FIRST_TYPICAL && micros.abs_diff(self.latest.load(SeqCst)) <= NEARBY
     }
 
     /// Whether numbers were accepted that wait for a decision.
@@ -172,30 +215,44 @@ impl InferredUnit {
         self.has_numbers.load(SeqCst) && self.decided.load(SeqCst) == UNDECIDED
     }
 
-    /// The readings that some number had, with their counts.
-    fn counted(&self) -> impl Iterator<Item = ([u64; 2], usize)> {
-        let counts = self.counts.iter().map(|counts| counts.each_ref().map(|count| count.load(SeqCst)));
-        counts.zip(0..).filter(|(counts, _)| *counts != [0, 0])
+    /// The readings that some number had.
+    fn counted(&self) -> impl Iterator<Item = (usize, &Tally)> {
+        self.tallies.iter().enumerate().filter(|(_, tally)| tally.counts() != [0, 0])
     }
 
-    /// Fixes the unit: the one in which most numbers of `sample` are times from 1980 on, else the one of most numbers.
-    /// If the sample has no number, those accepted so far count instead.
-    ///
-    /// Returns whether all numbers accepted so far are in that unit. If not, their rows must be decoded again.
-    pub fn decide(&self, sample: &Self) -> bool {
-        let rank = |([typical, others], reading): ([u64; 2], usize)| {
-            (typical, if typical == 0 { others } else { 0 }, reading)
+    /// The reading with the most times from 1980 on, else with the most numbers; and its latest time. Such times weigh
+    /// more in a finer unit: they are beyond the year 9999 in a coarser one, whereas the reverse is a date in 1970.
+    fn best(&self) -> Option<(usize, i64)> {
+        let rank = |(reading, tally): &(usize, &Tally)| match tally.counts() {
+            [0, others] => (0, others),
+            [typical, _] => (typical << (4 * reading), 0),
         };
-        let best = |unit: &Self| unit.counted().map(rank).max();
-        let Some((_, _, decided)) = best(sample).or_else(|| best(self)) else { return true };
-        self.decided.store(decided, SeqCst);
-        self.counted().all(|(_, reading)| reading == decided)
+        self.counted().max_by_key(rank).map(|(reading, tally)| (reading, tally.latest.load(SeqCst)))
     }
 
-    /// The name of the unit, once it is decided that the numbers count from 1970.
-    pub fn name(&self) -> Option<&'static str> {
-        let decided = Some(self.decided.load(SeqCst)).filter(|decided| *decided != CALENDAR)?;
-        READINGS.get(decided).map(|(name, _)| *name)
+    /// Fixes the unit by the numbers of `sample` or, if that has none, by those accepted so far.
+    ///
+    /// Returns whether all numbers accepted so far are still acceptable. If not, their rows must be decoded again.
+    pub fn decide(&self, sample: &Self) -> bool {
+        let Some((decided, latest)) = sample.best().or_else(|| self.best()) else { return true };
+        self.latest.store(latest, SeqCst);
+        self.decided.store(decided, SeqCst);
+        let others: Vec<_> = self.counted().filter(|(reading, _)| *reading != decided).collect();
+        let are_nearby = others.iter().all(|(_, tally)| {
+            self.is_nearby(tally.earliest.load(SeqCst)) && self.is_nearby(tally.latest.load(SeqCst))
+        });
+        others.iter().for_each(|(_, tally)| tally.is_mixed_in.store(are_nearby, SeqCst));
+        are_nearby
+    }
+
+    /// The units that numbers were read in, once that is decided: `seconds and milliseconds`.
+    pub fn names(&self) -> Option<String> {
+        let decided = self.decided.load(SeqCst);
+        let is_used =
+            |reading: &usize| *reading == decided || self.tallies[*reading].is_mixed_in.load(SeqCst);
+        let names: Vec<&str> =
+            (CALENDAR + 1..READINGS.len()).filter(is_used).map(|unit| READINGS[unit].0).collect();
+        (!names.is_empty()).then(|| names.join(" and "))
     }
 }
 
@@ -216,11 +273,20 @@ mod tests {
             counted(&[253_402_214_400_000, -62_135_596_800_000, 86_400_000, 1_714_557_600_000]);
         assert!(unit.is_pending());
         assert!(!unit.decide(&InferredUnit::default()));
-        assert_eq!(unit.name(), Some("milliseconds"));
+        assert_eq!(unit.names().as_deref(), Some("milliseconds"));
         assert!(epochs.of_integer(86_400_000, Zone::Utc).is_err());
-        assert!(epochs.of_integer(20_240_501, Zone::Utc).is_err());
+        assert!(epochs.of_integer(20_100_501, Zone::Utc).is_err());
         assert_eq!(epochs.of_integer(0, Zone::Utc), Ok(0));
         assert_eq!(epochs.of_integer(-400_000_000_000, Zone::Utc), Ok(-400_000_000_000_000));
+    }
+
+    #[test]
+    fn units_may_mix_where_they_give_about_the_same_time() {
+        let (unit, epochs) = counted(&[1_714_557_600, 1_714_557_601, 1_714_557_600_000]);
+        assert!(unit.decide(&InferredUnit::default()));
+        assert_eq!(unit.names().as_deref(), Some("seconds and milliseconds"));
+        assert!(epochs.of_integer(1_714_000_000, Zone::Utc).is_ok());
+        assert!(epochs.of_integer(1_209_600_000, Zone::Utc).is_err());
     }
 
     #[test]
@@ -228,9 +294,9 @@ mod tests {
         let (sample, _) = counted(&[1_714_557_600_000]);
         let (unit, _) = counted(&[864_000_000, 864_000_001]);
         assert!(!unit.decide(&sample));
-        assert_eq!(unit.name(), Some("milliseconds"));
+        assert_eq!(unit.names().as_deref(), Some("milliseconds"));
         let (unit, _) = counted(&[0, -864_000_000, 86_400_000]);
         assert!(unit.decide(&InferredUnit::default()));
-        assert_eq!(unit.name(), Some("seconds"));
+        assert_eq!(unit.names().as_deref(), Some("seconds"));
     }
 }

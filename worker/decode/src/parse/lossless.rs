@@ -80,8 +80,8 @@ pub(crate) fn float_keeps<T: Float + Into<f64>>(text: &[u8], value: T, inferred:
     (is_plain(text) || text == b"-0") && float_is(value, text, inferred)
 }
 
-/// Whether a FLOAT or DOUBLE gives a number back when it is printed with as many digits. Whoever declares a FLOAT wants
-/// fractions rounded, so these count only if the type was `inferred`.
+/// Whether a FLOAT or DOUBLE gives a number back when it is printed with as many digits. A declared FLOAT asks for
+/// rounded fractions, so these count only if the type was `inferred`.
 #[inline]
 pub(crate) fn float_is<T: Float + Into<f64>>(value: T, number: &[u8], inferred: bool) -> bool {
     let is_double = size_of::<T>() == size_of::<f64>();

@@ -18,7 +18,10 @@ use stevedore_proto::v1::FileTask;
 use super::{Input, Ready};
 use crate::read::{Consumer, FileEvent, read_files};
 
+/// Counted from the first batch that has a number.
 const SAMPLE_ROWS: usize = 8192;
+/// How far that batch is looked for.
+const MAX_SCANNED_ROWS: usize = 1 << 22;
 const SAMPLE_FILES: usize = 16;
 
 type Events = BoxStream<'static, (usize, Result<Ready>)>;
@@ -96,17 +99,22 @@ async fn sample(input: &Input, file: usize, unit: &Arc<InferredUnit>) -> Arc<Inf
     let whole = |task: &FileTask| FileTask { range_start: 0, range_end: 0, ..task.clone() };
     let tasks = input.files.iter().skip(file).take(SAMPLE_FILES).map(whole).collect();
     let mut reads = read_files(tasks, input.store.clone(), Arc::new(as_text), input.resources.clone());
-    let mut left = SAMPLE_ROWS;
+    let (mut left, mut scanned) = (SAMPLE_ROWS, 0);
     while left > 0
+        && scanned < MAX_SCANNED_ROWS
         && let Some(read) = reads.next().await
     {
         let FileEvent::Batch(decoded) = read.event else { continue };
         let values = decoded.batch.column(0).slice(0, left.min(decoded.batch.num_rows()));
-        left -= values.len();
+        let rows = values.len();
         let (ty, counting) = (ty.clone(), counting.clone());
         let count = move || try_cast(&values, &SqlType::String.to_field("", true), &ty, &counting);
         if input.resources.cpu.run(count).await.is_err() {
             break;
+        }
+        scanned += rows;
+        if counts.is_pending() {
+            left -= rows;
         }
     }
     counts

@@ -2,10 +2,11 @@
 
 use super::*;
 
-/// Milliseconds of 2024, then as many of January 1970, which look like seconds of 1997.
+/// NULLs, then milliseconds of 2024, then as many of January 1970, which look like seconds of 1997.
 fn milliseconds(rows: usize) -> String {
-    let line = |at: i64| format!("{{\"id\":1,\"at\":{at:13}}}\n").repeat(rows);
-    line(1_714_557_600_000) + &line(864_000_000)
+    ["null", "1714557600000", "864000000"]
+        .map(|at| format!("{{\"id\":1,\"at\":{at:13}}}\n").repeat(rows))
+        .concat()
 }
 
 #[tokio::test]
@@ -34,10 +35,10 @@ async fn every_block_and_part_of_a_file_has_the_unit_of_its_first_rows() {
                 scan.file_format = serde_json::to_string(&FileFormat::defaults(FormatKind::Ndjson)).unwrap();
             }
             let report = fixture.run(spec).await.unwrap().files.remove(0);
-            assert!(report.note.ends_with("at in milliseconds"), "{report:?}");
+            assert!(report.note.is_empty() || report.note.ends_with("at in milliseconds"), "{report:?}");
             (rows, errors) = (rows + report.rows, errors + report.errors);
         }
-        assert_eq!((rows, errors), (ROWS as u64, ROWS as u64), "{parts} parts");
-        assert!(fixture.rows().iter().all(|row| row.contains("2024-05-01")));
+        assert_eq!((rows, errors), (2 * ROWS as u64, ROWS as u64), "{parts} parts");
+        assert!(fixture.rows().iter().all(|row| !row.contains("1997")));
     }
 }

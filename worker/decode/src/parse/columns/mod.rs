@@ -10,6 +10,7 @@ pub(crate) mod bytes;
 pub(crate) mod nested;
 pub(crate) mod primitive;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::ArrayRef;
@@ -20,6 +21,7 @@ use stevedore_common::{Error, Result};
 use crate::Padded;
 use crate::csv::cells::CsvCells;
 use crate::errors;
+use crate::findings::Findings;
 use crate::ndjson::cells::JsonCells;
 use crate::parse::datetime::Zone;
 use crate::parse::notation::Notation;
@@ -266,6 +268,10 @@ pub(crate) struct ValueRules {
     pub(crate) binary: BinaryFormat,
     pub(crate) max_nesting: usize,
     pub(crate) case_sensitive: bool,
+    /// Where keys that no field of a TUPLE takes are reported.
+    pub(crate) findings: Option<Arc<Findings>>,
+    /// The column, and the fields down to the value.
+    pub(crate) path: String,
 }
 
 impl ValueRules {
@@ -288,6 +294,8 @@ impl ValueRules {
             binary: spec.format.binary_format,
             max_nesting: spec.max_nesting,
             case_sensitive: spec.case_sensitive,
+            findings: spec.findings.clone().filter(|_| spec.table.is_some()),
+            path: String::new(),
         })
     }
 
@@ -297,6 +305,7 @@ impl ValueRules {
         rules.text.lossless = cast.lossless || spec.sampled;
         rules.text.epochs = cast.epochs.clone();
         rules.text.inferred = cast.inferred;
+        rules.path = spec.columns.get(index).map(|column| column.name.clone()).unwrap_or_default();
         rules
     }
 

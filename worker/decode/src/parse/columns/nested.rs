@@ -17,6 +17,7 @@ use stevedore_common::{Error, Result};
 
 use super::{Builder, Cell, Cells, Marks, Room, ValueRules, builder};
 use crate::csv::cells::CsvCells;
+use crate::findings::Finding;
 use crate::json::floats::is_float_word;
 use crate::json::scan::{for_each_element, for_each_entry, validate};
 use crate::json::unescape::unescape;
@@ -278,27 +279,35 @@ pub(crate) struct StructColumn {
     children: Vec<Box<dyn Builder>>,
     nulls: NullBufferBuilder,
     max_nesting: usize,
-    case_sensitive: bool,
+    rules: ValueRules,
+    /// Keys without a field that were reported.
+    unmatched: Vec<Vec<u8>>,
 }
+
+/// As many names as a note shows.
+const MAX_UNMATCHED: usize = 10;
 
 impl StructColumn {
     pub(crate) fn new(ty: &SqlType, fields: &[(String, SqlType)], rules: &ValueRules) -> Result<Self> {
         let DataType::Struct(arrow) = ty.to_arrow() else { return Err(unfit()) };
-        let nested = rules.nested();
-        let children =
-            fields.iter().map(|(_, ty)| builder(ty, &nested, Room::default())).collect::<Result<_>>()?;
+        let nested = |name: &str| ValueRules { path: format!("{}.{name}", rules.path), ..rules.nested() };
+        let children = fields
+            .iter()
+            .map(|(name, ty)| builder(ty, &nested(name), Room::default()))
+            .collect::<Result<_>>()?;
         Ok(Self {
             ty: ty.clone(),
             fields: arrow,
             children,
             nulls: NullBufferBuilder::new(0),
             max_nesting: rules.max_nesting,
-            case_sensitive: rules.case_sensitive,
+            rules: rules.clone(),
+            unmatched: Vec::new(),
         })
     }
 
     /// The value of each field: by name (exact, else in any case; the last of equals), or by position.
-    fn values<'a>(&self, raw: &'a [u8]) -> Result<Vec<Option<&'a [u8]>>, Reason> {
+    fn values<'a>(&mut self, raw: &'a [u8]) -> Result<Vec<Option<&'a [u8]>>, Reason> {
         let mut found: Vec<Option<&[u8]>> = vec![None; self.fields.len()];
         if raw.first() == Some(&b'[') {
             let mut n = 0;
@@ -320,24 +329,44 @@ impl StructColumn {
             return Err("expected an object");
         }
         let mut exact = vec![false; found.len()];
-        let mut name = Vec::new();
+        let (mut name, mut drops_value) = (Vec::new(), false);
         for_each_entry(raw, |key, value| {
             name.clear();
             if unescape(key, &mut name).is_err() {
                 return;
             }
+            let mut is_taken = false;
             for (i, field) in self.fields.iter().enumerate() {
                 let field = field.name().as_bytes();
                 if field == name.as_slice() {
-                    found[i] = Some(value);
-                    exact[i] = true;
-                } else if !self.case_sensitive && !exact[i] && field.eq_ignore_ascii_case(&name) {
-                    found[i] = Some(value);
+                    (found[i], exact[i], is_taken) = (Some(value), true, true);
+                } else if !self.rules.case_sensitive && !exact[i] && field.eq_ignore_ascii_case(&name) {
+                    (found[i], is_taken) = (Some(value), true);
                 }
+            }
+            if !is_taken && value != b"null" {
+                drops_value = true;
+                self.report_unmatched(&name);
             }
         })
         .map_err(broken)?;
+        if drops_value && self.rules.text.inferred {
+            return Err("it has a field that is not in the type that schema evolution inferred");
+        }
         Ok(found)
+    }
+
+    fn report_unmatched(&mut self, key: &[u8]) {
+        if let Some(findings) = &self.rules.findings
+            && self.unmatched.len() < MAX_UNMATCHED
+            && !self.unmatched.iter().any(|known| known == key)
+        {
+            findings.add(
+                Finding::UnmatchedField,
+                &format!("{}.{}", self.rules.path, String::from_utf8_lossy(key)),
+            );
+            self.unmatched.push(key.to_vec());
+        }
     }
 }
 
