@@ -55,6 +55,7 @@ def test_keys_that_differ_in_case_get_a_column_each(connection, files, load):
     assert "note" not in load(write(files / "b.ndjson", '{"E":19,"e":"quote","ID":3}\n'))
     assert column(connection, "e") == ["trade", None, "quote"]
     assert column(connection, "e_2") == [17, 18, 19]
+    assert run(connection, f"SELECT e FROM @{files.stage}/b.ndjson") == [{"e": "quote"}]
 
 
 @pytest.mark.parametrize("kind", ["ndjson", "json", "avro", "csv", *WRITERS])
@@ -169,6 +170,7 @@ def test_an_inferred_epoch_unit_is_noted(connection, files, load):
     ("encoding", "names"),
     [
         ("latin-1", ["Müller", "Jürgen Größe", "Françoise Léger"]),
+        ("cp1252", ["price", "£5", "€7"]),
         ("utf-16", ["Müller", "北京"]),
         ("utf-16-le", ["Müller", "Malmö"]),
         ("gbk", ["北京市朝阳区", "上海市浦东新区", "中华人民共和国"]),
@@ -180,8 +182,10 @@ def test_a_detected_encoding_is_applied(connection, files, load, encoding, names
     load(write(files / "a.csv", text, encoding))
     assert [list(row.values())[1] for row in run(connection, "SELECT * FROM t ORDER BY id")] == names
     assert [row[names[0]] for row in run(connection, f"SELECT * FROM @{files.stage} ORDER BY id")] == names
-    found = run(connection, f"SELECT column_name FROM infer_schema(location => '@{files.stage}') ORDER BY order_id")
-    assert [row["column_name"] for row in found] == ["id", names[0]]
+    run(connection, "CREATE OR REPLACE FILE FORMAT headed TYPE = CSV PARSE_HEADER = TRUE")
+    for arguments in [f"location => '@{files.stage}'", f"location => '@{files.stage}', file_format => 'headed'"]:
+        found = run(connection, f"SELECT column_name FROM infer_schema({arguments}) ORDER BY order_id")
+        assert [row["column_name"] for row in found] == ["id", names[0]]
 
 
 def test_a_detected_encoding_is_not_applied_to_utf8_files(connection, files):

@@ -181,6 +181,14 @@ impl Transcoder {
     }
 }
 
+/// The encoding of bytes that a detector has `guessed` one for. Where no byte outside of ASCII is part of a word, as in
+/// `£5`, the detector has no evidence, and the commonest encoding is the better guess.
+pub(crate) fn likely_encoding(guessed: &'static Encoding, bytes: &[u8]) -> &'static str {
+    let is_letter = |byte: u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
+    let in_word = |pair: &[u8]| !pair.is_ascii() && pair.iter().copied().all(is_letter);
+    if bytes.windows(2).any(in_word) { guessed.name() } else { encoding_rs::WINDOWS_1252.name() }
+}
+
 /// The start of a file that is not valid UTF-8, decoded from the encoding that was detected for it. `None` if it is
 /// not valid in that one either, or is UTF-8 with a few damaged bytes.
 pub(crate) fn decode_legacy(label: &str, bytes: &[u8], is_whole: bool) -> Option<String> {

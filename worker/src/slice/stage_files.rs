@@ -4,6 +4,7 @@
 //! in all of them; so do those of CSV and TSV from headers. Those of JSON come from the first records of the first files,
 //! as `infer` has them.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::AsArray;
@@ -152,8 +153,22 @@ impl StageFiles {
                 break;
             }
         }
-        let types = columns.types().into_iter();
-        Ok(types.map(|(name, ty)| (name, ty.unwrap_or(SqlType::String))).collect())
+        let mut types = columns.types();
+        lower_case_first(&mut types);
+        Ok(types.into_iter().map(|(name, ty)| (name, ty.unwrap_or(SqlType::String))).collect())
+    }
+}
+
+/// Of columns whose names differ only in case, a query finds the first by name: that should be the one in lower case.
+fn lower_case_first<T>(columns: &mut [(String, T)]) {
+    let mut first: HashMap<String, usize> = HashMap::new();
+    for place in 0..columns.len() {
+        let folded = columns[place].0.to_lowercase();
+        let is_lower_case = folded == columns[place].0;
+        let first = *first.entry(folded).or_insert(place);
+        if is_lower_case {
+            columns.swap(first, place);
+        }
     }
 }
 
@@ -197,6 +212,22 @@ impl StageReader for StageFiles {
         let mut columns =
             infer_columns(&scan.files, &store, &format, scan.case_sensitive, max_records, &self.resources)
                 .await?;
+        // A format that does not state its ENCODING has garbled the names.
+        if format.kind.is_text()
+            && columns.iter().any(|column| column.name.contains([char::REPLACEMENT_CHARACTER, '\0']))
+            && let Some(first) = self.look(scan, 1).await?.pop()
+        {
+            let format = FileFormat { encoding: first.look.format.encoding, ..format };
+            columns = infer_columns(
+                &scan.files,
+                &store,
+                &format,
+                scan.case_sensitive,
+                max_records,
+                &self.resources,
+            )
+            .await?;
+        }
         add_inferred(scan, &mut columns);
         Ok(columns)
     }

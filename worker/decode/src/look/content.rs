@@ -7,7 +7,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_common::{Error, Result};
 
-use crate::charset::decode_legacy;
+use crate::charset::{decode_legacy, likely_encoding};
 use crate::decompress::Decompressor;
 use crate::limits::DecompressLimits;
 
@@ -151,7 +151,7 @@ pub(super) fn content(
         let before = decoded.find('\u{fffd}').unwrap_or_default();
         let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
         detector.feed(&text[..end], is_whole);
-        let likely = detector.guess(None, Utf8Detection::Deny).name();
+        let likely = likely_encoding(detector.guess(None, Utf8Detection::Deny), &text[..end]);
         (1 + memchr::memchr_iter(b'\n', &decoded.as_bytes()[..before]).count(), likely)
     });
     let likely = malformed.filter(|_| by_mark.or(unmarked).is_none()).map(|(_, likely)| likely);
