@@ -344,6 +344,7 @@ class CsvWriter(DelimitedWriter):
         # A quote elsewhere than at the beginning is a character like others.
         special = ["\n", "\r", self.record_end[0], self.delimiter[0]] + [self.quote] * (random.random() < 0.5)
         must = any(part in text for part in special) or content[:1] == self.quote or content == self.null
+        must = must or bool(self.escape and (text.endswith("\\") or "\\\\" in text or "\\" + self.quote in text))
         must = must or (content == "" and random.random() < 0.7)
         if not (must or self.always or random.random() < 0.1):
             self.bare_quotes |= self.quote in text

@@ -24,7 +24,7 @@ pub(super) struct Delimited {
     format: FileFormat,
     /// The starts of the delimiter that make it begin too early where a text ends in them, as `|` of `||`.
     early: Vec<String>,
-    /// By byte: whether a quote, a delimiter or a line break begins with it.
+    /// By byte: whether a quote, an escape, a delimiter or a line break begins with it.
     may_break: [bool; 256],
     /// A line with nothing in it is no record of CSV.
     blank_is_lost: bool,
@@ -37,8 +37,9 @@ impl Delimited {
     pub(super) fn new(format: &FileFormat, columns: usize) -> Self {
         let delimiter = &format.field_delimiter;
         let starts = delimiter.char_indices().skip(1).map(|(at, _)| delimiter.split_at(at));
-        let breaking: [&str; 5] =
-            [delimiter, &format.record_delimiter, &format.quote.to_string(), "\r", "\n"];
+        let escape = format.escape.unwrap_or(format.quote).to_string();
+        let breaking: [&str; 6] =
+            [delimiter, &format.record_delimiter, &format.quote.to_string(), &escape, "\r", "\n"];
         let mut delimited = Self {
             may_break: std::array::from_fn(|byte| {
                 breaking.iter().any(|text| text.bytes().next().is_none_or(|first| usize::from(first) == byte))
@@ -182,7 +183,13 @@ impl Delimited {
     fn breaks(&self, text: &str) -> bool {
         let may_break =
             text.bytes().fold(text.is_empty(), |may, byte| may | self.may_break[usize::from(byte)]);
-        may_break && (text.contains(self.format.quote) || self.ends_field(text))
+        may_break && (text.contains(self.format.quote) || self.ends_field(text) || self.has_escape(text))
+    }
+
+    /// Whether a reader would take a backslash in the unquoted text for an escape.
+    #[inline]
+    fn has_escape(&self, text: &str) -> bool {
+        self.format.escape.is_some() && (text.ends_with('\\') || text.contains("\\\\"))
     }
 
     #[inline]

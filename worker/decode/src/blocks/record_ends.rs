@@ -96,7 +96,7 @@ impl RecordEnds {
             let base = self.scanned;
             let (chunk, _) = chunk_at(text, base);
             let quotes = chunk.eq(quote);
-            if quotes == 0 && !self.in_quotes {
+            if quotes == 0 && !self.in_quotes && dialect.escape.is_none() {
                 let next_quote = memchr::memchr(quote, &text[base + 64..]);
                 self.scanned = next_quote.map_or(text.len(), |at| base + 64 + at);
                 self.last_end = last_end_in(dialect, text, base..self.scanned).unwrap_or(self.last_end);
@@ -119,7 +119,9 @@ impl RecordEnds {
             };
             let mut unusual = quotes & inside & !(separators << 1 | quotes << 1 | u64::from(first));
             if let Some(escape) = dialect.escape {
-                unusual |= chunk.eq(escape) & inside;
+                // A separator that may be escaped is walked too, also at the border between two chunks.
+                unusual |= chunk.eq(escape) & (inside | separators >> 1);
+                unusual |= u64::from(before == Some(escape)) & separators;
             }
             ends &= !inside;
             if unusual != 0 {

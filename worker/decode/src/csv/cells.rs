@@ -145,6 +145,22 @@ impl CsvCells<'_> {
         }
     }
 
+    /// Resolves the escapes of an unquoted CSV field. A field with a backslash that escapes nothing is unchanged.
+    #[cold]
+    fn unescape_csv<'s>(&self, field: &'s [u8], scratch: &'s mut Vec<u8>) -> &'s [u8] {
+        scratch.clear();
+        let mut rest = field;
+        while let Some(at) = memchr::memchr(b'\\', rest) {
+            scratch.extend_from_slice(&rest[..at]);
+            rest = &rest[at + 1..];
+            let Some(escaped) = self.dialect.escaped_bytes(rest) else { return field };
+            scratch.extend_from_slice(&rest[..escaped]);
+            rest = &rest[escaped..];
+        }
+        scratch.extend_from_slice(rest);
+        scratch
+    }
+
     /// Resolves the escapes of TSV; a backslash before anything else stays.
     #[cold]
     fn unescape<'s>(&self, mut rest: &[u8], scratch: &'s mut Vec<u8>) -> &'s [u8] {
@@ -225,7 +241,10 @@ impl Cells for CsvCells<'_> {
         } else if field.is_empty() {
             self.empty(self.rules.empty)
         } else if self.dialect.backslash && self.tokens.some_escapes && field.contains(&b'\\') {
-            Cell::Text(self.unescape(field, scratch))
+            Cell::Text(match self.dialect.quote {
+                Some(_) => self.unescape_csv(field, scratch),
+                None => self.unescape(field, scratch),
+            })
         } else {
             Cell::Text(field)
         }

@@ -5,6 +5,8 @@
 //! - A quote opens a quoted field only where a field begins (after white space too, under TRIM_SPACE);
 //!   elsewhere it is a character like others. Inside, two quotes are one, and ESCAPE makes the next byte
 //!   literal. After the closing quote only white space may stand before the delimiter; it is let go.
+//! - Outside quotes, ESCAPE makes a following delimiter, line end, quote or ESCAPE part of the field. Before any other
+//!   byte it is data, and so is each later one in that field: a Windows path may end with a backslash.
 //! - TSV has no quotes; a backslash makes the next byte part of the field.
 //! - Without a FIELD_DELIMITER a line is one field as it stands: no quotes, no escapes.
 //! - CSV lines that are empty are no records; in TSV an empty line is a record of one empty field.
@@ -34,9 +36,9 @@ pub(crate) struct Dialect {
     pub(crate) carriage_return: CarriageReturn,
     /// CSV.
     pub(crate) quote: Option<u8>,
-    /// CSV, inside quotes.
+    /// CSV; always a backslash.
     pub(crate) escape: Option<u8>,
-    /// TSV.
+    /// Whether a backslash may escape a delimiter outside quotes: TSV, and CSV with ESCAPE.
     pub(crate) backslash: bool,
     pub(crate) trim: bool,
     /// Whether an empty line is a record.
@@ -97,7 +99,7 @@ impl Dialect {
             },
             quote: ascii(format.quote).filter(|_| csv && has_fields),
             escape: format.escape.and_then(ascii).filter(|_| csv && has_fields),
-            backslash: !csv && has_fields,
+            backslash: has_fields && (!csv || format.escape.is_some()),
             trim: format.trim_space,
             has_blank_records: !csv,
             comment: format.comment_prefix.as_bytes().to_vec(),
@@ -147,6 +149,16 @@ impl Dialect {
     #[inline(always)]
     pub(crate) fn is_comment(&self, line: &[u8]) -> bool {
         !self.comment.is_empty() && line.starts_with(&self.comment)
+    }
+
+    /// CSV, outside quotes: how many bytes at the start of `rest` a preceding ESCAPE makes literal, if any.
+    pub(crate) fn escaped_bytes(&self, rest: &[u8]) -> Option<usize> {
+        if rest.starts_with(&self.delimiter) {
+            return Some(self.delimiter.len());
+        }
+        let byte = *rest.first()?;
+        (matches!(byte, b'\\' | b'\r' | b'\n') || byte == self.record_end || Some(byte) == self.quote)
+            .then_some(1)
     }
 
     /// Whether the field that goes on at `at` has nothing but white space left.
@@ -211,9 +223,10 @@ impl Dialect {
                     }
                 }
             }
+            let mut has_escapes = self.backslash;
             loop {
                 let rest = &bytes[from..];
-                let found = if self.backslash {
+                let found = if has_escapes {
                     memchr3(delimiter, self.record_end, b'\\', rest)
                 } else {
                     memchr2(delimiter, self.record_end, rest)
@@ -235,9 +248,12 @@ impl Dialect {
                     let ending = Ending::Delimiter;
                     return Record { next: at + 1, ending, inner_lines, text_after_quote };
                 }
-                if self.backslash && bytes[at] == b'\\' {
+                if has_escapes && bytes[at] == b'\\' {
+                    let escaped =
+                        if self.quote.is_some() { self.escaped_bytes(&bytes[at + 1..]) } else { Some(1) };
+                    has_escapes = escaped.is_some();
                     inner_lines += u64::from(bytes.get(at + 1) == Some(&self.record_end));
-                    from = (at + 2).min(bytes.len());
+                    from = (at + 1 + escaped.unwrap_or(0)).min(bytes.len());
                 } else if bytes[at..].starts_with(&self.delimiter) {
                     field(at);
                     field_start = at + self.delimiter.len();

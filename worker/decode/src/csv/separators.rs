@@ -60,20 +60,25 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
             ends &= returns << 1 | self.after_return;
             self.after_return = returns >> 63;
         }
+        let mut unusual = 0;
         if BACKSLASH {
             let backslashes = chunk.eq(b'\\') & valid;
             *some_escapes |= backslashes != 0;
             let escaped = escaped(backslashes, &mut self.after_backslash);
-            delimiters &= !escaped;
-            ends &= !escaped;
+            if QUOTES {
+                // In CSV it depends on the rest of the field whether the backslash escapes.
+                unusual = escaped & (delimiters | ends);
+            } else {
+                delimiters &= !escaped;
+                ends &= !escaped;
+            }
         }
-        let mut unusual = 0;
         if QUOTES {
             let quotes = chunk.eq(self.quote) & valid;
             let separators = delimiters | ends;
             if quotes | self.in_quotes | self.after_closing != 0 {
                 let inside = prefix_xor(quotes) ^ self.in_quotes;
-                unusual = quotes
+                unusual |= quotes
                     & inside
                     & !(separators << 1 | self.after_separator | quotes << 1 | self.after_quote);
                 let closing = quotes & !inside;
@@ -84,8 +89,8 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
                     behind &= !(chunk.eq(b'\r') & (line_ends >> 1 | next_ends));
                 }
                 unusual |= behind;
-                if let Some(escape) = dialect.escape {
-                    unusual |= chunk.eq(escape) & valid & inside;
+                if BACKSLASH {
+                    unusual |= chunk.eq(b'\\') & valid & inside;
                 }
                 delimiters &= !inside;
                 ends &= !inside;

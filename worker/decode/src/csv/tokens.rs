@@ -89,7 +89,7 @@ pub(crate) struct Tokens {
     pub(crate) lines: Vec<u64>,
     /// Records that are wrong as a whole.
     pub(crate) problems: Vec<(usize, Problem)>,
-    /// Whether some field may hold a backslash (TSV).
+    /// Whether some field may hold a backslash that escapes.
     pub(crate) some_escapes: bool,
 }
 
@@ -221,6 +221,7 @@ impl<'a> Tokeniser<'a> {
         }
         while tokens.rows() < rows && self.at < self.bytes.len() {
             let unusual = match (self.dialect.delimiter.len(), self.dialect.quote) {
+                (1, Some(_)) if self.dialect.backslash => self.many::<true, true>(tokens, rows),
                 (1, Some(_)) => self.many::<true, false>(tokens, rows),
                 (1, None) if self.dialect.backslash => self.many::<false, true>(tokens, rows),
                 // Lines of one field.
@@ -243,6 +244,7 @@ impl<'a> Tokeniser<'a> {
             return false;
         }
         let is_even = match (dialect.delimiter.len(), dialect.quote) {
+            (1, Some(_)) if dialect.backslash => self.even::<true, true>(tokens, rows),
             (1, Some(_)) => self.even::<true, false>(tokens, rows),
             (1, None) if dialect.backslash => self.even::<false, true>(tokens, rows),
             _ => false,
@@ -511,7 +513,7 @@ mod tests {
             flaws in proptest::collection::vec(
                 (any::<proptest::sample::Index>(), proptest::sample::select(vec![",", "\n", "\r", "\r\n", "\"", "\\"])), 0..3,
             ),
-            width in 2usize..6, rows in 1usize..20, tsv: bool, crlf: bool,
+            width in 2usize..6, rows in 1usize..20, tsv: bool, crlf: bool, escape: bool,
             carriage_return in proptest::sample::select(vec![CarriageReturn::None, CarriageReturn::Optional, CarriageReturn::Required]),
         ) {
             let mut text: String = fields.chunks(width).map(|row| row.join(",") + if crlf { "\r\n" } else { "\n" }).collect();
@@ -520,6 +522,7 @@ mod tests {
             }
             let mut format = FileFormat::defaults(if tsv { FormatKind::Tsv } else { FormatKind::Csv });
             format.field_delimiter = ",".into();
+            format.escape = escape.then_some('\\');
             let mut dialect = Dialect::new(&format);
             dialect.carriage_return = carriage_return;
             let [by_masks, walked] = [false, true].map(|walk| {

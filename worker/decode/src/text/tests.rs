@@ -18,6 +18,7 @@ use stevedore_common::types::SqlType;
 use super::*;
 use crate::spec::{ColumnSource, OutputColumn};
 
+mod escapes;
 mod header;
 mod joined;
 mod json;
