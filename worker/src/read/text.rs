@@ -10,6 +10,7 @@ use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use stevedore_common::file_format::Compression;
 use stevedore_common::{Error, Result};
 use stevedore_decode::blocks::{BlockCutter, TextBlock};
+use stevedore_decode::decompress::tar;
 use stevedore_decode::errors::some_names;
 use stevedore_decode::header::Header;
 use stevedore_decode::limits::TextLimits;
@@ -130,6 +131,10 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let base = (end - start).min(reading.memory_bytes()) + (end - start).min(2 * settings.block_bytes as u64);
     let _base = job.resources.memory.reserve_base(base, &job.turn).await;
     let file = open(job).await?;
+    // Each part of an archive must fail, not only the one with its header.
+    if matches!(front, Front::Part { .. }) && end.is_multiple_of(tar::BLOCK_BYTES as u64) {
+        tar::refuse(&file.read_range(0..tar::BLOCK_BYTES as u64).await?)?;
+    }
     let wanted_end = part_of(&job.task).map_or(end, |(_, end)| end);
     let mut totals = match file.cached(start..end) {
         Some(cached) => {

@@ -7,6 +7,8 @@
 //! on the limits of [`DecompressLimits`].
 
 mod codecs;
+pub(crate) mod sniff;
+pub mod tar;
 mod zip;
 
 use stevedore_common::file_format::Compression;

@@ -21,6 +21,7 @@ use crate::csv::CsvDecoder;
 use crate::csv::header::Header;
 use crate::csv::records::RecordDecoder;
 use crate::decompress::Decompressor;
+use crate::decompress::tar::TarCheck;
 use crate::json::elements::ElementCutter;
 use crate::limits::{DecompressLimits, TextLimits};
 use crate::ndjson::NdjsonDecoder;
@@ -114,6 +115,7 @@ impl RowNumbering {
 #[derive(Debug)]
 pub struct TextInput {
     decompressor: Option<Decompressor>,
+    tar: TarCheck,
     transcoder: Transcoder,
     cutter: Cutter,
 }
@@ -185,6 +187,7 @@ impl TextInput {
                 Compression::None => None,
                 codec => Some(Decompressor::new(codec, decompress)?),
             },
+            tar: TarCheck::default(),
             transcoder: Transcoder::new(&format.encoding, format.encoding_error_mode)?,
             cutter: match format.kind {
                 FormatKind::Json => Cutter::Elements(Box::new(ElementCutter::new(text))),
@@ -197,17 +200,19 @@ impl TextInput {
     /// holds stays bounded however well the bytes were compressed. Blocks may be parts of `input`.
     ///
     /// # Errors
-    /// A damaged stream, a limit, and the errors of `each`.
+    /// A damaged stream, a tar archive, a limit, and the errors of `each`.
     pub fn push(&mut self, input: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         self.cutter.count_input(input.len() as u64);
-        let (transcoder, cutter) = (&mut self.transcoder, &mut self.cutter);
+        let (tar, transcoder, cutter) = (&mut self.tar, &mut self.transcoder, &mut self.cutter);
         let result = match &mut self.decompressor {
-            None => match transcoder.pass(input) {
+            None => tar.push(input).and_then(|()| match transcoder.pass(input) {
                 Some(text) => cutter.push_shared(&text, each),
                 None => transcoder.push(input, &mut |text| cutter.push(text, each)),
-            },
-            Some(decompressor) => decompressor
-                .push(input, &mut |bytes| transcoder.push(bytes, &mut |text| cutter.push(text, each))),
+            }),
+            Some(decompressor) => decompressor.push(input, &mut |bytes| {
+                tar.push(bytes)?;
+                transcoder.push(bytes, &mut |text| cutter.push(text, each))
+            }),
         };
         self.or_rescue(result, each)
     }
@@ -225,6 +230,7 @@ impl TextInput {
         if self.decompressor.is_none()
             && let Some(text) = self.transcoder.pass(input)
         {
+            self.tar.push(input)?;
             self.cutter.count_input(input.len() as u64);
             let result = self.cutter.finish_with(&text, each);
             return self.or_rescue(result, each);
