@@ -11,6 +11,7 @@
 mod column_type;
 mod columns;
 mod encodings;
+mod headers;
 pub(crate) mod json;
 mod look;
 mod text;
@@ -34,7 +35,8 @@ use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_foote
 pub use columns::InferredColumn;
 use columns::{FileColumn, Merge};
 pub(crate) use encodings::is_utf8_beyond_ascii;
-pub use look::{FileLook, look_at};
+pub use look::{FileDetection, FileLook, look_at};
+pub(crate) use look::{detect_all, detect_file};
 use text::{FieldTypes, Matching};
 
 /// Files that are looked at at once.
@@ -123,6 +125,7 @@ pub async fn columns_in_order(
     resources: &WorkerResources,
 ) -> Result<Vec<(String, Option<SqlType>)>> {
     let mut merge = Merge::new(false, case_sensitive);
+    let mut headers = headers::Headers::default();
     let mut left = sample.records;
     let mut files = files;
     while !files.is_empty() && left > 0 {
@@ -151,6 +154,9 @@ pub async fn columns_in_order(
             match found {
                 Ok(Looked { columns, records }) => {
                     left = left.saturating_sub(records);
+                    if format.kind.is_delimited() {
+                        headers.add(&name, columns.iter().map(|column| column.name.as_str()));
+                    }
                     merge.add(&name, columns);
                 }
                 Err(error) if is_fault_of_file(&error) && error.kind() != ErrorKind::Unsupported => {
@@ -160,6 +166,7 @@ pub async fn columns_in_order(
             }
         }
     }
+    headers.check()?;
     Ok(merge.types())
 }
 

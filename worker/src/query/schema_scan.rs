@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::error::{from_datafusion, to_datafusion};
 use super::stage_scan::{StageReader, with_format};
-use crate::infer::{FileLook, InferredColumn, ParquetFacts};
+use crate::infer::{FileDetection, InferredColumn, ParquetFacts};
 
 /// The columns of `infer_schema`.
 static COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
@@ -47,6 +47,9 @@ static FORMATS: LazyLock<SchemaRef> = LazyLock::new(|| {
         text("header"),
         text("reasons"),
         text("notes"),
+        text("first_record"),
+        Field::new("field_count", DataType::Int64, true),
+        text("problem"),
     ]))
 });
 
@@ -117,7 +120,7 @@ impl PartitionStream for Answer {
         let task = AbortOnDropHandle::new(self.io.spawn(async move {
             match question {
                 SchemaQuestion::InspectParquet => facts_batch(&reader.inspect_parquet(&files).await?),
-                SchemaQuestion::InferFormat => formats_batch(&reader.look(&files, usize::MAX).await?),
+                SchemaQuestion::InferFormat => formats_batch(&reader.detect(&files, usize::MAX).await?),
                 _ => {
                     let files = with_format(&files, reader.as_ref()).await?;
                     columns_batch(&reader.describe(&files, max_records).await?)
@@ -149,17 +152,20 @@ fn columns_batch(columns: &[InferredColumn]) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new(Arc::clone(&COLUMNS), arrays)?)
 }
 
-fn formats_batch(looks: &[FileLook]) -> Result<RecordBatch> {
-    let texts = |text: &dyn Fn(&FileLook) -> String| -> ArrayRef {
+fn formats_batch(looks: &[FileDetection]) -> Result<RecordBatch> {
+    let texts = |text: &dyn Fn(&FileDetection) -> String| -> ArrayRef {
         Arc::new(StringArray::from_iter_values(looks.iter().map(text)))
     };
     let arrays = vec![
         texts(&|file| file.name.clone()),
-        texts(&|file| file.look.format.to_string()),
-        texts(&|file| file.look.confidence.as_str().to_owned()),
-        texts(&|file| file.look.header.as_str().to_owned()),
-        texts(&|file| file.look.reasons.join("; ")),
-        texts(&|file| file.look.notes.join("\n")),
+        texts(&|file| file.detection.look.format.to_string()),
+        texts(&|file| file.detection.look.confidence.as_str().to_owned()),
+        texts(&|file| file.detection.look.header.as_str().to_owned()),
+        texts(&|file| file.detection.look.reasons.join("; ")),
+        texts(&|file| file.detection.look.notes.join("\n")),
+        texts(&|file| serde_json::json!(file.detection.first_record).to_string()),
+        Arc::new(Int64Array::from_iter_values(looks.iter().map(|file| file.detection.fields as i64))),
+        texts(&|file| file.detection.unfit.map(|unfit| unfit.to_string()).unwrap_or_default()),
     ];
     Ok(RecordBatch::try_new(Arc::clone(&FORMATS), arrays)?)
 }

@@ -54,7 +54,7 @@ use super::row_filter::row_filter;
 use super::scan::{Scan, ScanResult, scan_of};
 use super::spelling::planned_names;
 use super::text_coercion::of_text_file;
-use crate::infer::{FileLook, InferredColumn, ParquetFacts};
+use crate::infer::{FileDetection, FileLook, InferredColumn, ParquetFacts};
 
 /// The largest `$n` of a CSV or TSV file.
 pub(crate) const MAX_POSITION: usize = 10_000;
@@ -118,6 +118,15 @@ pub trait StageReader: Send + Sync + 'static {
     /// # Errors
     /// Where a file cannot be read or is no table.
     async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FileLook>>;
+
+    /// As [`StageReader::look`], with the first record of each file where the reader reports it.
+    ///
+    /// # Errors
+    /// As there.
+    async fn detect(&self, scan: &StageScan, files: usize) -> Result<Vec<FileDetection>> {
+        let detection = |file: FileLook| FileDetection { name: file.name, detection: file.look.into() };
+        Ok(self.look(scan, files).await?.into_iter().map(detection).collect())
+    }
 
     /// What the footers of Parquet files say.
     ///

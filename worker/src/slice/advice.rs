@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use stevedore_common::Error;
 use stevedore_common::file_format::FileFormat;
 use stevedore_common::storage::Store;
-use stevedore_decode::look::{Look, difference};
+use stevedore_decode::look::{Detection, difference};
 use stevedore_decode::spec::RowError;
 use stevedore_proto::v1::FileTask;
 
 use super::copy::Ready;
-use crate::infer::look_at;
+use crate::infer::detect_file;
 use crate::read::{FileEvent, WorkerResources, is_fault_of_file};
 
 /// Looks at files that fail.
@@ -69,17 +69,23 @@ impl Adviser {
     }
 
     /// Advice is best effort: a file that cannot be looked at has its own error.
-    async fn look(&self, task: &FileTask) -> Option<Look> {
-        look_at(task, &self.store, None, &self.resources).await.ok().map(|file| file.look)
+    async fn look(&self, task: &FileTask) -> Option<Detection> {
+        detect_file(task, &self.store, None, &self.resources).await.ok()
     }
 
     async fn advice(&self, task: &FileTask) -> Option<String> {
-        difference(&self.format, &self.look(task).await?)
+        let found = self.look(task).await?;
+        match found.unfit {
+            // A damaged Parquet file is binary data too.
+            Some(_) if !self.format.kind.is_text() && found.look.likely_encoding.is_some() => None,
+            Some(unfit) if self.format.has_fields() => Some(unfit.to_string()),
+            _ => difference(&self.format, &found.look),
+        }
     }
 
     /// The error of a file that has records, none of which came out.
     async fn missed(&self, task: &FileTask) -> Option<Error> {
-        let look = self.look(task).await.filter(|look| look.records > 0)?;
+        let look = self.look(task).await.map(|found| found.look).filter(|look| look.records > 0)?;
         let no_data = |format: &FileFormat| format.skip_header + u64::from(format.parse_header);
         if no_data(&look.format) + look.records as u64 <= no_data(&self.format) {
             return None;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use arrow::array::AsArray;
 use async_trait::async_trait;
+use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
 use stevedore_common::file_format::{FileFormat, FormatKind, MissingFieldAs};
 use stevedore_common::storage::{Store, Stores};
 use stevedore_common::types::SqlType;
@@ -21,8 +21,8 @@ use stevedore_proto::v1::{FileTask, StageScan};
 
 use crate::infer::json::Objects;
 use crate::infer::{
-    FileLook, InferredColumn, ParquetFacts, Sample, columns_in_order, first_record_fields, header_names,
-    infer_columns, inspect_parquet, is_utf8_beyond_ascii, look_at,
+    FileDetection, FileLook, InferredColumn, ParquetFacts, Sample, columns_in_order, detect_all,
+    first_record_fields, header_names, infer_columns, inspect_parquet, is_utf8_beyond_ascii,
 };
 use crate::query::folder_columns::add_inferred;
 use crate::query::stage_scan::{StageBatch, StageFile, StageReader, file_format};
@@ -32,8 +32,6 @@ use crate::storage_access::storage_spec;
 /// JSON records that are looked at, of a file and of all.
 const SAMPLE_FILE: usize = 1000;
 const SAMPLE_RECORDS: usize = 10_000;
-/// Files whose first bytes are fetched at a time.
-const FILES_AT_ONCE: usize = 8;
 /// JSON files that are looked at.
 const SAMPLE_FILES: usize = 64;
 
@@ -88,24 +86,26 @@ impl StageFiles {
         Ok(Vec::new())
     }
 
-    /// Where a legacy encoding was detected for some file, states the encoding of the UTF-8 files among `looks`.
+    /// Where a legacy encoding was detected for some file, states the encoding of the UTF-8 files in `found`.
     ///
     /// # Errors
     /// Bad data for a UTF-8 file that is not among them, and so would be read in that encoding.
-    async fn protect_utf8(&self, scan: &StageScan, store: &Store, looks: &mut [FileLook]) -> Result<()> {
-        let is_detected =
-            |file: &&FileLook| file.look.likely_encoding == Some(file.look.format.encoding.as_str());
-        let Some(legacy) = looks.iter().find(is_detected).cloned() else { return Ok(()) };
+    async fn protect_utf8(&self, scan: &StageScan, store: &Store, found: &mut [FileDetection]) -> Result<()> {
+        let is_detected = |file: &&FileDetection| {
+            let look = &file.detection.look;
+            look.likely_encoding == Some(look.format.encoding.as_str())
+        };
+        let Some(legacy) = found.iter().find(is_detected).cloned() else { return Ok(()) };
         for (index, task) in scan.files.iter().filter(|file| file.size > 0).take(SAMPLE_FILES).enumerate() {
-            let own = looks.get_mut(index).map(|file| &mut file.look.format);
-            let format = own.as_deref().unwrap_or(&legacy.look.format);
+            let own = found.get_mut(index).map(|file| &mut file.detection.look.format);
+            let format = own.as_deref().unwrap_or(&legacy.detection.look.format);
             if !format.kind.is_text() || !is_utf8_beyond_ascii(task, store, format, &self.resources).await {
                 continue;
             }
             let Some(own) = own else {
                 return Err(Error::bad_data(format!(
                     "the files differ in their encoding: '{}' is {}, '{}' is UTF-8",
-                    legacy.name, legacy.look.format.encoding, task.name
+                    legacy.name, legacy.detection.look.format.encoding, task.name
                 ))
                 .hint("read them separately, or set ENCODING in the file format"));
             };
@@ -233,6 +233,10 @@ impl StageReader for StageFiles {
     }
 
     async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FileLook>> {
+        Ok(self.detect(scan, files).await?.into_iter().map(FileLook::from).collect())
+    }
+
+    async fn detect(&self, scan: &StageScan, files: usize) -> Result<Vec<FileDetection>> {
         let store = self.store(scan)?;
         let asked = match scan.file_format.is_empty() {
             true => None,
@@ -240,16 +244,9 @@ impl StageReader for StageFiles {
         };
         let tasks: Vec<FileTask> =
             scan.files.iter().filter(|file| file.size > 0).take(files).cloned().collect();
-        let looks: Vec<_> = tasks
-            .into_iter()
-            .map(|task| {
-                let (store, asked, resources) = (store.clone(), asked.clone(), self.resources.clone());
-                async move { look_at(&task, &store, asked.as_ref(), &resources).await }
-            })
-            .collect();
-        let mut looks: Vec<FileLook> = stream::iter(looks).buffered(FILES_AT_ONCE).try_collect().await?;
-        self.protect_utf8(scan, &store, &mut looks).await?;
-        Ok(looks)
+        let mut found = detect_all(tasks, store.clone(), asked, self.resources.clone()).await?;
+        self.protect_utf8(scan, &store, &mut found).await?;
+        Ok(found)
     }
 
     async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetFacts>> {

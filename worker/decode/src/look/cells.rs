@@ -82,6 +82,21 @@ fn is_month(word: &str) -> bool {
     word.len() >= 3 && MONTHS.iter().any(|month| month.starts_with(&word))
 }
 
+/// A month, a weekday, AM or PM, or a time zone.
+pub(super) fn is_date_word(word: &str) -> bool {
+    const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+    let word = word.trim_matches(|c: char| !c.is_alphanumeric());
+    let lower = word.to_lowercase();
+    let is_abbreviation = (3..=4).contains(&word.len()) && word.bytes().all(|byte| byte.is_ascii_uppercase());
+    is_month(word)
+        || word.len() >= 3 && DAYS.iter().any(|day| day.starts_with(&lower))
+        || matches!(lower.as_str(), "am" | "pm" | "at" | "utc")
+        || is_abbreviation && word.ends_with('T')
+        || ["Africa/", "America/", "Asia/", "Australia/", "Europe/", "Pacific/"]
+            .iter()
+            .any(|area| word.starts_with(area))
+}
+
 /// Whether a comma stands where the fraction of a number begins. `None`: it is no number with a comma, or one that
 /// may be thousands (`1,234`).
 pub(super) fn decimal_comma(text: &str) -> Option<bool> {

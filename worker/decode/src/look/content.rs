@@ -8,8 +8,7 @@ use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_common::{Error, Result};
 
 use crate::charset::{decode_legacy, likely_encoding};
-use crate::decompress::Decompressor;
-use crate::limits::DecompressLimits;
+use crate::decompress::{sniff, tar};
 
 /// Text that is looked at.
 pub(super) const TEXT_BYTES: usize = 256 << 10;
@@ -29,6 +28,14 @@ pub(super) struct Text {
     pub(super) malformed: Option<(usize, &'static str)>,
 }
 
+impl Text {
+    /// The first `bytes` of the text, or a little less.
+    pub(super) fn prefix(&self, bytes: usize) -> Self {
+        let text = &self.text[..self.text.floor_char_boundary(bytes)];
+        Self { text: text.to_owned(), is_whole: self.is_whole && text.len() == self.text.len(), ..*self }
+    }
+}
+
 /// What the first bytes show.
 #[derive(Debug)]
 pub(super) enum Content {
@@ -36,15 +43,6 @@ pub(super) enum Content {
     Columnar(FormatKind),
     Text(Box<Text>),
 }
-
-/// Codecs that begin with bytes of their own.
-const PACKED: &[(&[u8], Compression)] = &[
-    (b"\x1f\x8b", Compression::Gzip),
-    (b"\x28\xb5\x2f\xfd", Compression::Zstd),
-    (b"BZh", Compression::Bz2),
-    (b"\xfd7zXZ\0", Compression::Xz),
-    (b"PK\x03\x04", Compression::Zip),
-];
 
 /// Files that people take for tables of text, and what to do about them.
 const FOREIGN: &[(&[u8], &str, &str)] = &[
@@ -62,8 +60,7 @@ fn foreign(what: &str, hint: &str) -> Error {
 
 /// The codec that the bytes show, else the one that the name says and that has no mark of its own.
 fn codec(name: &str, bytes: &[u8]) -> Compression {
-    let by_bytes = PACKED.iter().find(|(magic, _)| bytes.starts_with(magic)).map(|(_, codec)| *codec);
-    by_bytes.unwrap_or_else(|| match Compression::of_path(name) {
+    sniff::codec(bytes).unwrap_or_else(|| match Compression::of_path(name) {
         unmarked @ (Compression::Brotli | Compression::Deflate | Compression::RawDeflate) => unmarked,
         // Its marks are missing: whoever fetched the file has unpacked it.
         _ => Compression::None,
@@ -78,17 +75,8 @@ fn unpacked(codec: Compression, bytes: &[u8], is_whole: bool) -> Result<(Cow<'_,
             is_whole && bytes.len() <= TEXT_BYTES,
         ));
     }
-    let mut text = Vec::new();
-    let enough = || Error::cancelled("enough text");
-    let ended = Decompressor::new(codec, DecompressLimits::default())?.push(bytes, &mut |piece| {
-        text.extend_from_slice(&piece[..piece.len().min(TEXT_BYTES - text.len())]);
-        if text.len() < TEXT_BYTES { Ok(()) } else { Err(enough()) }
-    });
-    match ended {
-        Err(error) if text.is_empty() => Err(error),
-        // What is damaged further on is for whoever reads it.
-        ended => Ok((Cow::Owned(text), is_whole && ended.is_ok())),
-    }
+    let (text, is_complete) = sniff::decompress_head(codec, bytes, TEXT_BYTES)?;
+    Ok((Cow::Owned(text), is_whole && is_complete))
 }
 
 /// A spreadsheet is a zip archive with folders of its own.
@@ -137,9 +125,7 @@ pub(super) fn content(
         return Err(foreign("a spreadsheet (.xlsx, .ods)", "save the sheet as CSV, and load that"));
     }
     let (text, is_whole) = unpacked(codec, bytes, is_whole)?;
-    if text.get(257..262) == Some(b"ustar") {
-        return Err(foreign("a tar archive", "unpack it, and load the files"));
-    }
+    tar::refuse(&text)?;
     let known = says("ENCODING").and_then(|asked| Encoding::for_label(asked.encoding.as_bytes()));
     let by_mark = Encoding::for_bom(&text).map(|(encoding, _)| encoding);
     let unmarked = known.or_else(|| by_mark.is_none().then(|| utf_16(&text)).flatten());

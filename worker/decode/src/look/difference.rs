@@ -2,7 +2,7 @@
 
 use stevedore_common::file_format::{Compression, FileFormat};
 
-use super::Look;
+use super::{Look, option_text};
 
 /// The first difference between the format that a file was read with and what a look at it found that explains why its
 /// records do not come out; `None` where the look has nothing better to say.
@@ -34,9 +34,13 @@ pub fn difference(used: &FileFormat, look: &Look) -> Option<String> {
         return option("RECORD_DELIMITER = '\\r'", "lines end with a carriage return alone".to_owned());
     }
     if found.field_delimiter != used.field_delimiter {
+        let delimiter = option_text(found, "FIELD_DELIMITER");
+        if !found.has_fields() {
+            return option(&delimiter, "each line looks like one value".to_owned());
+        }
         let shown = |delimiter: &str| delimiter.escape_debug().to_string();
         return option(
-            &format!("FIELD_DELIMITER = '{}'", shown(&found.field_delimiter)),
+            &delimiter,
             format!(
                 "the lines have '{}' where '{}' was expected",
                 shown(&found.field_delimiter),
@@ -49,7 +53,10 @@ pub fn difference(used: &FileFormat, look: &Look) -> Option<String> {
         return option(&format!("QUOTE = {literal}"), format!("fields are quoted by {}", found.quote));
     }
     if found.escape != used.escape && found.escape.is_some() {
-        return option("ESCAPE = '\\\\'", "quotes inside fields have a backslash before them".to_owned());
+        return option(
+            "ESCAPE = '\\\\'",
+            "quotes, delimiters or line ends inside fields have a backslash before them".to_owned(),
+        );
     }
     if found.trim_space && !used.trim_space {
         return option("TRIM_SPACE = TRUE", "white space stands before the quotes of fields".to_owned());

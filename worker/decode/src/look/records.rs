@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use stevedore_common::file_format::FileFormat;
 
 use crate::csv::dialect::{Dialect, Ending};
+use crate::errors::cut;
 
 /// Line ends within one record, after which its quote is none that opens a field.
 const MOST_INNER_LINES: u64 = 200;
@@ -72,6 +73,18 @@ pub(super) struct Record<'a> {
 }
 
 impl Record<'_> {
+    /// The number of fields that are not empty.
+    pub(super) fn filled(&self) -> usize {
+        self.cells.iter().filter(|cell| !cell.is_empty()).count()
+    }
+
+    /// The fields as a message shows them.
+    pub(super) fn shown(&self) -> String {
+        let texts: Vec<_> =
+            self.cells.iter().filter(|cell| !cell.is_empty()).map(|cell| cell.text()).collect();
+        cut(&texts.join(", ")).into_owned()
+    }
+
     /// Fields, where an empty last one does not count: many writers end each line with a separator.
     pub(super) fn width(&self) -> usize {
         match self.cells.split_last() {

@@ -6,13 +6,16 @@
 use stevedore_common::file_format::FileFormat;
 
 use super::cells::{Class, class};
+use super::escapes;
 use super::records::{Cell, Record, Records, records};
+use super::spaces;
+use super::table_top::lines_above_header;
 
 /// Separators in the order in which they win a tie.
 const SEPARATORS: &[&str] =
     &[",", "\t", ";", "|", "||", "\u{1}", "\u{1f}", "^", "~", "§", "¦", "::", ":", " "];
 /// These stand in ordinary text as well: they separate only where each record has as many of them.
-const COMMON: &[&str] = &["^", "~", "::", ":", " "];
+pub(super) const COMMON: &[&str] = &["^", "~", "::", ":", " "];
 /// Text and records that candidates are tried on.
 const TRIED_BYTES: usize = 48 << 10;
 const TRIED_RECORDS: usize = 400;
@@ -25,6 +28,8 @@ pub(super) struct Separation {
     pub(super) format: FileFormat,
     /// How much better it is than the next one, from 0 (as good) to 1.
     pub(super) lead: f64,
+    /// The next best separator, if another one splits the records at all.
+    pub(super) runner_up: Option<String>,
 }
 
 /// The width that most records have, and their share, from 0 to 1.
@@ -60,11 +65,22 @@ fn looks(cell: Cell<'_>, separator: &str) -> f64 {
 }
 
 /// Whether what a common character separates are values, and not the words of a text or the parts of a time.
-fn separates_values(records: &[Record<'_>], width: usize, separator: &str) -> bool {
-    let cells = || records.iter().flat_map(|record| &record.cells);
+pub(super) fn separates_values(records: &[Record<'_>], width: usize, separator: &str) -> bool {
+    let cells = || {
+        records.iter().flat_map(|record| &record.cells).filter(|cell| class(&cell.text()) != Class::Missing)
+    };
     let values = cells().filter(|cell| class(&cell.text()) == Class::Value).count();
     let is_of_time = |text: &str| text.contains([':', '-']) || separator == ":" && text.len() == 2;
     let are_times = cells().all(|cell| is_of_time(&cell.text()));
+    // `5 May 10:30:00 UTC`.
+    let splits_time = |pair: &[Cell<'_>]| {
+        let (before, after) = (pair[0].text(), pair[1].text());
+        let hour = before.rsplit_once([' ', 'T']).map_or("", |(_, hour)| hour);
+        hour.parse::<u8>().is_ok() && after.get(..2).is_some_and(|minute| minute.parse::<u8>().is_ok())
+    };
+    if separator == ":" && records.iter().skip(1).all(|record| record.cells.windows(2).any(splits_time)) {
+        return false;
+    }
     !are_times && if width == 2 { values == cells().count() } else { 2 * values >= cells().count() }
 }
 
@@ -76,14 +92,20 @@ fn is_number_with_commas(text: &str) -> bool {
 
 /// From 0 to 1.
 fn score(found: &Records<'_>, separator: &str) -> f64 {
-    let records = &found.records;
+    let titles = lines_above_header(&found.records).filter(|_| !COMMON.contains(&separator));
+    let records = &found.records[titles.unwrap_or(0)..];
     let (width, share) = usual_width(records);
     if records.is_empty() || width < 2 || share < 0.5 {
         return 0.0;
     }
-    if COMMON.contains(&separator)
-        && (share < 0.95 || records.len() < 3 || !separates_values(records, width, separator))
-    {
+    let separates = match separator {
+        " " => spaces::separate_fields(records),
+        _ if COMMON.contains(&separator) => {
+            share >= 0.95 && records.len() >= 3 && separates_values(records, width, separator)
+        }
+        _ => !spaces::is_cut_inside_quotes(records),
+    };
+    if !separates {
         return 0.0;
     }
     let mut widths: Vec<usize> = records.iter().map(Record::width).collect();
@@ -101,7 +123,10 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
     }
     let unclosed = if found.is_unclosed { 0.3 } else { 1.0 };
     // The first record is the header, or a title that has no separators at all.
-    let first = if records.first().is_some_and(|first| first.width() == width) { 1.0 } else { 0.4 };
+    let first = match records.first().is_some_and(|first| first.width() == width) {
+        true if titles.is_none() => 1.0,
+        _ => 0.4,
+    };
     let common = if COMMON.contains(&separator) { 0.5 } else { 1.0 };
     pattern * breadth * (good / cells) * unclosed * common * first
 }
@@ -126,7 +151,12 @@ fn quoting(format: &FileFormat, text: &str, separator: &str) -> Vec<FileFormat> 
         let spaced = format!("{separator} {quote}");
         let variants = [
             (true, false, false),
-            (!says("ESCAPE") && text.contains(&escaped), true, false),
+            (
+                !says("ESCAPE")
+                    && (text.contains(&escaped) || escapes::has_escaped_separators(text, separator)),
+                true,
+                false,
+            ),
             (!says("TRIM_SPACE") && separator != " " && text.contains(&spaced), false, true),
         ];
         for (_, escape, trim) in variants.into_iter().filter(|(is_tried, ..)| *is_tried) {
@@ -150,7 +180,7 @@ pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Sep
     let own = [format.field_delimiter.as_str()];
     let separators = if is_set { &own[..] } else { SEPARATORS };
     let mut best: Option<(f64, FileFormat)> = None;
-    let mut next: f64 = 0.0;
+    let (mut next, mut runner_up): (f64, _) = (0.0, None);
     // `a||b` has one separator of two characters, not an empty field.
     let is_half = |separator: &str| {
         let doubled = separator.repeat(2);
@@ -162,27 +192,31 @@ pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Sep
         for mut variant in quoting(format, text, separator) {
             variant.field_delimiter = (*separator).to_owned();
             let found = records(&variant, text, is_whole, TRIED_RECORDS);
+            // Paths that end with a backslash would join all lines into one wide record.
+            if variant.escape != format.escape && found.records.len() == 1 && text.lines().nth(2).is_some() {
+                continue;
+            }
             let score = score(&found, separator);
             if of_separator.as_ref().is_none_or(|(known, _)| score > known + 1e-9) {
                 of_separator = Some((score, variant));
             }
         }
         let Some((score, variant)) = of_separator else { continue };
-        match &best {
-            Some((known, _)) if score <= known + 1e-9 => next = next.max(score),
-            _ => {
-                next = next.max(best.as_ref().map_or(0.0, |(known, _)| *known));
-                best = Some((score, variant));
-            }
+        let beaten = match &best {
+            Some((known, _)) if score <= known + 1e-9 => Some((score, variant)),
+            _ => best.replace((score, variant)),
+        };
+        if let Some((score, beaten)) = beaten.filter(|(score, _)| *score > next) {
+            (next, runner_up) = (score, Some(beaten.field_delimiter));
         }
     }
     match best {
         Some((score, format)) if score > ONE_COLUMN || is_set => {
-            Separation { format, lead: 1.0 - next.max(ONE_COLUMN) / score.max(f64::MIN_POSITIVE) }
+            Separation { format, lead: 1.0 - next.max(ONE_COLUMN) / score.max(f64::MIN_POSITIVE), runner_up }
         }
         best => {
             let score = best.map_or(0.0, |(score, _)| score);
-            Separation { format: format.clone(), lead: 1.0 - score / ONE_COLUMN }
+            Separation { format: format.clone(), lead: 1.0 - score / ONE_COLUMN, runner_up: None }
         }
     }
 }

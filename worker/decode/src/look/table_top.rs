@@ -22,17 +22,25 @@ pub(super) enum FirstRecord {
     Data,
 }
 
-fn filled(record: &Record<'_>) -> usize {
-    record.cells.iter().filter(|cell| !cell.is_empty()).count()
+/// The number of lines without any delimiter above a header and its rows. They may outnumber the rows.
+pub(super) fn lines_above_header(records: &[Record<'_>]) -> Option<usize> {
+    let lines = records.iter().take_while(|record| record.cells.len() == 1).count();
+    let (names, below) = records[lines..].split_first().filter(|_| lines > 0)?;
+    let (width, share) = usual_width(&records[lines..]);
+    let is_table = names.width() == width && width > 1 && share >= 0.9;
+    (is_table && first_record(names, below) == FirstRecord::NamesAboveValues).then_some(lines)
 }
 
-/// The place of the table's first record: titles, notes and lines like `,,,` stand above it.
+/// The position of the first record that has the table's shape. Those above it may be titles, or sparse rows.
 pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
+    if let Some(lines) = lines_above_header(records) {
+        return lines;
+    }
     let (width, share) = usual_width(records);
     if width < 2 || share < 0.5 {
         return 0;
     }
-    let is_above = |record: &Record<'_>| record.width() <= width / 2 || (width >= 3 && filled(record) <= 1);
+    let is_above = |record: &Record<'_>| record.width() <= width / 2 || (width >= 3 && record.filled() <= 1);
     let first = records.iter().take_while(|record| is_above(record)).count();
     // Longer notes stand above names that have values below them.
     let full = records.iter().take_while(|record| record.cells.len() < width).count();
@@ -46,8 +54,8 @@ pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
     let first = if first == records.len() { 0 } else { first };
     // Names of groups (`Prices,,,Stock,`) stand above the names.
     if let [groups, names, below @ ..] = records.get(first..).unwrap_or_default()
-        && 2 * filled(groups) <= width
-        && filled(names) == width
+        && 2 * groups.filled() <= width
+        && names.filled() == width
         && first_record(names, below) == FirstRecord::NamesAboveValues
     {
         return first + 1;
@@ -56,12 +64,12 @@ pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
 }
 
 /// The text of a cell by its place.
-fn text<'a>(record: &Record<'a>, column: usize) -> Cow<'a, str> {
+pub(super) fn text<'a>(record: &Record<'a>, column: usize) -> Cow<'a, str> {
     record.cells.get(column).map(|cell| cell.text()).unwrap_or_default()
 }
 
 /// A word for a column, whatever is below it; also `#`, `%` and `+-`.
-fn may_be_name(text: &str) -> bool {
+pub(super) fn may_be_name(text: &str) -> bool {
     let is_number = |word: &str| word.contains('.') && word.parse::<f64>().is_ok();
     class(text) == Class::Text
         && text.len() <= LONGEST_QUESTION
@@ -129,6 +137,10 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
     if names.is_empty() || texts.len() - names.len() > 2 && names.len() < texts.len().div_ceil(2) {
         return FirstRecord::Data;
     }
+    // A key followed by NULLs.
+    if texts.len() >= 3 && names.len() == 1 && !texts[0].trim().is_empty() {
+        return FirstRecord::Data;
+    }
     // Files that were put together repeat their header.
     let below: Vec<&Record<'_>> = below.iter().filter(|record| record.cells != first.cells).collect();
     let text_names = names.iter().filter(|name| may_be_name(name)).count();
@@ -161,7 +173,8 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
     let mut distinct: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();
     distinct.sort_unstable();
     distinct.dedup();
-    if distinct.len() < names.len() || !names.iter().all(|name| is_name_by_form(name)) {
+    let is_short = !below.is_empty() && below.iter().all(|record| record.width() > texts.len());
+    if is_short || distinct.len() < names.len() || !names.iter().all(|name| is_name_by_form(name)) {
         return FirstRecord::Data;
     }
     if below.is_empty() {

@@ -1,5 +1,7 @@
 use super::*;
 
+mod guesses;
+
 fn looked(name: &str, text: &str) -> Look {
     let head = Head { name, bytes: text.as_bytes(), is_whole: true };
     look(head, None).unwrap_or_else(|error| panic!("{error}: {text}"))

@@ -1,0 +1,113 @@
+//! Notes on what detection skips or cannot be sure of. Each names the option that overrides the guess.
+
+use stevedore_common::file_format::FileFormat;
+
+use super::option_text;
+use super::records::Record;
+use super::separators::{COMMON, Separation, usual_width};
+use super::table_top::{first_of_table, may_be_name};
+use super::title::{has_words, is_typed};
+use super::unfit::stray_delimiter;
+
+/// A [`Separation::lead`] above this is not in doubt.
+pub(super) const CLEAR_LEAD: f64 = 0.3;
+
+/// For a detected COMMENT_PREFIX.
+pub(super) fn comments(format: &FileFormat) -> String {
+    format!(
+        "lines that begin with {} are skipped as comments; COMMENT_PREFIX = '' loads them",
+        format.comment_prefix
+    )
+}
+
+/// For the first `skipped` records, or for those that are loaded although they look like a title. The text starts
+/// after `above` lines of the file.
+pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Option<String> {
+    let lines_before = |record: usize| records.get(record).map(|record| above + record.line - 1);
+    if skipped > 0 {
+        let shown = records.iter().find(|record| record.filled() > 0 && record.line < records[skipped].line);
+        let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
+        return Some(match lines_before(skipped)? {
+            1 => format!("line 1{shown} is skipped as a title; SKIP_HEADER = {above} reads it"),
+            lines => {
+                format!("lines 1 to {lines}{shown} are skipped as a title; SKIP_HEADER = {above} reads them")
+            }
+        });
+    }
+    let top = first_of_table(records);
+    let kept = records[..top].iter().find(|record| record.filled() == 1 && has_words(record))?;
+    Some(format!(
+        "line {} ('{}') may be data and is not skipped; if it is a title, use SKIP_HEADER = {}",
+        above + kept.line,
+        kept.shown(),
+        lines_before(top)?
+    ))
+}
+
+/// For a header that only has the form of one.
+pub(super) fn header(top: &Record<'_>, above: u64) -> String {
+    format!(
+        "line {} ('{}') is read as the header, which is a guess; PARSE_HEADER = FALSE loads it as a row",
+        above + top.line,
+        top.shown()
+    )
+}
+
+/// For a first row that has only words, or words above numbers.
+pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<String> {
+    let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
+    let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
+    (has_only_names || names.any(|(column, _)| is_typed(below, column))).then(|| {
+        format!(
+            "line {} ('{}') is loaded as a row, which is a guess; PARSE_HEADER = TRUE reads it as the header",
+            above + top.line,
+            top.shown()
+        )
+    })
+}
+
+/// For a delimiter that also occurs in ordinary text, or that is hardly better than another one.
+pub(super) fn delimiter(
+    format: &FileFormat,
+    separation: &Separation,
+    table: &[Record<'_>],
+) -> Option<String> {
+    let option = |delimiter: &str| {
+        option_text(
+            &FileFormat { field_delimiter: delimiter.to_owned(), ..format.clone() },
+            "FIELD_DELIMITER",
+        )
+    };
+    if usual_width(table).0 <= 1 {
+        let other = match format.has_fields() {
+            true => stray_delimiter(table).filter(|(_, share)| *share >= 0.2)?.0,
+            false => &separation.format.field_delimiter,
+        };
+        return Some(format!(
+            "each line is loaded as one value, which is a guess; {} splits it",
+            option(other)
+        ));
+    }
+    let is_close = separation.lead <= CLEAR_LEAD;
+    if !is_close && !COMMON.contains(&format.field_delimiter.as_str()) {
+        return None;
+    }
+    let remedy = match &separation.runner_up {
+        Some(other) if is_close => format!("{} sets the next best one", option(other)),
+        _ => format!("{} loads whole lines", option("")),
+    };
+    Some(format!("the delimiter '{}' is a guess; {remedy}", format.field_delimiter.escape_debug()))
+}
+
+/// For rows that differ in their number of fields.
+pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<String> {
+    let first = table.first()?;
+    let other = table.iter().find(|record| record.cells.len() != first.cells.len())?;
+    Some(format!(
+        "lines {} and {} have {} and {} fields; ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE loads short rows with NULLs",
+        above + first.line,
+        above + other.line,
+        first.cells.len(),
+        other.cells.len()
+    ))
+}

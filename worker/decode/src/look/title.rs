@@ -1,0 +1,92 @@
+//! Title lines above a table. A line is skipped only if it cannot be a row: a header follows it, or it has words where
+//! its column has numbers or dates.
+
+use super::cells::{Class, class};
+use super::records::Record;
+use super::table_top::{FirstRecord, first_of_table, first_record, text};
+
+/// Words that are much more often column names than values.
+const USUAL_NAMES: &[&str] = &[
+    "address",
+    "category",
+    "city",
+    "code",
+    "comment",
+    "company",
+    "country",
+    "date",
+    "department",
+    "description",
+    "email",
+    "id",
+    "item",
+    "key",
+    "label",
+    "name",
+    "product",
+    "region",
+    "status",
+    "title",
+    "type",
+    "value",
+];
+
+/// How many of the first records are titles. `has_header`: the user has stated that there is one. `is_prose`: the
+/// delimiters may be punctuation, so a line without any is nothing special.
+pub(super) fn records(records: &[Record<'_>], has_header: bool, is_prose: bool) -> usize {
+    let (above, table) = records.split_at(first_of_table(records));
+    let (Some(last), Some((top, below))) = (above.last(), table.split_first()) else { return 0 };
+    let is_set_apart = last.filled() == 0 || top.line > last.line + 1;
+    let is_above_header = has_header && !is_prose
+        || match first_record(top, below) {
+            FirstRecord::NamesAboveValues => true,
+            FirstRecord::NamesByForm => has_usual_name(top) || is_set_apart && above.iter().any(has_words),
+            FirstRecord::Data => false,
+        };
+    if is_above_header {
+        return above.len();
+    }
+    if is_prose {
+        return 0;
+    }
+    let skippable = above.iter().take_while(|record| record.filled() == 0 || cannot_be_data(record, table));
+    // An empty record after the last title may be a row of NULLs.
+    skippable.enumerate().filter(|(_, record)| record.filled() > 0).last().map_or(0, |(at, _)| at + 1)
+}
+
+/// Whether some field is text.
+pub(super) fn has_words(record: &Record<'_>) -> bool {
+    record.cells.iter().any(|cell| class(&cell.text()) == Class::Text)
+}
+
+fn has_usual_name(record: &Record<'_>) -> bool {
+    record.cells.iter().any(|cell| {
+        let name = cell.text().to_lowercase();
+        name.rsplit([' ', '_']).next().is_some_and(|word| USUAL_NAMES.contains(&word))
+    })
+}
+
+fn cannot_be_data(record: &Record<'_>, table: &[Record<'_>]) -> bool {
+    let words = |text: &str| text.split_whitespace().count();
+    let has_no_delimiter = record.cells.len() == 1;
+    record.cells.iter().enumerate().any(|(column, cell)| {
+        let own = cell.text();
+        if class(&own) != Class::Text {
+            return false;
+        }
+        if is_typed(table, column) {
+            // One word may be a code among numbers.
+            return words(&own) > 1
+                || own.ends_with(':')
+                || has_no_delimiter && !own.contains(char::is_numeric);
+        }
+        has_no_delimiter && table.iter().all(|row| words(&text(row, column)) + 1 < words(&own))
+    })
+}
+
+/// Whether a column has numbers, dates or booleans, and no text.
+pub(super) fn is_typed(table: &[Record<'_>], column: usize) -> bool {
+    let classes = || table.iter().map(|record| class(&text(record, column)));
+    classes().all(|class| class != Class::Text)
+        && classes().any(|class| matches!(class, Class::Value | Class::Boolean))
+}

@@ -1,0 +1,55 @@
+//! Keeps the first line of a README, a checksum file or a part without a header from becoming columns, where the
+//! headers of several CSV or TSV files are merged.
+
+use std::collections::HashSet;
+
+use stevedore_common::{Error, Result};
+use stevedore_decode::errors::some_names;
+
+/// A field with more words is a sentence.
+const MAX_NAME_WORDS: usize = 3;
+
+/// The headers of the files so far.
+#[derive(Debug, Default)]
+pub(super) struct Headers {
+    /// The first file whose header is not doubtful.
+    example: Option<String>,
+    /// The names in all such headers, in lower case.
+    names: HashSet<String>,
+    /// The other files, with their first lines.
+    doubtful: Vec<(String, Vec<String>)>,
+}
+
+impl Headers {
+    /// Adds the header of a file. It is doubtful if it has one field, a number or a sentence.
+    pub(super) fn add<'a>(&mut self, file: &str, names: impl Iterator<Item = &'a str>) {
+        let names: Vec<String> = names.map(str::to_lowercase).collect();
+        if names.is_empty() {
+            return;
+        }
+        let is_value = |name: &String| {
+            !name.contains(char::is_alphabetic) || name.split_whitespace().count() > MAX_NAME_WORDS
+        };
+        if names.len() > 1 && !names.iter().any(is_value) {
+            self.example.get_or_insert_with(|| file.to_owned());
+            self.names.extend(names);
+        } else if !self.shares(&names) {
+            self.doubtful.push((file.to_owned(), names));
+        }
+    }
+
+    fn shares(&self, names: &[String]) -> bool {
+        names.iter().any(|name| self.names.contains(name))
+    }
+
+    /// Fails for a file with a doubtful header that shares no name with the others.
+    pub(super) fn check(&self) -> Result<()> {
+        let odd = self.doubtful.iter().find(|(_, names)| !self.shares(names));
+        let (Some(example), Some((file, names))) = (&self.example, odd) else { return Ok(()) };
+        Err(Error::bad_data(format!(
+            "file '{file}' shares no column with '{example}', and its first line ({}) does not look like a header",
+            some_names(names.iter().map(String::as_str))
+        ))
+        .hint("select the data files with PATTERN or FILES, and load a file without a header separately"))
+    }
+}
