@@ -1,8 +1,10 @@
 //! The files of a load, as its statements name them.
 
 use stevedore_common::file_format::FormatKind;
+use stevedore_common::{Error, ErrorKind};
 
 use super::source::format_of;
+use super::unplaced;
 use crate::sql_text::literal;
 
 /// Bytes of names that a statement has room for.
@@ -51,6 +53,38 @@ impl Files {
                 format!("{location} FILES = ({})", names.join(", "))
             }
         }
+    }
+
+    /// The same files in groups, each of which [`Files::in_function`] selects completely.
+    pub(super) fn groups(&self) -> Vec<Self> {
+        let Choice::Named(names) = &self.choice else { return vec![self.clone()] };
+        let mut groups: Vec<Vec<String>> = Vec::new();
+        let mut bytes = 0;
+        for name in names {
+            let own = regex::escape(name).len() + 1;
+            bytes += own;
+            match groups.last_mut() {
+                Some(group) if bytes <= MOST_PATTERN => group.push(name.clone()),
+                _ => {
+                    groups.push(vec![name.clone()]);
+                    bytes = own;
+                }
+            }
+        }
+        let (shown, location) = (&self.shown, &self.location);
+        let files =
+            |names| Self { shown: shown.clone(), location: location.clone(), choice: Choice::Named(names) };
+        groups.into_iter().map(files).collect()
+    }
+
+    /// The error of a table function on the files, as the user should see it.
+    pub(super) fn query_error(&self, error: Error) -> Error {
+        if error.kind() == ErrorKind::NotFound { self.not_found() } else { unplaced(error) }
+    }
+
+    pub(super) fn not_found(&self) -> Error {
+        Error::not_found(format!("no file that holds anything matches '{}'", self.shown))
+            .hint("the path is looked for by the server")
     }
 
     /// The arguments of a table function that looks at the files. Of many that are named it gets some, from
@@ -120,6 +154,18 @@ mod tests {
         assert_eq!(named(&["a.tsv", "b.tsv.gz"]).format(), Some(FormatKind::Tsv));
         assert_eq!(named(&["a.tsv", "b.csv"]).format(), None);
         assert_eq!(files(Choice::All).format(), Some(FormatKind::Csv));
+    }
+
+    #[test]
+    fn groups_select_every_name() {
+        let names: Vec<String> = (0..2_000).map(|n| format!("{n}.part.csv")).collect();
+        let mut selected = Vec::new();
+        for group in files(Choice::Named(names.clone())).groups() {
+            let Choice::Named(own) = group.choice else { panic!("{group:?}") };
+            assert_eq!(pattern_of(&own).1.split('|').count(), own.len());
+            selected.extend(own);
+        }
+        assert_eq!(selected, names);
     }
 
     #[test]

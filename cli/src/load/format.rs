@@ -38,8 +38,41 @@ impl FormatOptions {
         Ok(kind.map(|kind| Self { kind, options: others }))
     }
 
-    fn says(&self, option: &str) -> bool {
-        self.options.iter().any(|(name, _)| name == option)
+    /// A format without options.
+    pub(super) fn of_kind(kind: FormatKind) -> Self {
+        Self { kind, options: Vec::new() }
+    }
+
+    pub(super) fn says(&self, option: &str) -> bool {
+        self.get(option).is_some()
+    }
+
+    /// The value of an option, as SQL.
+    pub(super) fn get(&self, option: &str) -> Option<&str> {
+        self.options.iter().find(|(name, _)| name == option).map(|(_, value)| value.as_str())
+    }
+
+    /// FIELD_DELIMITER as SQL, also where it is the default.
+    pub(super) fn delimiter(&self) -> &str {
+        self.get("FIELD_DELIMITER").unwrap_or(if self.kind == FormatKind::Tsv { "'\\t'" } else { "','" })
+    }
+
+    /// SKIP_HEADER as SQL, also where it is the default.
+    pub(super) fn skipped_lines(&self) -> &str {
+        self.get("SKIP_HEADER").unwrap_or("0")
+    }
+
+    /// The same format with an option set, unless it is already.
+    pub(super) fn or(mut self, option: &str, value: &str) -> Self {
+        if !self.says(option) {
+            self.options.push((option.to_owned(), value.to_owned()));
+        }
+        self
+    }
+
+    pub(super) fn without(mut self, option: &str) -> Self {
+        self.options.retain(|(name, _)| name != option);
+        self
     }
 
     /// Whether the first record names the columns.
@@ -49,15 +82,13 @@ impl FormatOptions {
     }
 
     /// The same format with what the user has said of the header.
-    pub(super) fn with_header(mut self, header: Header) -> Self {
+    pub(super) fn with_header(self, header: Header) -> Self {
         let value = match header {
             Header::Auto => return self,
             Header::Yes => "true",
             Header::No => "false",
         };
-        self.options.retain(|(name, _)| name != "PARSE_HEADER");
-        self.options.push(("PARSE_HEADER".to_owned(), value.to_owned()));
-        self
+        self.without("PARSE_HEADER").or("PARSE_HEADER", value)
     }
 
     /// One format for files of which each has shown some options; `None` where they contradict each other.

@@ -6,6 +6,7 @@
 //! failed. Must never: look into files itself (the server may run elsewhere), leave a table half loaded (COPY
 //! INTO is one transaction). Fails as the statements do, without places in texts that nobody wrote.
 
+mod detect;
 mod environment;
 mod files;
 mod format;
@@ -84,6 +85,11 @@ pub struct Load {
 }
 
 impl Load {
+    /// Whether ON_ERROR lets the load succeed despite bad rows or files.
+    fn tolerates_errors(&self) -> bool {
+        self.on_error.as_ref().is_some_and(|mode| !mode.eq_ignore_ascii_case("abort"))
+    }
+
     /// What the user named, for messages.
     fn shown(&self) -> String {
         match self.sources.as_slice() {

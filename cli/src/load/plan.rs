@@ -1,21 +1,20 @@
-//! What a load does, decided from the files: their format, the table that fits them, the COPY.
+//! What a load does, decided from the files and their format: the table that fits them, the COPY.
 //!
 //! Comes in: what the user said, the files as statements name them, the table as it is. Goes out: the columns
 //! of the table to create, where there is none, and the text of COPY INTO. Changes nothing but [`Scratch`].
 //!
-//! The server looks at the files (`infer_format`, `infer_schema`); what the user said holds. Types come from the first
-//! records of each file, so the COPY has LOSSLESS: a later value that a type would change fails it, and the types are
-//! taken from all records then ([`Depth::Whole`]).
+//! The server looks at the files (`infer_schema`). Types come from the first records of each file, so the COPY has
+//! LOSSLESS: a later value that a type would change fails it, and the types are taken from all records
+//! then ([`Depth::Whole`]).
 
 use std::collections::HashMap;
 
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_common::{Error, Result};
 
 use super::files::Files;
 use super::format::FormatOptions;
 use super::scratch::Scratch;
-use super::{Header, Load, rows_of, tell, unplaced};
+use super::{Load, rows_of};
 use crate::client::Client;
 use crate::sql_text;
 
@@ -49,15 +48,6 @@ struct Column {
     ty: String,
 }
 
-/// What the server found in the files.
-struct Found {
-    format: FormatOptions,
-    /// Whether it is more than the user has said.
-    is_news: bool,
-    /// The first line was taken for names by its form alone.
-    is_header_likely: bool,
-}
-
 /// Decides how `files` are loaded into `table`, a name in SQL; `known` are its columns, `None` if it does not exist.
 ///
 /// # Errors
@@ -66,31 +56,14 @@ pub(super) async fn plan(
     client: &Client,
     scratch: &Scratch<'_>,
     load: &Load,
-    files: &Files,
+    (files, format): (&Files, &FormatOptions),
     table: &str,
     (known, depth): (Option<&[String]>, Depth),
 ) -> Result<Plan> {
-    let work = Work { client, scratch, load, files };
-    let found = work.format().await?;
-    let kind = found.format.kind;
-    let is_delimited = kind.is_delimited();
-    if load.header != Header::Auto && !is_delimited {
-        return Err(Error::invalid(format!("{kind} files have no header; --header is for CSV and TSV")));
-    }
-    let mut format = found.format.with_header(load.header);
-    if let Some(known) = known
-        && found.is_header_likely
-        && load.header == Header::Auto
-        && !names_one_of(&work.columns(&format, Depth::Sample).await?, known)
-    {
-        // Words that name no column of the table are its first row.
-        format = format.with_header(Header::No);
-    }
-    if found.is_news && kind.is_text() && depth == Depth::Sample {
-        tell(&format!("format: {}", format.shown()));
-    }
+    let work = Work { client, scratch, files };
+    let kind = format.kind;
     let new_columns = match known {
-        None => Some(new_columns(&work.columns(&format, depth).await?, &files.shown)?),
+        None => Some(new_columns(&work.columns(format, depth).await?, &files.shown)?),
         Some(_) => None,
     };
     let on_error = match &load.on_error {
@@ -116,81 +89,10 @@ pub(super) async fn plan(
 struct Work<'a> {
     client: &'a Client,
     scratch: &'a Scratch<'a>,
-    load: &'a Load,
     files: &'a Files,
 }
 
 impl Work<'_> {
-    /// The format: the user's, with what the files show beside it.
-    async fn format(&self) -> Result<Found> {
-        let by_name = self.files.format();
-        let text = self.load.format_options.as_deref().unwrap_or_default();
-        let is_asked = self.load.format.is_some() || !text.trim().is_empty();
-        if !is_asked
-            && let Some(kind) = by_name.filter(|kind| kind.says_columns())
-            && let Some(format) = FormatOptions::parse("", Some(kind))?
-        {
-            return Ok(Found { format, is_news: false, is_header_likely: false });
-        }
-        let mut arguments = self.files.in_function();
-        if is_asked {
-            let kind = self.load.format.or(by_name).unwrap_or(FormatKind::Csv);
-            let asked = FormatOptions::parse(text, Some(kind))?;
-            let asked = asked.ok_or_else(|| Error::internal("a format without a type"))?;
-            if let Some(chosen) = self.load.format.filter(|chosen| *chosen != asked.kind) {
-                return Err(Error::invalid(format!(
-                    "--format-options says TYPE = {}, --format says {chosen}",
-                    asked.kind
-                )));
-            }
-            // Only delimited text has options that its bytes show.
-            if !asked.kind.is_delimited() {
-                return Ok(Found { format: asked, is_news: false, is_header_likely: false });
-            }
-            let name = self.scratch.file_format(&asked.shown()).await?;
-            arguments.push_str(&format!(", file_format => {}", sql_text::literal(&name)));
-        }
-        let sql = format!("SELECT filename, file_format, header, notes FROM infer_format({arguments})");
-        let rows = rows_of(&self.client.query(&sql).await.map_err(|error| self.not_found(error))?)?;
-        self.merged(rows)
-    }
-
-    /// One format for all files that were looked at.
-    fn merged(&self, rows: Vec<Vec<String>>) -> Result<Found> {
-        let mut merged: Option<(FormatOptions, String)> = None;
-        let mut is_header_likely = false;
-        let mut told: Vec<String> = Vec::new();
-        for row in rows {
-            let [name, text, header, notes] = <[String; 4]>::try_from(row)
-                .map_err(|row| Error::internal(format!("infer_format answered {} columns", row.len())))?;
-            let format = FormatOptions::parse(&text, None)?
-                .ok_or_else(|| Error::internal("infer_format answered no type"))?;
-            is_header_likely |= header == "likely";
-            for note in notes.lines().filter(|note| !note.is_empty() && *note != "NULL") {
-                if !told.iter().any(|known| known == note) {
-                    told.push(note.to_owned());
-                }
-            }
-            merged = Some(match merged {
-                None => (format, name),
-                Some((known, first)) => match known.clone().merged(format.clone()) {
-                    Some(both) => (both, first),
-                    None => {
-                        return Err(Error::bad_data(format!(
-                            "the files differ: '{first}' is {}, '{name}' is {}",
-                            known.shown(),
-                            format.shown()
-                        ))
-                        .hint("load them one kind at a time, or say the format with --format and --format-options"));
-                    }
-                },
-            });
-        }
-        told.iter().for_each(|note| tell(&format!("note: {note}")));
-        let (format, _) = merged.ok_or_else(|| self.nothing())?;
-        Ok(Found { format, is_news: true, is_header_likely })
-    }
-
     /// The columns of the files in a format.
     async fn columns(&self, format: &FormatOptions, depth: Depth) -> Result<Vec<Column>> {
         let name = self.scratch.file_format(&format.in_sql()).await?;
@@ -200,21 +102,12 @@ impl Work<'_> {
             arguments.push_str(&format!(", max_records_per_file => {ALL}, max_file_count => {ALL}"));
         }
         let sql = format!("SELECT column_name, type FROM infer_schema({arguments}) ORDER BY order_id");
-        let batches = self.client.query(&sql).await.map_err(|error| self.not_found(error))?;
+        let batches = self.client.query(&sql).await.map_err(|error| self.files.query_error(error))?;
         let column = |row: Vec<String>| {
             let mut cells = row.into_iter();
             Some(Column { name: cells.next()?, ty: cells.next()? })
         };
         Ok(rows_of(&batches)?.into_iter().filter_map(column).collect())
-    }
-
-    fn nothing(&self) -> Error {
-        Error::not_found(format!("no file that holds anything matches '{}'", self.files.shown))
-            .hint("the path is looked for by the server")
-    }
-
-    fn not_found(&self, error: Error) -> Error {
-        if error.kind() == ErrorKind::NotFound { self.nothing() } else { unplaced(error) }
     }
 }
 
@@ -247,11 +140,6 @@ fn alike(columns: &[Column]) -> Option<(&str, &str)> {
         let before = names.insert(column.name.to_lowercase(), &column.name)?;
         Some((before, column.name.as_str()))
     })
-}
-
-/// Whether some column has the name of one that the table has.
-fn names_one_of(columns: &[Column], known: &[String]) -> bool {
-    columns.iter().any(|column| known.iter().any(|name| name.eq_ignore_ascii_case(&column.name)))
 }
 
 #[cfg(test)]

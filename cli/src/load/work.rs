@@ -20,8 +20,10 @@ use stevedore_status::error_of_status;
 use tokio::time::sleep;
 use uuid::Uuid;
 
+use super::detect::Detector;
 use super::environment::Connection;
 use super::files::{Choice, Files};
+use super::format::FormatOptions;
 use super::input::Input;
 use super::interrupt::Interrupt;
 use super::plan::{Depth, Plan, plan};
@@ -255,11 +257,11 @@ impl Work<'_> {
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
         // A load whose bad rows are tolerated, or whose job has a name, has one try: its types must hold for all rows.
-        let tolerates = self.load.on_error.as_ref().is_some_and(|mode| !mode.eq_ignore_ascii_case("abort"));
-        let has_one_try = tolerates || self.load.idempotency_key.is_some();
+        let has_one_try = self.load.tolerates_errors() || self.load.idempotency_key.is_some();
         let depth =
             if known.is_none() && has_one_try && !self.load.dry_run { Depth::Whole } else { Depth::Sample };
-        let mut plan = self.plan(files, known, depth).await?;
+        let mut format = self.format(files, known).await?;
+        let mut plan = self.plan((files, &format), known, depth).await?;
         if self.load.dry_run {
             return self.explain(&plan, files, ready, out).await;
         }
@@ -272,7 +274,8 @@ impl Work<'_> {
                 // Another load was quicker.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                     let known = known_columns(self.client, self.table).await?;
-                    plan = self.plan(files, known.as_deref(), Depth::Sample).await?;
+                    format = self.format(files, known.as_deref()).await?;
+                    plan = self.plan((files, &format), known.as_deref(), Depth::Sample).await?;
                 }
                 Err(error) => return Err(unplaced(error)),
             }
@@ -286,7 +289,7 @@ impl Work<'_> {
         }
         match ended {
             Err(error) if plan.is_sampled && error.kind() == ErrorKind::BadData => {
-                self.load_by_all_records(files, &plan, ready, out, error).await
+                self.load_by_all_records((files, &format), &plan, ready, out, error).await
             }
             ended => ended,
         }
@@ -295,7 +298,7 @@ impl Work<'_> {
     /// Tries again with types that hold for every record, where these are others than those of the sample.
     async fn load_by_all_records(
         &self,
-        files: &Files,
+        files: (&Files, &FormatOptions),
         sampled: &Plan,
         ready: &Ready,
         out: &mut (dyn Write + Send),
@@ -317,9 +320,24 @@ impl Work<'_> {
         self.run_job(&plan, ready, out).await
     }
 
-    async fn plan(&self, files: &Files, known: Option<&[String]>, depth: Depth) -> Result<Plan> {
-        let plan = plan(self.client, self.scratch, self.load, files, self.table, (known, depth));
-        self.unless_interrupted(plan).await.map_err(|error| match error.kind() {
+    async fn format(&self, files: &Files, known: Option<&[String]>) -> Result<FormatOptions> {
+        let detector = Detector { client: self.client, scratch: self.scratch, load: self.load, files, known };
+        self.examine(files, detector.format()).await
+    }
+
+    async fn plan(
+        &self,
+        files: (&Files, &FormatOptions),
+        known: Option<&[String]>,
+        depth: Depth,
+    ) -> Result<Plan> {
+        self.examine(files.0, plan(self.client, self.scratch, self.load, files, self.table, (known, depth)))
+            .await
+    }
+
+    /// Runs a step that reads the files and changes nothing.
+    async fn examine<T>(&self, files: &Files, step: impl Future<Output = Result<T>>) -> Result<T> {
+        self.unless_interrupted(step).await.map_err(|error| match error.kind() {
             ErrorKind::NotFound if error.message().contains(&files.shown) => nothing_found(files),
             _ => error,
         })

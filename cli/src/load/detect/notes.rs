@@ -1,0 +1,74 @@
+//! Prints the detected format and what is uncertain about it. The server's notes name SQL options; here they name flags.
+
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+use stevedore_common::Error;
+
+use super::compare::HeaderChoice;
+use super::report::FileReport;
+use crate::load::format::FormatOptions;
+use crate::load::tell;
+
+/// An option that overrides a guess, with its value.
+static OPTION: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let names = "FIELD_DELIMITER|ESCAPE|ENCODING|SKIP_HEADER|COMMENT_PREFIX|ERROR_ON_COLUMN_COUNT_MISMATCH";
+    Regex::new(&format!(r"\b(?:{names}) = (?:'(?:[^'\\]|\\.)*'|\w+)")).ok()
+});
+
+/// Replaces each option in a text by the flag that sets it, quoted for a shell.
+pub(super) fn with_flags(text: &str) -> String {
+    let text = text.replace("PARSE_HEADER = FALSE", "--header=no").replace("PARSE_HEADER = TRUE", "--header");
+    let flag = |option: &Captures<'_>| format!("--format-options \"{}\"", option[0].replace(r"\\", r"\\\\"));
+    match &*OPTION {
+        Some(option) => option.replace_all(&text, flag).into_owned(),
+        None => text,
+    }
+}
+
+pub(super) fn with_flags_in_hint(error: Error) -> Error {
+    match error.hint_text().filter(|_| error.kind() == stevedore_common::ErrorKind::BadData).map(with_flags) {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
+}
+
+/// Prints the format and the notes of the files that it was chosen from. `header` is `None` for JSON.
+pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option<HeaderChoice>) {
+    let mut notes: Vec<String> = Vec::new();
+    if let (Some(HeaderChoice::NotColumns), Some(file)) =
+        (header, files.iter().find(|file| file.field_count > 0))
+    {
+        notes.push(format!(
+            "the first line ({}) names no column of the table and is loaded as a row, which is a guess; \
+             SKIP_HEADER = {} skips it",
+            file.shown_record(),
+            format.skipped_lines().parse::<u64>().unwrap_or_default() + 1
+        ));
+    }
+    let is_header_open = matches!(header, Some(HeaderChoice::Guessed(_)));
+    for note in files.iter().flat_map(|file| file.problem.iter().chain(&file.notes)) {
+        if !notes.contains(note) && (is_header_open || !note.contains("PARSE_HEADER = ")) {
+            notes.push(note.clone());
+        }
+    }
+    notes.iter().for_each(|note| tell(&format!("note: {}", with_flags(note))));
+    tell(&format!("format: {}", format.shown()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_become_flags_that_a_shell_passes_unchanged() {
+        for (note, expected) in [
+            ("PARSE_HEADER = FALSE loads it", "--header=no loads it"),
+            ("use SKIP_HEADER = 2", r#"use --format-options "SKIP_HEADER = 2""#),
+            (r"FIELD_DELIMITER = '\t' or 'x'", r#"--format-options "FIELD_DELIMITER = '\t'" or 'x'"#),
+            (r"ESCAPE = '\\' reads", r#"--format-options "ESCAPE = '\\\\'" reads"#),
+        ] {
+            assert_eq!(with_flags(note), expected);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! One row of `infer_format`.
+
+use stevedore_common::{Error, Result};
+
+use crate::load::format::FormatOptions;
+
+/// Whether the first record is a header, from least to most certain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FoundHeader {
+    No,
+    Likely,
+    Yes,
+}
+
+/// What the server detected in one file.
+#[derive(Debug, Clone)]
+pub(super) struct FileReport {
+    pub(super) name: String,
+    pub(super) format: FormatOptions,
+    pub(super) header: FoundHeader,
+    pub(super) notes: Vec<String>,
+    /// The first fields of the first record that is not skipped; for JSON, the keys.
+    pub(super) first_record: Vec<String>,
+    /// How many there are in all; 0 for a file without records.
+    pub(super) field_count: usize,
+    /// What the file is instead of a table, with a remedy.
+    pub(super) problem: Option<String>,
+}
+
+impl FileReport {
+    /// Older servers return no columns after `notes`; their files count as having no records, and are not compared.
+    pub(super) fn parse(row: Vec<String>) -> Result<Self> {
+        let mut row = row.into_iter();
+        let [name, format, _confidence, header, _reasons, notes, first_record, field_count, problem] =
+            std::array::from_fn(|_| row.next().unwrap_or_default());
+        Ok(Self {
+            name,
+            format: FormatOptions::parse(&format, None)?
+                .ok_or_else(|| Error::internal("infer_format returned no type"))?,
+            header: match header.as_str() {
+                "yes" => FoundHeader::Yes,
+                "likely" => FoundHeader::Likely,
+                _ => FoundHeader::No,
+            },
+            notes: notes.lines().map(str::to_owned).collect(),
+            first_record: serde_json::from_str(&first_record).unwrap_or_default(),
+            field_count: field_count.parse().unwrap_or_default(),
+            problem: Some(problem).filter(|problem| !problem.is_empty()),
+        })
+    }
+
+    /// The fields of the first record as column names are compared.
+    pub(super) fn names(&self) -> Vec<String> {
+        let names = self.first_record.iter().map(|name| name.trim().to_lowercase());
+        names.filter(|name| !name.is_empty()).collect()
+    }
+
+    /// The first record as a message shows it.
+    pub(super) fn shown_record(&self) -> String {
+        const MAX_CHARS: usize = 60;
+        let text = self.first_record.join(", ");
+        let shown: String =
+            text.chars().take(MAX_CHARS).map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect();
+        format!("'{shown}{}'", if text.chars().count() > MAX_CHARS { "…" } else { "" })
+    }
+
+    /// Whether the name is one that exports give to what accompanies their data.
+    pub(super) fn is_side_file(&self) -> bool {
+        const NAMES: &[&str] = &["readme", "license", "manifest", "md5sums", "sha256sums", "checksums"];
+        const EXTENSIONS: &[&str] = &["md", "md5", "sha1", "sha256", "sha512", "crc", "metadata", "manifest"];
+        let name = self.name.rsplit('/').next().unwrap_or_default().to_lowercase();
+        name.split('.').any(|part| NAMES.contains(&part))
+            || name.rsplit_once('.').is_some_and(|(_, extension)| EXTENSIONS.contains(&extension))
+    }
+}

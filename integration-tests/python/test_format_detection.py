@@ -1,0 +1,222 @@
+"""Format detection never drops or misplaces a line silently: titles, headers, side files, and text that is no table."""
+
+import gzip
+import io
+import tarfile
+from pathlib import Path
+from subprocess import CompletedProcess
+from typing import Any
+
+import pytest
+
+from stevedore_server import Server, error_of, run
+
+HEADER = "id,part,day\n"
+ROWS = "1,axle,2025-01-01\n2,cog,2025-01-02\n"
+
+
+class Loads:
+    """Writes files into one folder, and loads them into the table t."""
+
+    def __init__(self, server: Server, connection: Any, database: str, folder: Path) -> None:
+        self.server, self.connection, self.table, self.folder = server, connection, f"{database}.t", folder
+        folder.mkdir()
+
+    def write(self, files: dict[str, Any]) -> None:
+        for name, content in files.items():
+            (self.folder / name).write_bytes(content.encode() if isinstance(content, str) else content)
+
+    def load(self, *flags: str) -> CompletedProcess[str]:
+        result: CompletedProcess[str] = self.server.load(self.folder, "--into", self.table, *flags)
+        return result
+
+    def loaded(self, *flags: str) -> str:
+        """The notes of a load that succeeds."""
+        result = self.load(*flags)
+        assert result.returncode == 0, result.stderr
+        return result.stderr
+
+    def refused(self, *flags: str) -> str:
+        """The error of a load that fails before it creates a table."""
+        result = self.load(*flags)
+        assert result.returncode == 1 and "created table" not in result.stderr, result.stderr
+        return result.stderr
+
+    def rows(self) -> list[tuple[Any, ...]]:
+        return [tuple(row.values()) for row in run(self.connection, "SELECT * FROM t ORDER BY 1")]
+
+    def copy(self, options: str) -> str:
+        return f"COPY INTO t FROM 'fs://{self.folder}/' {options}"
+
+
+@pytest.fixture
+def loads(server: Server, connection: Any, database: str, folder: Path) -> Loads:
+    return Loads(server, connection, database, folder / f"detection_{database}")
+
+
+@pytest.mark.parametrize("flags", [[], ["--header=no"]])
+def test_sparse_first_rows_are_loaded(loads: Loads, flags: list[str]) -> None:
+    loads.write({"a.csv": "1,,\n2,,\n3,cog,7\n4,rim,8\n5,rim,9\n"})
+    loads.loaded(*flags)
+    assert [row[0] for row in loads.rows()] == [1, 2, 3, 4, 5]
+
+
+def test_short_first_rows_fail_or_load_with_the_flag_of_the_note(loads: Loads) -> None:
+    loads.write({"a.csv": "1,cog\n" + "2,rim,5,x\n" * 9})
+    result = loads.load()
+    option = "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE"
+    assert result.returncode == 1 and "line 1" in result.stderr and f'--format-options "{option}"' in result.stderr
+    loads.loaded("--format-options", option)
+    assert len(loads.rows()) == 10
+
+
+def test_a_title_is_skipped_with_a_note_but_not_without_a_header(loads: Loads) -> None:
+    loads.write({"a.csv": "Parts list,,\n" + HEADER + ROWS})
+    assert "line 1 ('Parts list') is skipped as a title" in loads.loaded("--dry-run")
+    loads.loaded("--header=no")
+    assert len(loads.rows()) == 4
+
+
+def test_a_guessed_header_is_reported_with_its_flag(loads: Loads) -> None:
+    loads.write({"a.csv": "axle,Ulm,red\ncog,Rome,blue\nrim,Bern,green\n"})
+    assert "which is a guess; --header=no loads it as a row" in loads.loaded("--dry-run")
+    assert "guess" not in loads.loaded("--header=no")
+    assert len(loads.rows()) == 3
+
+
+ODD_FILES = {
+    "no header": ("part", "3,rim,2025-01-03\n4,rim,2025-01-04\n"),
+    "title": ("titled.csv", "Parts list\n" + HEADER + ROWS),
+    "delimiter": ("semicolons.csv", (HEADER + ROWS).replace(",", ";")),
+    "readme": ("README.txt", "Nightly export\nAsk the data team\n"),
+    "checksum": ("parts.md5", "0123456789abcdef0123456789abcdef  parts.csv\n"),
+    "binary": ("parts.bin", b"\n\x12query-17\x02\n\x04lake\x02id\x07integer\x00\x03"),
+    "json": ("meta", '{"files": 2}\n'),
+}
+
+
+@pytest.mark.parametrize("others", [1, 80])
+@pytest.mark.parametrize("odd", ODD_FILES)
+def test_a_file_that_differs_is_named(loads: Loads, odd: str, others: int) -> None:
+    name, content = ODD_FILES[odd]
+    loads.write({f"{n:03}.csv": HEADER + ROWS for n in range(others)} | {name: content})
+    error = loads.refused()
+    assert name in error and any(remedy in error for remedy in ["glob", "--header=no", "only the data files"]), error
+
+
+@pytest.mark.parametrize(
+    ("usual", "odd"),
+    [
+        ("Parts list\n" + HEADER + ROWS, HEADER + ROWS),
+        ("Parts list\n" + ROWS, ROWS),
+        (ROWS, HEADER + ROWS),
+        (ROWS, "Nightly export\n"),
+        ('{"id":1}\n', '{"entries":[]}\n'),
+    ],
+)
+def test_the_last_of_many_files_is_checked(loads: Loads, usual: str, odd: str) -> None:
+    loads.write({f"{n:03}": usual for n in range(80)} | {"last": odd})
+    assert "'last'" in loads.refused()
+
+
+def test_uploaded_files_are_all_checked(loads: Loads, tmp_path: Path) -> None:
+    loads.folder = tmp_path
+    loads.write({f"{n:03}.csv": HEADER + ROWS for n in range(150)} | {"077.csv": ROWS})
+    assert "077.csv'" in loads.refused()
+
+
+def test_a_table_that_exists_gets_no_header_as_a_row(loads: Loads) -> None:
+    run(loads.connection, "CREATE TABLE t (name VARCHAR, city VARCHAR)")
+    loads.write({f"{n}.csv": f"Ada {n},Ulm\nBob,Ulm\n" for n in range(6)} | {"last.csv": "name,city\nCyd,Rome\n"})
+    assert "'last.csv' has the header" in loads.refused()
+
+
+def test_files_with_other_columns_or_without_rows_still_load(loads: Loads) -> None:
+    loads.write(
+        {
+            "a.csv": "Parts list\nof May\n" + HEADER + ROWS,
+            "b.csv": "Parts list\nof June\n" + HEADER,
+            "c.csv": "Parts list\nof July\nday,id,size\n2025-01-03,3,9\n2025-01-04,4,9\n",
+            "d.csv.gz": gzip.compress(b""),
+        }
+    )
+    loads.loaded()
+    assert [row[0] for row in loads.rows()] == [1, 2, 3, 4]
+
+
+def test_skip_file_still_skips_a_side_file(loads: Loads) -> None:
+    run(loads.connection, "CREATE TABLE t (id INT, part VARCHAR, day DATE)")
+    loads.write({"a.csv": HEADER + ROWS, "notes.txt": "Nightly export\nAsk the data team\n"})
+    result = loads.load("--on-error", "skip_file")
+    assert "notes.txt" in result.stdout and len(loads.rows()) == 2
+
+
+@pytest.mark.parametrize("evolves", ["false", "true"])
+@pytest.mark.parametrize("odd", ["no header", "readme", "checksum"])
+def test_copy_takes_no_columns_from_a_file_without_a_header(loads: Loads, odd: str, evolves: str) -> None:
+    name, content = ODD_FILES[odd]
+    run(loads.connection, f"CREATE TABLE t (id INT) ENABLE_SCHEMA_EVOLUTION = {evolves}")
+    loads.write({"a.csv": HEADER + ROWS, name: content})
+    error = error_of(loads.connection, loads.copy("FILE_FORMAT = (TYPE = CSV PARSE_HEADER = TRUE)"))
+    assert f"{name}'" in str(error) and loads.rows() == []
+
+
+@pytest.mark.parametrize(
+    ("text", "what"),
+    [
+        ("<!DOCTYPE html>\n<html>\n<body>Log in</body></html>\n", "an HTML page"),
+        ("<parts>\n<part>cog</part>\n</parts>\n", "an XML document"),
+        ("NO  PART\n1   rear axle\n22  cog\n", "fixed-width text"),
+        ('```json\n[{"id": 1}]\n```\n', "JSON in a Markdown code fence"),
+    ],
+)
+def test_text_that_is_no_table_loads_only_with_a_format(loads: Loads, text: str, what: str) -> None:
+    loads.write({"a.txt": text})
+    assert f"it is {what}" in loads.refused()
+    assert f"it is {what}" in loads.refused("--format-options", "NULL_DISPLAY = ''")
+    assert f"it is {what}" in str(error_of(loads.connection, f"SELECT * FROM 'fs://{loads.folder}/'"))
+    loads.loaded("--format-options", "FIELD_DELIMITER = ''", "--header=no")
+    assert sorted(loads.rows()) == sorted((line,) for line in text.splitlines())
+
+
+@pytest.mark.parametrize(
+    ("content", "rows"),
+    [
+        ("Ah, it does.\nIt does not.\nOne, two, six.\n", [("Ah, it does.",), ("It does not.",), ("One, two, six.",)]),
+        ("eni port bytes\neni-1 443 840\neni-2 22 40\n", [("eni-1", 443, 840), ("eni-2", 22, 40)]),
+        ("1\tx\\\ty\n2\tup\\\ndown\n3\t\\N\n4\tz\n", [(1, "x\ty"), (2, "up\ndown"), (3, None), (4, "z")]),
+        ("1|x\\|y\n2|up\\\ndown\n3|D:\\\\logs\n4|z\n", [(1, "x|y"), (2, "up\ndown"), (3, "D:\\logs"), (4, "z")]),
+    ],
+)
+def test_sentences_logs_and_escaped_exports_load(loads: Loads, content: str, rows: list[tuple[Any, ...]]) -> None:
+    loads.write({"a.txt": content})
+    loads.loaded()
+    assert loads.rows() == rows
+
+
+def test_backslashes_survive_unloading_with_escape(loads: Loads) -> None:
+    run(loads.connection, r"CREATE TABLE t AS SELECT * FROM (VALUES ('a\\', 1), ('b\\\\c', 2), ('d\\e', 3))")
+    written, options = loads.rows(), r"FILE_FORMAT = (TYPE = CSV ESCAPE = '\\')"
+    run(loads.connection, f"COPY INTO 'fs://{loads.folder}/' FROM t {options}")
+    run(loads.connection, "TRUNCATE TABLE t")
+    run(loads.connection, loads.copy(options))
+    assert loads.rows() == written
+
+
+def tar(content: bytes, compression: Any = "") -> bytes:
+    archive, member = io.BytesIO(), tarfile.TarInfo("rows")
+    member.size = len(content)
+    with tarfile.open(fileobj=archive, mode="w:" + compression) as writer:
+        writer.addfile(member, io.BytesIO(content))
+    return archive.getvalue()
+
+
+@pytest.mark.parametrize("kind", ["CSV", "TSV", "NDJSON", "JSON"])
+def test_copy_refuses_tar_archives_as_whole_files(loads: Loads, kind: str) -> None:
+    run(loads.connection, "CREATE TABLE t (id VARCHAR)")
+    small, large = b'{"id":1}\n' * 3, b'{"id":1}\n' * 50_000
+    files = {"a.tar": tar(small), "b.tar": tar(large), "c.tar.gz": tar(small, "gz"), "d.tgz": tar(small, "gz")}
+    loads.write(files | {"e.tar.xz": tar(large, "xz")})
+    report = run(loads.connection, loads.copy(f"FILE_FORMAT = (TYPE = {kind}) ON_ERROR = CONTINUE"))
+    assert ["it is a tar archive" in row["First_error"] for row in report] == [True] * 5, report
+    assert loads.rows() == []
