@@ -127,6 +127,9 @@ DROP TABLE evolving
 ? ALTER VIEW counted RENAME TO stock_count
 ? CREATE VIEW passing AS SELECT 1 AS a
 ? DROP VIEW passing
+CREATE FILE FORMAT millis TYPE = NDJSON EPOCH_UNIT = MILLISECONDS ERROR_ON_UNKNOWN_FIELD = TRUE
+COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
+COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
 ";
 
 /// So many files that later pages of their listing are not sent once the first is known to be loaded.
@@ -148,6 +151,7 @@ fn write_files(folder: &Path) {
         files::write(&folder.join(format!("lossless/{file}.csv")), files::numbered_csv(file + 20, 3));
     }
     files::write(&folder.join("bad/1.csv"), "1,1,a\nno number,2,b\n");
+    files::write(&folder.join("rejected/1.csv"), "no number,a,1\n");
     files::write(&folder.join("skipped/1.csv"), "1,1,a\nno number,2,b\n");
     files::write(&folder.join("skipped/2.csv"), "2,1,a\n");
     files::write(&folder.join("nd/1.ndjson"), "{\"id\": 1, \"name\": \"a\"}\n{\"id\": 2, \"size\": 1.5}\n");

@@ -72,7 +72,7 @@ pub(super) async fn plan(
     };
     // A new table has the very types of files that say them.
     let lossless = if kind.is_text() || known.is_some() { " LOSSLESS = TRUE" } else { "" };
-    let late_fields = super::late_fields::option(&format, new_columns.is_some() && depth == Depth::Sample);
+    let late_fields = super::late_fields::option(format, new_columns.is_some() && depth == Depth::Sample);
     let copy = format!(
         "COPY INTO {table} FROM {} FILE_FORMAT = ({}{late_fields}){on_error}{lossless}",
         files.in_copy(),

@@ -279,7 +279,7 @@ mod tests {
         let (mut policy, mut state) = (policy(ErrorMode::Continue, 0), file());
         policy.row(&mut state, &bad(2)).unwrap();
         policy.row(&mut state, &bad(5)).unwrap();
-        (state.whole, state.records) = (true, 2);
+        (state.whole, state.records, state.rows) = (true, 3, 1);
         let report = state.report();
         assert_eq!((report.errors, report.first_error.as_str(), report.first_error_line), (2, "bad 2", 2));
         assert_eq!(report.outcome(), FileOutcome::Loaded);

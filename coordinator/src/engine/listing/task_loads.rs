@@ -26,8 +26,9 @@ impl NotLoaded {
             let Some(job) = job.filter(|job| job.kind == JobKind::Copy) else { continue };
             let sums = sums.get_or_insert_default();
             sums.rows_rejected += job.errors;
-            sums.files_failed += failed_files(view, &job)?;
-            sums.files_changed += job.skipped.get(&SkipReason::Changed).copied().unwrap_or_default();
+            let skipped = |reason| job.skipped.get(&reason).copied().unwrap_or_default();
+            sums.files_failed += failed_files(view, &job)? + skipped(SkipReason::Rejected);
+            sums.files_changed += skipped(SkipReason::Changed);
         }
         Ok(sums)
     }
