@@ -100,7 +100,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     }
     let unfit = match is_asked("FIELD_DELIMITER") && !format.has_fields() {
         true => None,
-        false => unfit::unfit(text, &format, table, header),
+        false => unfit::unfit(text, sample.malformed.is_some(), &format, table, header),
     };
     if asked.is_none() {
         escapes::prefer_tsv(&mut format, below);

@@ -88,7 +88,10 @@ pub(super) fn delimiter(
             option(other)
         ));
     }
-    let is_close = separation.lead <= CLEAR_LEAD;
+    // Empty fields lower a delimiter's score, but equal counts of them in all lines are no coincidence.
+    let is_regular =
+        table.len() > 2 && table.iter().all(|row| row.cells.len() == table[0].cells.len().max(3));
+    let is_close = separation.lead <= CLEAR_LEAD && (separation.runner_up.is_some() || !is_regular);
     if !is_close && !COMMON.contains(&format.field_delimiter.as_str()) {
         return None;
     }

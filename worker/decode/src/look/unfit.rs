@@ -56,9 +56,11 @@ impl fmt::Display for Unfit {
     }
 }
 
-/// What `text` is, unless it is a table. `table` has its records in `format`.
+/// What `text` is, unless it is a table. `table` has its records in `format`. `is_malformed`: its bytes were not valid in the
+/// stated encoding, or in UTF-8.
 pub(super) fn unfit(
     text: &str,
+    is_malformed: bool,
     format: &FileFormat,
     table: &[Record<'_>],
     header: FoundHeader,
@@ -68,7 +70,7 @@ pub(super) fn unfit(
     let head = &text[..text.floor_char_boundary(MAX_CHARS)];
     let lines: Vec<&str> =
         text.split(['\n', '\r']).filter(|line| !line.trim().is_empty()).take(MAX_LINES).collect();
-    if is_binary(head, &format.field_delimiter, is_regular) {
+    if is_binary(head, &format.field_delimiter, is_regular, is_malformed) {
         return Some(Unfit::new(
             "binary data",
             "load only the data files, or check COMPRESSION and ENCODING",
@@ -104,12 +106,11 @@ pub(super) fn unfit(
 }
 
 /// One in nine random bytes is a control character. A regular table may have some in its values.
-fn is_binary(head: &str, delimiter: &str, is_regular: bool) -> bool {
+fn is_binary(head: &str, delimiter: &str, is_regular: bool, has_invalid: bool) -> bool {
     let is_control = |c: &char| {
         c.is_ascii_control() && !c.is_ascii_whitespace() && *c != '\x1b' && !delimiter.contains(*c)
     };
     let controls = head.chars().filter(is_control).count();
-    let has_invalid = head.contains('\u{fffd}');
     let least = if has_invalid && !is_regular { 1 } else { 3 };
     controls >= least && 30 * controls > head.chars().count() && (has_invalid || !is_regular)
 }

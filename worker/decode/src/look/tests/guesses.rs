@@ -77,6 +77,11 @@ fn guesses_name_the_option_that_overrides_them() {
 }
 
 #[test]
+fn empty_fields_cast_no_doubt_on_the_delimiter() {
+    assert_eq!(looked("a.csv", "1,,,\n2,,,\n3,axle,7,4\n4,cog,8,5\n5,cog,9,5\n").notes, [""; 0]);
+}
+
+#[test]
 fn text_that_is_not_a_table_is_named() {
     for (text, what) in [
         ("<!DOCTYPE html>\n<html><body>Log in, please</body></html>\n", "an HTML page"),
