@@ -76,7 +76,8 @@ pub fn split_script(text: &str) -> Result<Vec<String>> {
     Ok(split(&tokens).into_iter().map(|(piece, _)| text_of(text, piece).to_owned()).collect())
 }
 
-/// As [`split_script`], each with the place where it begins in the text.
+/// As [`split_script`], each with the place where it begins in the text. A comment with an idempotency key directly before or
+/// after a statement is appended to it.
 ///
 /// # Errors
 /// As [`split_script`].
@@ -88,7 +89,30 @@ pub fn split_script_with_places(text: &str) -> Result<Vec<(Position, String)>> {
             column: token.column,
         })
     };
-    Ok(split(&tokens).into_iter().map(|(piece, _)| (place(piece), text_of(text, piece).to_owned())).collect())
+    let with_key = |piece: &[Token]| match key_comment(text, &tokens, piece) {
+        Some(comment) => format!("{} {comment}", text_of(text, piece)),
+        None => text_of(text, piece).to_owned(),
+    };
+    Ok(split(&tokens).into_iter().map(|(piece, _)| (place(piece), with_key(piece))).collect())
+}
+
+/// The comment `/* idempotency_key … */` between a statement and the tokens around it.
+fn key_comment<'t>(text: &'t str, tokens: &[Token], statement: &[Token]) -> Option<&'t str> {
+    let (start, end) = (statement.first()?.start, statement.last()?.end);
+    let before = tokens[..tokens.partition_point(|token| token.start < start)].last();
+    let after = tokens.get(tokens.partition_point(|token| token.start < end));
+    let before = text[before.map_or(0, |token| token.end)..start].trim_end();
+    let after = text[end..after.map_or(text.len(), |token| token.start)].trim_start();
+    // Not one that is itself commented out.
+    let is_live = |at: &usize| !before[..*at].rsplit('\n').next().is_some_and(|line| line.contains("--"));
+    let comments = [
+        before.rfind("/*").filter(is_live).map(|at| &before[at..]),
+        after.find("*/").map(|at| &after[..at + 2]),
+    ];
+    comments.into_iter().flatten().find(|comment| {
+        let inner = comment.strip_prefix("/*").and_then(|comment| comment.strip_suffix("*/"));
+        inner.is_some_and(|inner| inner.trim_start().starts_with("idempotency_key"))
+    })
 }
 
 /// Where a name first stands in the text of a statement: as a name, a stage, or a string that names an
@@ -299,6 +323,16 @@ impl Blocks {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
+
+    #[test]
+    fn a_statement_keeps_the_comment_with_its_key() {
+        let script = "/* idempotency_key = a */\nSELECT 1; SELECT 2 /* idempotency_key = b */; /* other */ SELECT 3;\n\
+                      -- /* idempotency_key = c */\nSELECT 4";
+        let statements: Vec<String> =
+            split_script_with_places(script).unwrap().into_iter().map(|(_, sql)| sql).collect();
+        let keyed = ["SELECT 1 /* idempotency_key = a */", "SELECT 2 /* idempotency_key = b */"];
+        assert_eq!(statements, [keyed[0], keyed[1], "SELECT 3", "SELECT 4"]);
+    }
 
     #[test]
     fn a_script_is_cut_at_semicolons_outside_of_strings_comments_and_task_blocks() {
