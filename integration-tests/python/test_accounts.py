@@ -38,6 +38,20 @@ def test_drivers_show_access_tokens(shop):
             assert "cannot make tokens" in error_of(connection, "CREATE TOKEN more")
 
 
+def test_a_load_needs_no_privilege_beyond_its_table(shop, tmp_path, monkeypatch):
+    with shop.connect(ADA) as connection:
+        run(connection, "CREATE USER bob IDENTIFIED BY 'another long password'")
+        run(connection, "GRANT CREATE, INSERT, SELECT ON default.* TO bob")
+    monkeypatch.setenv("STEVEDORE_USER", "bob")
+    monkeypatch.setenv("STEVEDORE_PASSWORD", "another long password")
+    for day in ("monday", "tuesday"):
+        files = [tmp_path / f"{day}-{n}.csv" for n in (1, 2)]
+        for file in files:
+            file.write_text("id,item\n1,cog\n")
+        done = shop.load(*files, "--into", "parts")
+        assert done.returncode == 0 and "loaded 2 rows" in done.stdout, done.stderr
+
+
 def test_who_does_not_sign_in_is_told_so(shop):
     for options in ({}, ADA | {"password": "a wrong password"}):
         told = pytest.raises(Exception, match="nobody has signed in|no user 'ada' with this password")

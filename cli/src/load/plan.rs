@@ -15,7 +15,6 @@ use super::files::Files;
 use super::format::FormatOptions;
 use super::scratch::Scratch;
 use super::{Load, rows_of};
-use crate::client::Client;
 use crate::sql_text;
 
 /// More records and files than there are.
@@ -53,14 +52,13 @@ struct Column {
 /// # Errors
 /// What is wrong with the request or the files.
 pub(super) async fn plan(
-    client: &Client,
     scratch: &Scratch<'_>,
     load: &Load,
     (files, format): (&Files, &FormatOptions),
     table: &str,
     (known, depth): (Option<&[String]>, Depth),
 ) -> Result<Plan> {
-    let work = Work { client, scratch, files };
+    let work = Work { scratch, files };
     let kind = format.kind;
     let new_columns = match known {
         None => Some(new_columns(&work.columns(format, depth).await?, &files.shown)?),
@@ -87,7 +85,6 @@ pub(super) async fn plan(
 
 /// A load of some files.
 struct Work<'a> {
-    client: &'a Client,
     scratch: &'a Scratch<'a>,
     files: &'a Files,
 }
@@ -95,14 +92,17 @@ struct Work<'a> {
 impl Work<'_> {
     /// The columns of the files in a format.
     async fn columns(&self, format: &FormatOptions, depth: Depth) -> Result<Vec<Column>> {
-        let name = self.scratch.file_format(&format.in_sql()).await?;
-        let mut arguments =
-            format!("{}, file_format => {}", self.files.in_function(), sql_text::literal(&name));
+        let mut arguments = self.files.in_function();
         if depth == Depth::Whole {
             arguments.push_str(&format!(", max_records_per_file => {ALL}, max_file_count => {ALL}"));
         }
-        let sql = format!("SELECT column_name, type FROM infer_schema({arguments}) ORDER BY order_id");
-        let batches = self.client.query(&sql).await.map_err(|error| self.files.query_error(error))?;
+        let sql = |format: &str| {
+            format!(
+                "SELECT column_name, type FROM infer_schema({arguments}, file_format => {format}) ORDER BY order_id"
+            )
+        };
+        let batches = self.scratch.query_with_format(&format.in_sql(), sql).await;
+        let batches = batches.map_err(|error| self.files.query_error(error))?;
         let column = |row: Vec<String>| {
             let mut cells = row.into_iter();
             Some(Column { name: cells.next()?, ty: cells.next()? })

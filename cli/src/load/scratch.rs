@@ -7,12 +7,14 @@ use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use stevedore_common::Result;
+use arrow::array::RecordBatch;
 use stevedore_common::error::ResultExt;
+use stevedore_common::{ErrorKind, Result};
 use uuid::Uuid;
 
 use super::{rows_of, unplaced};
 use crate::client::Client;
+use crate::sql_text::literal;
 
 /// What their names begin with.
 const PREFIX: &str = "load_";
@@ -39,12 +41,25 @@ impl<'a> Scratch<'a> {
         self.make("STAGE", definition).await
     }
 
-    /// Makes a file format, and answers its name.
+    /// Runs the query that `sql` makes of a `file_format` argument. A server before 0.3.0 takes only a name there, so the
+    /// format is created for it.
     ///
     /// # Errors
-    /// What is wrong with the options.
-    pub(super) async fn file_format(&self, options: &str) -> Result<String> {
-        self.make("FILE FORMAT", options).await
+    /// What is wrong with the options, and those of the query.
+    pub(super) async fn query_with_format(
+        &self,
+        options: &str,
+        sql: impl Fn(&str) -> String,
+    ) -> Result<Vec<RecordBatch>> {
+        match self.client.query(&sql(&literal(options))).await {
+            Err(error)
+                if error.kind() == ErrorKind::NotFound && error.message().starts_with("file format ") =>
+            {
+                let name = self.make("FILE FORMAT", options).await?;
+                self.client.query(&sql(&literal(&name))).await
+            }
+            result => result,
+        }
     }
 
     async fn make(&self, kind: &'static str, definition: &str) -> Result<String> {

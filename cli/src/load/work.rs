@@ -331,8 +331,7 @@ impl Work<'_> {
         known: Option<&[String]>,
         depth: Depth,
     ) -> Result<Plan> {
-        self.examine(files.0, plan(self.client, self.scratch, self.load, files, self.table, (known, depth)))
-            .await
+        self.examine(files.0, plan(self.scratch, self.load, files, self.table, (known, depth))).await
     }
 
     /// Runs a step that reads the files and changes nothing.

@@ -17,7 +17,6 @@ use super::format::FormatOptions;
 use super::scratch::Scratch;
 use super::{Header, Load, rows_of, tell};
 use crate::client::Client;
-use crate::sql_text::literal;
 use compare::{Expected, HeaderChoice};
 use report::FileReport;
 
@@ -209,19 +208,25 @@ impl Detector<'_> {
         asked: Option<&FormatOptions>,
         max_files: usize,
     ) -> Result<Vec<FileReport>> {
-        let mut options = format!("max_file_count => {max_files}");
-        if let Some(asked) = asked {
-            let name = self.scratch.file_format(&asked.shown()).await?;
-            options.push_str(&format!(", file_format => {}", literal(&name)));
-        }
-        let queries: Vec<_> = groups.iter().map(|files| self.rows(files, &options)).collect();
+        let queries: Vec<_> = groups.iter().map(|files| self.rows(files, asked, max_files)).collect();
         let rows: Vec<_> = futures::stream::iter(queries).buffered(QUERIES_AT_ONCE).try_concat().await?;
         rows.into_iter().map(FileReport::parse).collect()
     }
 
-    async fn rows(&self, files: &Files, options: &str) -> Result<Vec<Vec<String>>> {
-        let sql = format!("SELECT * FROM infer_format({}, {options})", files.in_function());
-        match self.client.query(&sql).await {
+    async fn rows(
+        &self,
+        files: &Files,
+        asked: Option<&FormatOptions>,
+        max_files: usize,
+    ) -> Result<Vec<Vec<String>>> {
+        let start =
+            format!("SELECT * FROM infer_format({}, max_file_count => {max_files}", files.in_function());
+        let with_format = |format: &str| format!("{start}, file_format => {format})");
+        let batches = match asked {
+            Some(asked) => self.scratch.query_with_format(&asked.shown(), with_format).await,
+            None => self.client.query(&format!("{start})")).await,
+        };
+        match batches {
             Ok(batches) => rows_of(&batches),
             // All files of one group may be empty.
             Err(error) if error.kind() == ErrorKind::NotFound && files != self.files => Ok(Vec::new()),

@@ -6,7 +6,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::StreamExt;
 use stevedore_common::file_format::{FileFormat, FormatKind};
 use stevedore_common::{Error, Result};
-use stevedore_sql::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, TableFunction};
+use stevedore_sql::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, Statement, TableFunction};
+use stevedore_state::catalog;
 use stevedore_state::view::ReadView;
 
 use super::load_history::Reader;
@@ -56,6 +57,7 @@ impl Engine {
             .or_else(first)
             .ok_or_else(|| Error::invalid(format!("{} needs location => '@stage[/path]'", function.name)))?;
         let location = location_of(&location, text("connection"))?;
+        let format = || text("file_format").map(|text| format_of(view, &text)).transpose();
         let (format, question) = match function.name.as_str() {
             "list_stage" => {
                 return Ok(RelationTarget::Rows(self.listed_rows(handle, location, text("pattern")).await?));
@@ -65,11 +67,11 @@ impl Engine {
                     max_files: count("max_file_count"),
                     max_records: count("max_records_per_file"),
                 };
-                (text("file_format").map(|name| FileFormatRef::Named(name.to_lowercase())), question)
+                (format()?, question)
             }
             "infer_format" => {
                 let question = SchemaQuestion::InferFormat { max_files: count("max_file_count") };
-                (text("file_format").map(|name| FileFormatRef::Named(name.to_lowercase())), question)
+                (format()?, question)
             }
             "inspect_parquet" => {
                 let parquet = FileFormat::defaults(FormatKind::Parquet);
@@ -103,5 +105,22 @@ impl Engine {
             batches.push(batch?);
         }
         Ok(BASE64.encode(ipc_stream(&batches)?))
+    }
+}
+
+/// The argument `file_format`: the name of a format, or its options as `infer_format` returns them.
+fn format_of(view: &dyn ReadView, text: &str) -> Result<FileFormatRef> {
+    let name = text.to_lowercase();
+    if !text.contains('=') || catalog::file_format(view, &name)?.is_some() {
+        return Ok(FileFormatRef::Named(name));
+    }
+    match stevedore_sql::parse(&format!("CREATE FILE FORMAT f {text}")) {
+        Ok(Statement::CreateFileFormat { format, .. }) => Ok(FileFormatRef::Inline(format)),
+        Ok(_) => Err(Error::internal("the options of a file format were parsed as another statement")),
+        // Its position is not one in the user's statement.
+        Err(error) => {
+            let unplaced = Error::new(error.kind(), format!("file_format: {}", error.message()));
+            Err(error.hint_text().into_iter().fold(unplaced, Error::hint))
+        }
     }
 }
