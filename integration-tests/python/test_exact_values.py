@@ -220,3 +220,13 @@ def test_avro_decimals_of_77_digits(connection, files, load):
     run(connection, "CREATE OR REPLACE TABLE t (id INT, plain DECIMAL(20, 4), fixed DOUBLE)")
     load(files / "a.avro")
     assert run(connection, "SELECT plain, fixed FROM t") == [{"plain": decimal.Decimal(text), "fixed": -123.45}]
+
+
+def test_struct_fields_of_other_names_are_not_loaded_by_position_silently(server, database, connection, files):
+    run(connection, "CREATE TABLE t (id INT, place TUPLE(lat DOUBLE, lon DOUBLE))")
+    path = files / "places.parquet"
+    parquet.write_table(pa.table({"id": [1], "place": [{"longitude": 13.4, "latitude": 52.5}]}), path)
+    refused = server.load(path, "--into", f"{database}.t")
+    assert refused.returncode == 1 and "no field name of 'place' matches" in refused.stderr, refused.stderr
+    run(connection, f"COPY INTO t FROM 'fs://{path}'")
+    assert column(connection, "place.lat") == [13.4]

@@ -220,3 +220,32 @@ def test_copy_refuses_tar_archives_as_whole_files(loads: Loads, kind: str) -> No
     report = run(loads.connection, loads.copy(f"FILE_FORMAT = (TYPE = {kind}) ON_ERROR = CONTINUE"))
     assert ["it is a tar archive" in row["First_error"] for row in report] == [True] * 5, report
     assert loads.rows() == []
+
+
+def test_a_late_utf_8_file_is_not_read_in_the_encoding_of_the_first_ones(loads: Loads) -> None:
+    text = "id,name\n1,José Müller\n"
+    loads.write({f"{n}.csv": text.encode("utf-8" if n == 6 else "windows-1252") for n in range(8)})
+    result = loads.load()
+    assert result.returncode == 1 and "'6.csv'" in result.stderr and "is UTF-8" in result.stderr, result.stderr
+    assert "rejected: " in loads.load("--on-error", "skip_file").stdout
+    assert loads.rows() == [(1, "José Müller")] * 7
+
+
+def test_a_late_invalid_byte_has_a_hint(loads: Loads) -> None:
+    loads.write({"a.csv": b"id,name\n" + b"1,a plain name\n" * 30_000 + b"2,Jos\xe9\n"})
+    assert "ENCODING = 'windows-1252'" in loads.load().stderr
+
+
+def test_comments_that_look_like_rows_are_quoted_in_a_note(loads: Loads) -> None:
+    loads.write({"a.csv": "# export\nid,n\nA1,1\nA2,2\n", "b.csv": "id,n\n#1001,5\nA3,7\n"})
+    assert "as many fields as a row, such as: '#1001,5'" in loads.loaded()
+
+
+def test_infer_schema_takes_the_options_that_infer_format_returns(loads: Loads) -> None:
+    loads.write({"a.csv": "id;price\n1;2,5\n"})
+    location = f"location => 'fs://{loads.folder}/'"
+    options = run(loads.connection, f"SELECT file_format FROM infer_format({location})")[0]["file_format"]
+    query = "SELECT type FROM infer_schema({}, file_format => '{}') ORDER BY order_id"
+    types = run(loads.connection, query.format(location, options.replace("'", "''")))
+    assert types == [{"type": "BIGINT"}, {"type": "DOUBLE"}]
+    assert "COLOR" in error_of(loads.connection, query.format(location, "TYPE = CSV COLOR = 1"))

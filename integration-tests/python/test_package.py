@@ -118,6 +118,13 @@ print(json.dumps([*counts, [loads[0].notes, loads[-1].notes]]))
     assert notes[0] == [] and any("vip" in note for note in notes[1]), notes
 
 
+def test_the_header_can_be_stated(script, tmp_path):
+    (tmp_path / "words.csv").write_text("axle,Ulm\ncog,Rome\n")
+    assert script("""
+print(json.dumps([stevedore_load.load("words.csv", f"t{header}", header=header).rows for header in (True, False)]))
+""") == [1, 2]
+
+
 @pytest.fixture
 def refusing_s3():
     """An endpoint that denies every request, and the access keys that it has seen."""

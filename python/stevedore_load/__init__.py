@@ -42,11 +42,14 @@ def load(
     *,
     format: str | None = None,
     format_options: str | None = None,
+    header: bool | None = None,
     on_error: str | None = None,
     name: str | None = None,
 ) -> Loaded:
     """`Connection.load` on the default connection."""
-    return _connection().load(files, into, format=format, format_options=format_options, on_error=on_error, name=name)
+    return _connection().load(
+        files, into, format=format, format_options=format_options, header=header, on_error=on_error, name=name
+    )
 
 
 def sql(statement: str, parameters: Parameters = None) -> Result:

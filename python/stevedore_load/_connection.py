@@ -87,6 +87,7 @@ class Connection:
         *,
         format: str | None = None,
         format_options: str | None = None,
+        header: bool | None = None,
         on_error: str | None = None,
         name: str | None = None,
     ) -> Loaded:
@@ -99,12 +100,14 @@ class Connection:
         if the table has loaded the same rows under that name.
         """
         options = {"--into": into, "--format": format, "--format-options": format_options, "--on-error": on_error}
+        if header is not None:
+            options["--header"] = "yes" if header else "no"
         if not is_frame(files):
             if name is not None:
                 raise ValueError("name is for data frames; files are identified by their paths")
             return self._run_load(options, _paths(files), subprocess.DEVNULL)
-        if format is not None or format_options is not None:
-            raise ValueError("format and format_options are for files, not for data frames")
+        if format is not None or format_options is not None or header is not None:
+            raise ValueError("format, format_options and header are for files, not for data frames")
         if name == "":
             raise ValueError("name is empty: give the data frame a name, or omit the argument")
         options |= {"--format": "parquet", "--name": name or f"frame-{uuid.uuid4()}"}

@@ -13,16 +13,29 @@ pub(crate) enum Finding {
     UnmatchedField,
     CutNanoseconds,
     RoundedIntegers,
+    GarbledUtf8,
+    FieldsByPosition,
+    CommentLikeRow,
 }
 
 impl Finding {
-    const ALL: [Self; 3] = [Self::UnmatchedField, Self::CutNanoseconds, Self::RoundedIntegers];
+    const ALL: [Self; 6] = [
+        Self::UnmatchedField,
+        Self::CutNanoseconds,
+        Self::RoundedIntegers,
+        Self::GarbledUtf8,
+        Self::FieldsByPosition,
+        Self::CommentLikeRow,
+    ];
 
     fn text(self) -> &'static str {
         match self {
             Self::UnmatchedField => "fields that match no column of the table were not loaded",
             Self::CutNanoseconds => "nanoseconds were truncated to microseconds in",
             Self::RoundedIntegers => "integers beyond 2^53 were rounded to DOUBLE in",
+            Self::GarbledUtf8 => "ENCODING garbled the text of files that are UTF-8",
+            Self::FieldsByPosition => "no field name matched, so fields were loaded by position in",
+            Self::CommentLikeRow => "COMMENT_PREFIX skipped lines that have as many fields as a row, such as",
         }
     }
 }

@@ -50,7 +50,9 @@ fn limits_of(job: &FileJob) -> TextLimits {
 /// What a file goes through that is read from its first byte to its last.
 pub(super) fn whole_input(job: &FileJob) -> Result<TextInput> {
     let (format, limits) = (&job.spec.format, &job.resources.settings.limits);
-    TextInput::new(format, format.compression.resolve(&job.task.path), limits.decompress(), limits_of(job))
+    let codec = format.compression.resolve(&job.task.path);
+    let input = TextInput::new(format, codec, limits.decompress(), limits_of(job))?;
+    Ok(input.checking_utf8(&job.spec, &job.task.name))
 }
 
 impl Front {

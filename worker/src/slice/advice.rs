@@ -17,6 +17,12 @@ use super::copy::Ready;
 use crate::infer::detect_file;
 use crate::read::{FileEvent, WorkerResources, is_fault_of_file};
 
+/// For invalid bytes beyond the part of a file that is examined.
+fn encoding_advice(error: &RowError) -> Option<String> {
+    let advice = "if the file has another encoding, state it, as in ENCODING = 'windows-1252'";
+    error.message.ends_with("invalid UTF-8").then(|| advice.to_owned())
+}
+
 /// Looks at files that fail.
 #[derive(Debug)]
 pub(super) struct Adviser {
@@ -41,7 +47,7 @@ impl Adviser {
                 if task.part == 0
                     && let Some(first) = rows.errors.first_mut().filter(|error| is_telling(error))
                     && self.advised.swap(task.file, Ordering::Relaxed) != task.file
-                    && let Some(advice) = self.advice(task).await
+                    && let Some(advice) = self.advice(task).await.or_else(|| encoding_advice(first))
                 {
                     first.message = format!("{}; {advice}", first.message);
                 }

@@ -12,14 +12,16 @@ use crate::load::tell;
 
 /// An option that overrides a guess, with its value.
 static OPTION: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let names = "FIELD_DELIMITER|ESCAPE|ENCODING|SKIP_HEADER|COMMENT_PREFIX|ERROR_ON_COLUMN_COUNT_MISMATCH";
+    let names = "FIELD_DELIMITER|QUOTE|DATE_ORDER|DECIMAL_SEPARATOR|ESCAPE|ENCODING|SKIP_HEADER|COMMENT_PREFIX|ERROR_ON_COLUMN_COUNT_MISMATCH";
     Regex::new(&format!(r"\b(?:{names}) = (?:'(?:[^'\\]|\\.)*'|\w+)")).ok()
 });
 
 /// Replaces each option in a text by the flag that sets it, quoted for a shell.
 pub(super) fn with_flags(text: &str) -> String {
     let text = text.replace("PARSE_HEADER = FALSE", "--header=no").replace("PARSE_HEADER = TRUE", "--header");
-    let flag = |option: &Captures<'_>| format!("--format-options \"{}\"", option[0].replace(r"\\", r"\\\\"));
+    let flag = |option: &Captures<'_>| {
+        format!("--format-options \"{}\"", option[0].replace(r"\\", r"\\\\").replace('"', "\\\""))
+    };
     match &*OPTION {
         Some(option) => option.replace_all(&text, flag).into_owned(),
         None => text,
@@ -48,7 +50,12 @@ pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option
     }
     let is_header_open = matches!(header, Some(HeaderChoice::Guessed(_)));
     for note in files.iter().flat_map(|file| file.problem.iter().chain(&file.notes)) {
-        if !notes.contains(note) && (is_header_open || !note.contains("PARSE_HEADER = ")) {
+        // Another file may have settled what this one leaves open.
+        let is_settled = !is_header_open && note.contains("PARSE_HEADER = ")
+            || ["DATE_ORDER", "DECIMAL_SEPARATOR"]
+                .iter()
+                .any(|option| format.says(option) && note.contains(&format!("stay text; {option}")));
+        if !notes.contains(note) && !is_settled {
             notes.push(note.clone());
         }
     }
@@ -66,6 +73,7 @@ mod tests {
             ("PARSE_HEADER = FALSE loads it", "--header=no loads it"),
             ("use SKIP_HEADER = 2", r#"use --format-options "SKIP_HEADER = 2""#),
             (r"FIELD_DELIMITER = '\t' or 'x'", r#"--format-options "FIELD_DELIMITER = '\t'" or 'x'"#),
+            (r#"QUOTE = '"' keeps"#, r#"--format-options "QUOTE = '\"'" keeps"#),
             (r"ESCAPE = '\\' reads", r#"--format-options "ESCAPE = '\\\\'" reads"#),
         ] {
             assert_eq!(with_flags(note), expected);

@@ -87,6 +87,29 @@ pub(crate) fn dropped_fields(name: &str, from: &SqlType, to: &SqlType) -> Vec<St
     }
 }
 
+/// The first tuple, at any depth, whose fields a cast takes by position although both sides have named them; as its path below
+/// `name`. Names that end with a digit (`1`, `_1`, `col1`) are taken for generated ones.
+pub(crate) fn matched_by_position(name: &str, from: &SqlType, to: &SqlType) -> Option<String> {
+    match (from, to) {
+        (SqlType::Array(from), SqlType::Array(to)) | (SqlType::Map(_, from), SqlType::Map(_, to)) => {
+            matched_by_position(name, from, to)
+        }
+        (SqlType::Tuple(from), SqlType::Tuple(to)) if from != to => {
+            let are_named = [from, to]
+                .iter()
+                .all(|fields| fields.iter().any(|(name, _)| !name.ends_with(|c: char| c.is_ascii_digit())));
+            tuple_plan(from, to)?.into_iter().zip(to).find_map(|(source, (wanted_name, wanted))| {
+                let (field, ty) = &from[source?];
+                if are_named && field.to_lowercase() != wanted_name.to_lowercase() {
+                    return Some(name.to_owned());
+                }
+                matched_by_position(&format!("{name}.{field}"), ty, wanted)
+            })
+        }
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]

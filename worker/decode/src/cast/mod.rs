@@ -27,7 +27,7 @@ use stevedore_common::error::{Error, Result};
 use stevedore_common::types::SqlType;
 
 pub use matrix::check;
-pub(crate) use matrix::dropped_fields;
+pub(crate) use matrix::{dropped_fields, matched_by_position};
 pub use source::natural_type;
 pub(crate) use source::{INTERVAL_EXTENSION, UUID_EXTENSION};
 pub(crate) use wide_decimal::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};

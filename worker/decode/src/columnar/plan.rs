@@ -10,6 +10,7 @@ use stevedore_common::types::SqlType;
 
 use super::columns::FileColumn;
 use crate::cast;
+use crate::findings::Finding;
 use crate::names::name_unnamed;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT, OutputColumn};
 
@@ -170,15 +171,25 @@ fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
     Err(Error::bad_data(message).hint(MERGE_HINT))
 }
 
-/// Reports the fields within a file's column that the type of the n-th output lacks.
+/// Reports the fields within a file's column that the type of the n-th output lacks, or takes under other names.
 ///
 /// # Errors
-/// Bad data where schema evolution inferred that type.
+/// Bad data for the former where schema evolution inferred that type, and for the latter under LOSSLESS.
 fn check_fields(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output: usize) -> Result<()> {
     if spec.findings.is_none() || !column.source.data_type().is_nested() {
         return Ok(());
     }
-    for field in cast::dropped_fields(&column.name, &column.natural_type()?, wanted) {
+    let found = column.natural_type()?;
+    if let Some(tuple) = cast::matched_by_position(&column.name, &found, wanted) {
+        if spec.cast_of(output).lossless {
+            return Err(Error::bad_data(format!(
+                "no field name of '{tuple}' matches: the file has {found}, the table {wanted}"
+            ))
+            .hint("map the fields in the SELECT of a COPY; without LOSSLESS they are loaded by position"));
+        }
+        spec.report(Finding::FieldsByPosition, &tuple);
+    }
+    for field in cast::dropped_fields(&column.name, &found, wanted) {
         if spec.cast_of(output).inferred {
             return Err(Error::bad_data(format!(
                 "field '{field}' is not in the type that schema evolution inferred for its column, {wanted}"

@@ -20,6 +20,7 @@ use stevedore_common::{Error, Result};
 
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
+use crate::findings::Finding;
 use crate::parse::columns::{Builder, Marks};
 use crate::spec::DecodeSpec;
 use crate::text::{BlockDecoder, EachBatch};
@@ -102,6 +103,10 @@ impl BlockDecoder for CsvDecoder {
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;
         loop {
             tokeniser.fill(&mut tokens, rows_at_once.min(batches.room()));
+            if let Some(comment) = tokens.comment_like_row.take() {
+                let comment = String::from_utf8_lossy(&bytes[comment]);
+                self.plan.spec.report(Finding::CommentLikeRow, &format!("'{}'", comment.trim_end()));
+            }
             if tokens.rows() == 0 {
                 break;
             }

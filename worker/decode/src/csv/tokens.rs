@@ -91,6 +91,8 @@ pub(crate) struct Tokens {
     pub(crate) problems: Vec<(usize, Problem)>,
     /// Whether some field may hold a backslash that escapes.
     pub(crate) some_escapes: bool,
+    /// Where the first comment is that has as many fields as a record.
+    pub(crate) comment_like_row: Option<std::ops::Range<usize>>,
 }
 
 impl Tokens {
@@ -105,6 +107,7 @@ impl Tokens {
             lines: Vec::with_capacity(rows),
             problems: Vec::new(),
             some_escapes: false,
+            comment_like_row: None,
         }
     }
 
@@ -392,6 +395,14 @@ impl<'a> Tokeniser<'a> {
         }
         if fields > 1 || fields == 1 && !self.is_blank(start, last.1) {
             tokens.end(slot, fields, last.0 == last.1, self.line);
+        } else if fields == 0
+            && tokens.comment_like_row.is_none()
+            && let Some(expected) = tokens.expected.filter(|expected| expected.fields > 1)
+        {
+            let delimiters =
+                memchr::memmem::find_iter(&self.bytes[start..record.next], &self.dialect.delimiter);
+            tokens.comment_like_row =
+                (delimiters.count() + 1 == expected.fields).then_some(start..record.next);
         }
         self.line += record.lines();
     }

@@ -50,6 +50,7 @@ const FOREIGN: &[(&[u8], &str, &str)] = &[
     (b"%PDF", "a PDF document", "export the table as CSV, and load that"),
     (b"SQLite format 3\0", "an SQLite database", "export the table as CSV, and load that"),
     (b"\x89PNG", "a picture", "a table is expected"),
+    (b"version https://git-lfs.", "a Git LFS pointer", "fetch the file with git lfs pull"),
     (b"Rar!", "a RAR archive", "unpack it, and load the files"),
     (b"7z\xbc\xaf", "a 7z archive", "unpack it, and load the files"),
 ];

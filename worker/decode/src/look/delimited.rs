@@ -18,6 +18,14 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let is_whole = sample.is_whole;
     let above = first_lines(&mut format, &sample.text, &mut reasons);
     let text = after_lines(&sample.text, &format, above);
+    if !says(&format, "FIELD_DELIMITER") && is_column_of_decimals(text) {
+        format.field_delimiter = ";".to_owned();
+        set(&mut format, "FIELD_DELIMITER");
+        notes.push(
+            "the commas are read as decimal commas, which is a guess; FIELD_DELIMITER = ',' splits at them"
+                .to_owned(),
+        );
+    }
     let is_delimiter_known = says(&format, "FIELD_DELIMITER");
     let separation = separate(&mut format, text, is_whole);
     comments(&mut format, text, is_whole);
@@ -55,6 +63,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     if !is_delimiter_known {
         notes.extend(guesses::delimiter(&format, &separation, table));
     }
+    notes.extend(guesses::quoting(&format, &is_asked));
     let mut confidence = match (separation.lead > guesses::CLEAR_LEAD, share > 0.95) {
         (true, true) => Confidence::Sure,
         (true, false) | (false, true) => Confidence::Likely,
@@ -66,6 +75,11 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
             Some(true) => FoundHeader::Yes,
             Some(false) => FoundHeader::No,
             None => match table_top::first_record(top, rest) {
+                FirstRecord::NamesAboveValues if guesses::may_be_odd_row(top, rest) => {
+                    confidence = confidence.min(Confidence::Likely);
+                    notes.push(guesses::header(top, above));
+                    FoundHeader::Likely
+                }
                 FirstRecord::NamesAboveValues => FoundHeader::Yes,
                 _ if is_asked("SKIP_HEADER") && skips_header(&format, &sample.text, width) => FoundHeader::No,
                 FirstRecord::NamesByForm => {
@@ -129,6 +143,15 @@ fn first_lines(format: &mut FileFormat, text: &str, reasons: &mut Vec<String>) -
         set(format, "FIELD_DELIMITER");
     }
     1
+}
+
+/// Whether the text is one column of numbers with decimal commas, below a name of one word.
+fn is_column_of_decimals(text: &str) -> bool {
+    let mut lines = text.lines().take(MOST_RECORDS);
+    let is_name = |line: &str| !line.contains([',', ' ']) && table_top::may_be_name(line);
+    let is_number =
+        |line: &str| cells::decimal_comma(line) == Some(true) || line.trim().parse::<i64>().is_ok();
+    lines.next().is_some_and(is_name) && lines.clone().any(|line| line.contains(',')) && lines.all(is_number)
 }
 
 /// Sets the delimiter and the quoting.
@@ -200,6 +223,10 @@ fn comments(format: &mut FileFormat, text: &str, is_whole: bool) {
     let marked = |record: &&records::Record<'_>| {
         record.cells.first().is_some_and(|cell| cell.text().starts_with('#') && !cell.is_quoted())
     };
+    // The mark may begin a line within a quoted field.
+    if !found.records.iter().any(|record| marked(&record)) {
+        return;
+    }
     let plain: Vec<_> = found.records.iter().filter(|record| !marked(record)).cloned().collect();
     let (width, _) = separators::usual_width(&plain);
     if width < 2 && found.records.first().is_none_or(|record| !marked(&record)) {

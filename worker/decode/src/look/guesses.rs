@@ -6,7 +6,7 @@ use super::option_text;
 use super::records::Record;
 use super::separators::{COMMON, Separation, usual_width};
 use super::table_top::{first_of_table, may_be_name};
-use super::title::{has_words, is_typed};
+use super::title::{has_usual_name, has_words, is_typed};
 use super::unfit::stray_delimiter;
 
 /// A [`Separation::lead`] above this is not in doubt.
@@ -51,6 +51,38 @@ pub(super) fn header(top: &Record<'_>, above: u64) -> String {
         above + top.line,
         top.shown()
     )
+}
+
+/// Whether all words above columns of values could be odd values themselves: codes (`A100` above `1002`) or placeholders.
+pub(super) fn may_be_odd_row(top: &Record<'_>, below: &[Record<'_>]) -> bool {
+    const PLACEHOLDERS: [&str; 6] = ["unknown", "missing", "pending", "undefined", "tbd", "n.a."];
+    let is_odd = |text: &str| {
+        let digits = text.bytes().filter(u8::is_ascii_digit).count();
+        digits >= 2 && 2 * digits >= text.len() || PLACEHOLDERS.contains(&text.to_lowercase().as_str())
+    };
+    let cells = top.cells.iter().enumerate().filter(|(column, _)| is_typed(below, *column));
+    let names: Vec<_> = cells.map(|(_, cell)| cell.text()).collect();
+    !names.is_empty()
+        && !has_usual_name(top)
+        && names.iter().all(|name| may_be_name(name) && is_odd(name.trim()))
+}
+
+/// For a detected QUOTE or ESCAPE, which removes characters from values.
+pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> Vec<String> {
+    let guesses = [
+        (
+            "QUOTE",
+            format.quote == '\'',
+            "apostrophes are read as quotes, which is a guess; QUOTE = '\"' keeps them",
+        ),
+        (
+            "ESCAPE",
+            format.escape.is_some(),
+            "backslashes are read as escapes, which is a guess; ESCAPE = '' keeps them",
+        ),
+    ];
+    let made = guesses.into_iter().filter(|(option, is_set, _)| *is_set && !is_asked(option));
+    made.map(|(.., note)| note.to_owned()).collect()
 }
 
 /// For a first row that has only words, or words above numbers.

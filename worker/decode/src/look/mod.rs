@@ -249,16 +249,18 @@ fn packing(look: &mut Look, head: &Head<'_>, text: &Text) {
     if let Some(encoding) = text.encoding {
         look.format.encoding = encoding.to_owned();
         set(&mut look.format, "ENCODING");
-        look.notes.push(format!(
-            "the encoding {encoding} is a guess, since there is no byte order mark; ENCODING = 'UTF-8' sets another one"
-        ));
+        if text.malformed.is_none() {
+            look.notes.push(format!(
+                "the encoding {encoding} is a guess, since there is no byte order mark; ENCODING = 'UTF-8' sets another one"
+            ));
+        }
     }
     if let Some((line, likely)) = text.malformed {
         look.confidence = Confidence::Unsure;
         look.likely_encoding = Some(likely);
         if text.encoding == Some(likely) {
             let note = format!(
-                "line {line} is not valid UTF-8, so the file is read as {likely}; ENCODING overrides this"
+                "line {line} is not valid UTF-8, so the file is read as {likely}, which is a guess; ENCODING = '…' sets another one"
             );
             return look.notes.push(note);
         }

@@ -59,7 +59,7 @@ pub(super) fn has_words(record: &Record<'_>) -> bool {
     record.cells.iter().any(|cell| class(&cell.text()) == Class::Text)
 }
 
-fn has_usual_name(record: &Record<'_>) -> bool {
+pub(super) fn has_usual_name(record: &Record<'_>) -> bool {
     record.cells.iter().any(|cell| {
         let name = cell.text().to_lowercase();
         name.rsplit([' ', '_']).next().is_some_and(|word| USUAL_NAMES.contains(&word))

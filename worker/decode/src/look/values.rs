@@ -29,6 +29,10 @@ struct Column {
     dates: usize,
     /// Those of them with points, which nobody writes after a month.
     dates_with_points: usize,
+    /// The first of them with a year of two digits.
+    short_year: Option<String>,
+    /// Those of them that may as well start with the year: `24-12-25`.
+    maybe_year_first: usize,
     first_above_12: bool,
     second_above_12: bool,
     /// Words for «no value».
@@ -67,6 +71,12 @@ impl Column {
         if let Some((first, second, separator)) = day_and_month(text) {
             self.dates += 1;
             self.dates_with_points += usize::from(separator == '.');
+            let date = text.trim().split([' ', 'T']).next().unwrap_or_default();
+            if let Some((_, year)) = date.rsplit_once(separator).filter(|(_, year)| year.len() == 2) {
+                self.short_year.get_or_insert_with(|| date.to_owned());
+                self.maybe_year_first +=
+                    usize::from(separator == '-' && second <= 12 && ("01"..="31").contains(&year));
+            }
             self.first_above_12 |= first > 12;
             self.second_above_12 |= second > 12;
         }
@@ -134,6 +144,17 @@ pub(super) fn number_and_date_options(
                 .to_owned(),
         );
     }
+    let has_either_points = columns.iter().any(|column| column.texts == 0 && column.either_points > 0);
+    if format.field_delimiter == ";"
+        && has_either_points
+        && !with_points
+        && !says(format, "DECIMAL_SEPARATOR")
+    {
+        notes.push(
+            "numbers like 1.840 are read as fractions; DECIMAL_SEPARATOR = ',' reads them as thousands"
+                .to_owned(),
+        );
+    }
     date_order(format, &columns, reasons, notes);
     for (place, column) in columns.iter().enumerate().filter(|(_, column)| column.values > 0) {
         if column.either_commas == 0
@@ -190,6 +211,14 @@ fn date_order(
     if dates.is_empty() {
         return;
     }
+    let short_year = dates.iter().find_map(|column| column.short_year.as_ref());
+    if let Some(date) =
+        short_year.filter(|_| dates.iter().all(|column| column.maybe_year_first == column.dates))
+    {
+        return notes.push(format!(
+            "dates like {date} may begin with the year: they stay text; DATE_ORDER = DMY or MDY reads them"
+        ));
+    }
     let day_first = dates.iter().any(|column| column.first_above_12);
     let month_first = dates.iter().any(|column| column.second_above_12);
     let with_points = dates.iter().all(|column| column.dates_with_points == column.dates);
@@ -209,4 +238,7 @@ fn date_order(
     format.date_order = order;
     set(format, "DATE_ORDER");
     reasons.push(said.to_owned());
+    notes.extend(short_year.map(|date| {
+        format!("values like {date} are read as dates from 1970 to 2069, which is a guess; DATE_ORDER = YMD keeps them as text")
+    }));
 }

@@ -6,6 +6,7 @@
 //! batches; an error means that the file cannot be read on.
 
 mod joined;
+mod utf8_check;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_common::{Error, Result};
 
 pub use self::joined::decode_joined;
+use self::utf8_check::Utf8Check;
 use crate::blocks::{BlockCutter, TextBlock};
 use crate::charset::Transcoder;
 use crate::csv::CsvDecoder;
@@ -116,6 +118,7 @@ impl RowNumbering {
 pub struct TextInput {
     decompressor: Option<Decompressor>,
     tar: TarCheck,
+    utf8: Utf8Check,
     transcoder: Transcoder,
     cutter: Cutter,
 }
@@ -188,12 +191,19 @@ impl TextInput {
                 codec => Some(Decompressor::new(codec, decompress)?),
             },
             tar: TarCheck::default(),
+            utf8: Utf8Check::default(),
             transcoder: Transcoder::new(&format.encoding, format.encoding_error_mode)?,
             cutter: match format.kind {
                 FormatKind::Json => Cutter::Elements(Box::new(ElementCutter::new(text))),
                 _ => Cutter::Records(Box::new(BlockCutter::new(format, text))),
             },
         })
+    }
+
+    /// The same for a file of a load, which is reported if it is UTF-8 although the format states another encoding.
+    #[must_use]
+    pub fn checking_utf8(self, spec: &Arc<DecodeSpec>, file: &str) -> Self {
+        Self { utf8: Utf8Check::new(spec, file), ..self }
     }
 
     /// Takes the next bytes and hands out the blocks that they complete. `each` may wait: what one push
@@ -203,14 +213,15 @@ impl TextInput {
     /// A damaged stream, a tar archive, a limit, and the errors of `each`.
     pub fn push(&mut self, input: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         self.cutter.count_input(input.len() as u64);
-        let (tar, transcoder, cutter) = (&mut self.tar, &mut self.transcoder, &mut self.cutter);
+        let (transcoder, cutter) = (&mut self.transcoder, &mut self.cutter);
+        let mut check = |bytes: &[u8]| self.tar.push(bytes).and_then(|()| self.utf8.push(bytes));
         let result = match &mut self.decompressor {
-            None => tar.push(input).and_then(|()| match transcoder.pass(input) {
+            None => check(input).and_then(|()| match transcoder.pass(input) {
                 Some(text) => cutter.push_shared(&text, each),
                 None => transcoder.push(input, &mut |text| cutter.push(text, each)),
             }),
             Some(decompressor) => decompressor.push(input, &mut |bytes| {
-                tar.push(bytes)?;
+                check(bytes)?;
                 transcoder.push(bytes, &mut |text| cutter.push(text, each))
             }),
         };
@@ -256,7 +267,10 @@ impl TextInput {
         let (transcoder, cutter) = (&mut self.transcoder, &mut self.cutter);
         if let Some(decompressor) = &mut self.decompressor {
             let end = decompressor
-                .finish(&mut |bytes| transcoder.push(bytes, &mut |text| cutter.push(text, each)))
+                .finish(&mut |bytes| {
+                    self.utf8.push(bytes)?;
+                    transcoder.push(bytes, &mut |text| cutter.push(text, each))
+                })
                 .and_then(|()| transcoder.finish(&mut |text| cutter.push(text, each)));
             self.or_rescue(end, each)?;
         } else {

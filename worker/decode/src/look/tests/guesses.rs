@@ -66,6 +66,14 @@ fn guesses_name_the_option_that_overrides_them() {
         ("Ulm,red\nRome,blue\nUlm,green\n", "PARSE_HEADER = TRUE"),
         ("1 2 3\n4 5 6\n7 8 9\n", "FIELD_DELIMITER = ''"),
         ("a;b|c\nd;e|f\ng;h|i\n", "FIELD_DELIMITER = '|'"),
+        ("A100,Ada,Ulm\n1002,Bob,Rome\n1003,Cy,Oslo\n", "PARSE_HEADER = FALSE"),
+        ("Ada,unknown\nBob,3\nCy,5\n", "PARSE_HEADER = FALSE"),
+        ("price\n1,5\n2,75\n3\n", "FIELD_DELIMITER = ','"),
+        ("id,d\n1,24-12-25\n2,23-01-13\n", "they stay text"),
+        ("id,d\n1,25/12/65\n", "DATE_ORDER = YMD"),
+        ("id;n\n1;1.250\n2;2.500\n", "DECIMAL_SEPARATOR = ','"),
+        ("id,t\n1,'90s'\n2,'tis'\n", "QUOTE = '\"'"),
+        ("id,t\n1,\"say \\\"hi\\\"\"\n2,x\n", "ESCAPE = ''"),
         ("# note\nid,n\n1,2\n", "COMMENT_PREFIX = ''"),
         ("1|C:\\\\tmp\n2|x\n", r"ESCAPE = '\\'"),
         ("1,a\n2,b,c\n3,d,e\n", "ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE"),
@@ -77,8 +85,14 @@ fn guesses_name_the_option_that_overrides_them() {
 }
 
 #[test]
-fn empty_fields_cast_no_doubt_on_the_delimiter() {
-    assert_eq!(looked("a.csv", "1,,,\n2,,,\n3,axle,7,4\n4,cog,8,5\n5,cog,9,5\n").notes, [""; 0]);
+fn ordinary_files_have_no_notes() {
+    for text in [
+        "1,,,\n2,,,\n3,axle,7,4\n4,cog,8,5\n5,cog,9,5\n",
+        "id,body\n1,\"a\n# Heading\nb\"\n2,c\n",
+        "shop,q1,q2\nUlm,1,2\nRome,3,4\n",
+    ] {
+        assert_eq!(looked("a.csv", text).notes, [""; 0], "{text}");
+    }
 }
 
 #[test]
