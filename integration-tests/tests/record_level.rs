@@ -151,6 +151,7 @@ fn write_files(folder: &Path) {
         files::write(&folder.join(format!("lossless/{file}.csv")), files::numbered_csv(file + 20, 3));
     }
     files::write(&folder.join("bad/1.csv"), "1,1,a\nno number,2,b\n");
+    std::os::unix::fs::symlink("0.csv", folder.join("lossless/link.csv")).unwrap();
     files::write(&folder.join("rejected/1.csv"), "no number,a,1\n");
     files::write(&folder.join("skipped/1.csv"), "1,1,a\nno number,2,b\n");
     files::write(&folder.join("skipped/2.csv"), "2,1,a\n");

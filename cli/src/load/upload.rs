@@ -69,11 +69,17 @@ pub(super) struct Ready {
     pub(super) skipped_changed: FileTally,
     /// Files of which the table has loaded an upload with other content. They are loaded as new files.
     reloaded: Vec<String>,
+    /// The files of `names`, as they were looked up.
+    sent: Vec<v1::LocalFile>,
 }
 
 /// The name of an upload below [`FOLDER`].
 fn upload_name(sending: &Sending, sha256: &[u8]) -> String {
     upload_path(&sending.known_as, sha256).split_off(FOLDER.len())
+}
+
+fn is_to_be_loaded(status: LocalFileStatus) -> bool {
+    matches!(status, LocalFileStatus::Unspecified | LocalFileStatus::New | LocalFileStatus::NewContent)
 }
 
 impl Sending {
@@ -120,7 +126,10 @@ impl<'a> Uploads<'a> {
             let mut uploads = Vec::new();
             for ((file, hashed), status) in files.iter().zip(hashed).zip(statuses) {
                 match ready.note(file, status) {
-                    true => uploads.push(self.send_one(file, hashed.sha256, bar)),
+                    true => {
+                        uploads.push(self.send_one(file, hashed.sha256.clone(), bar));
+                        ready.sent.push(hashed);
+                    }
                     false => bar.add(file.file.size),
                 }
             }
@@ -128,6 +137,26 @@ impl<'a> Uploads<'a> {
             ready.names.extend(names);
         }
         Ok(ready)
+    }
+
+    /// Looks the files up once more, since the server may have begun to read them in place while they were sent.
+    ///
+    /// # Errors
+    /// A conflict if it has.
+    pub(super) async fn confirm(&self, ready: &Ready, table: &str) -> Result<()> {
+        let mut loaded = LoadedFiles::new(self.client, Some(table));
+        for files in ready.sent.chunks(CHECKED_AT_ONCE) {
+            let statuses = loaded.statuses(files).await?;
+            if let Some((file, _)) = files.iter().zip(statuses).find(|(_, status)| !is_to_be_loaded(*status))
+            {
+                return Err(Error::conflict(format!(
+                    "another job has loaded '{}' meanwhile",
+                    file.given_path
+                ))
+                .hint("run the command again"));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the name of the upload, and what the user calls the file.
@@ -218,7 +247,7 @@ impl Ready {
             }
             LocalFileStatus::Changed => self.skipped_changed.add(&file.shown),
         }
-        matches!(status, LocalFileStatus::Unspecified | LocalFileStatus::New | LocalFileStatus::NewContent)
+        is_to_be_loaded(status)
     }
 
     /// Whether there were files, and all of them are skipped.
@@ -228,8 +257,11 @@ impl Ready {
 
     /// What the user should know of the files.
     pub(super) fn notes(&self) -> Vec<String> {
-        let reloaded =
-            |name| format!("'{name}' has changed since it was loaded before; it was loaded as a new file");
+        let reloaded = |name| {
+            format!(
+                "'{name}' has changed since it was loaded before; it was loaded as a new file, and the earlier rows remain"
+            )
+        };
         let skipped = [
             self.partial.note(SKIPPED_PARTIAL, str::to_owned),
             self.skipped_changed.note(SKIPPED_CHANGED, str::to_owned),

@@ -349,6 +349,7 @@ impl Work<'_> {
     }
 
     async fn run_job(&self, plan: &Plan, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<()> {
+        self.uploads.confirm(ready, self.table).await?;
         let own_key = Uuid::new_v4().to_string();
         let (key, mark) = match &self.load.idempotency_key {
             Some(key) => (key, self.mark()),

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use stevedore_common::ids::{FileIndex, JobId};
+use stevedore_common::storage_type::StorageType;
 use stevedore_common::{Error, Result};
 use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
@@ -24,6 +25,7 @@ use stevedore_state::result::{ClaimOutcome, CommandResult};
 use stevedore_state::view::ReadView;
 
 use super::screening::{Screened, Screening};
+use super::symlinks::changed_links;
 use crate::replica::Replica;
 use crate::stores::ResolvedSource;
 
@@ -138,6 +140,21 @@ async fn change_ledger(replica: &Replica, job: JobId, change: LedgerChange) -> R
     Ok(())
 }
 
+/// Records which of these local files are symbolic links, before they are claimed.
+async fn record_links(replica: &Replica, job: JobId, ledger: &StoreLedger, paths: Vec<String>) -> Result<()> {
+    let mut links = changed_links(replica, ledger, paths).await?;
+    while !links.is_empty() {
+        let mut bytes = 0;
+        let fits = |(path, target): &&(String, Option<String>)| {
+            bytes += path.len() + target.as_ref().map_or(0, String::len) + 16;
+            bytes < CHUNK_BYTES
+        };
+        let rest = links.split_off(links.iter().take_while(fits).count().max(1));
+        change_ledger(replica, job, LedgerChange::LinkFiles(std::mem::replace(&mut links, rest))).await?;
+    }
+    Ok(())
+}
+
 /// Returns what the user should know of the files.
 async fn claim(
     replica: &Replica,
@@ -165,9 +182,13 @@ async fn claim(
     let counted = metrics::counter!("stevedore_listed_files_total");
     let mut proposed = FuturesOrdered::new();
     let mut chunk: Vec<ListedFile> = Vec::new();
+    // The local files of the chunk that are not loaded under their own paths.
+    let (is_local, mut new_paths) = (source.identity.kind == StorageType::Fs.as_str(), Vec::new());
     let (mut bytes, mut number, mut listed) = (0, 0u32, 0usize);
     // Files that are claimed for certain.
     let mut taken = 0u32;
+    // Files that seemed new, and are loaded under another path.
+    let mut duplicates = 0u64;
     loop {
         let file = listing.next().await?;
         let last = file.is_none();
@@ -196,6 +217,7 @@ async fn claim(
                     unsent.add(reason, name);
                     continue;
                 }
+                None if is_local => new_paths.push(file.path.clone()),
                 Some(SkipReason::Changed | SkipReason::Claimed | SkipReason::Empty) | None => {}
             }
             let name = name.to_owned();
@@ -206,6 +228,9 @@ async fn claim(
             continue;
         }
         adopted.propose(replica, job).await?;
+        if !new_paths.is_empty() {
+            record_links(replica, job, &linked, std::mem::take(&mut new_paths)).await?;
+        }
         // First polled below, in this order: so they are proposed, and applied, in this order.
         if last && !unsent.skipped.is_empty() {
             let skipped = std::mem::take(&mut unsent.skipped).into_values().collect();
@@ -225,6 +250,7 @@ async fn claim(
             };
             let Some(answer) = answer else { break };
             for outcome in answer? {
+                duplicates += u64::from(outcome == ClaimOutcome::AlreadyLoaded);
                 // A path that is listed twice (FILES, overlapping globs) is one file.
                 if let ClaimOutcome::Claimed(FileIndex(index)) = outcome {
                     taken = taken.max(index.saturating_add(1));
@@ -241,5 +267,9 @@ async fn claim(
         replica.propose(Command::SkipFiles { job, chunk, skipped: Vec::new() }).await?;
     }
     let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
-    Ok(no_match.into_iter().chain(screening.notes()).chain(source.notes(&listing)).collect())
+    let of_links = (duplicates > 0 && linked.has_links(&*replica.local())?).then(|| {
+        let files = if duplicates == 1 { "1 path".to_owned() } else { format!("{duplicates} paths") };
+        format!("{files} skipped because a symbolic link and its target are one file (FORCE = TRUE loads each path)")
+    });
+    Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(source.notes(&listing)).collect())
 }

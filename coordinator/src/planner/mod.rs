@@ -18,3 +18,4 @@ pub mod slices;
 pub mod slots;
 pub mod spec;
 pub mod splitting;
+mod symlinks;

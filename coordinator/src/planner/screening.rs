@@ -108,7 +108,11 @@ impl<'a> Screening<'a> {
         if !rule.force {
             for store in others {
                 let theirs = StoreLedger::open(view, table, std::slice::from_ref(&store))?;
-                if !ledger.covers(view, &store)? && !theirs.is_empty(view)? {
+                let mut is_covered = ledger.covers(view, &store)?;
+                for Namesake { ledger, .. } in &namesakes {
+                    is_covered |= ledger.covers(view, &store)?;
+                }
+                if !is_covered && !theirs.is_empty(view)? {
                     namesakes.push(Namesake {
                         endpoint: store.endpoint,
                         ledger: theirs,

@@ -344,6 +344,10 @@ fn ledger_annex(table: TableId, generation: u64) -> Key {
 pub(crate) fn linked_stores(table: TableId, generation: u64, store: u32) -> Key {
     ledger_annex(table, generation).u8(b'a').u32(store)
 }
+/// Symbolic links and their targets, by path.
+pub(crate) fn file_links(table: TableId, generation: u64, store: u32) -> Key {
+    ledger_annex(table, generation).u8(b'l').u32(store)
+}
 /// Files whose rows were all rejected.
 pub(crate) fn rejections(table: TableId, generation: u64) -> Key {
     ledger_annex(table, generation).u8(b'r')

@@ -59,6 +59,35 @@ async fn a_file_has_one_identity_by_both_routes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn symbolic_links_and_their_targets_are_loaded_once() {
+    let root = tempfile::tempdir().unwrap();
+    let root = &root.path().canonicalize().unwrap();
+    let folder = root.join("in");
+    let point = |link: &str, target: &str| {
+        let _ = std::fs::remove_file(folder.join(link));
+        std::os::unix::fs::symlink(target, folder.join(link)).unwrap();
+    };
+    files::write(&folder.join("monday/a.csv"), "id,v\n1,x\n");
+    point("current", "monday");
+    point("newest.csv", "monday/a.csv");
+    let instance = start(root, std::slice::from_ref(&folder)).await;
+    load_into_t(&instance, &folder).await;
+
+    files::write(&folder.join("tuesday/b.csv"), "id,v\n2,x\n");
+    point("current", "tuesday");
+    point("newest.csv", "tuesday/b.csv");
+    for path in ["newest.csv", "tuesday", "current", ""] {
+        load_into_t(&instance, &folder.join(path)).await;
+    }
+    instance.stop().await;
+    let instance = start(root, &[]).await;
+    load_into_t(&instance, &folder.join("tuesday")).await;
+    load_into_t(&instance, &folder.join("monday")).await;
+    assert_eq!(rows(&instance.client().await, "SELECT id FROM t ORDER BY id").await, ["1", "2"]);
+    instance.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_a_table_is_refused_by_both_routes() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;

@@ -14,7 +14,7 @@ use crate::command::ListedFile;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::{self, Job, JobFile, JobPhase, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use crate::keys;
-use crate::ledger::{Claim, KnownJobs, LedgerEntry, LoadVerdict, StoreLedger, ledger_entry, resolve};
+use crate::ledger::{Claim, KnownJobs, LedgerEntry, LoadVerdict, OtherNames, ledger_entry, resolve};
 use crate::result::{ClaimOutcome, CommandResult};
 use crate::view::ReadView;
 
@@ -33,7 +33,7 @@ pub(crate) fn claim(
     forget_skipped(writes, &mut job, chunk)?;
     let spec = require_spec(writes, id)?;
     let mut known = KnownJobs::default();
-    let linked = StoreLedger::linked_with(writes.view(), table, job.ledger_generation, job.store)?;
+    let other_names = OtherNames::of(writes.view(), table, &job, files)?;
     let mut skipped: BTreeMap<(SkipReason, Option<JobId>), SkippedFiles> = BTreeMap::new();
     let mut outcomes = Vec::with_capacity(files.len());
     for file in files {
@@ -49,9 +49,13 @@ pub(crate) fn claim(
         let entry = resolve(writes.view(), stored, &mut |other| known.job(writes.view(), other))?;
         let own = entry.claims.iter().find(|claim| claim.job == id).map(|claim| claim.file);
         let rule = ClaimRule { force: spec.force, max_files: spec.max_files };
-        let mut under_all_names = linked.entry(writes.view(), &file.path)?;
+        let mut under_all_names = other_names.entry(writes.view(), &file.path)?;
         under_all_names.merge(entry.clone());
-        let outcome = decide(own, rule, job.files, &under_all_names, &file.version);
+        let outcome = match decide(own, rule, job.files, &under_all_names, &file.version) {
+            // The job has the file under another path.
+            ClaimOutcome::ClaimedBy(by) if by == id => ClaimOutcome::AlreadyLoaded,
+            outcome => outcome,
+        };
         match outcome {
             ClaimOutcome::Claimed(index) if index.0 < job.files => repin(writes, &mut job, index, file)?,
             ClaimOutcome::Claimed(index) => {

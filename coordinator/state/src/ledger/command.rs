@@ -7,6 +7,7 @@ use stevedore_common::Error;
 use stevedore_common::file_identity::StoreIdentity;
 use stevedore_common::ids::{FileIndex, JobId, TableId};
 
+use super::file_links::FileLinks;
 use super::{LedgerEntry, LoadedBy, Rejection, linked_stores};
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{intern_store, require, wrong_phase};
@@ -26,6 +27,8 @@ pub enum LedgerChange {
     LinkStores(Vec<StoreIdentity>),
     /// The files at these paths were loaded by another route. A path that has a load of its own keeps it.
     AdoptLoads(Vec<(String, LoadedBy)>),
+    /// Each path is a symbolic link to the path beside it, or is no longer a link. Claims and loads count for both.
+    LinkFiles(Vec<(String, Option<String>)>),
     /// All rows of these files of the job were rejected.
     RecordRejections {
         /// See [`Rejection::fingerprint`].
@@ -48,6 +51,12 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
                 let mut entry: LedgerEntry = writes.read(&key)?.unwrap_or_default();
                 entry.loaded_by.get_or_insert_with(|| loaded.clone());
                 writes.put(key, &entry)?;
+            }
+        }
+        LedgerChange::LinkFiles(files) => {
+            let links = FileLinks { table, generation: job.ledger_generation, store: job.store };
+            for (path, target) in files {
+                links.set(writes, path, target.as_deref())?;
             }
         }
         LedgerChange::RecordRejections { fingerprint, files } => {

@@ -9,6 +9,7 @@
 //! Must never lose a `loaded_by`, except by TRUNCATE, which starts a new generation.
 
 pub(crate) mod command;
+mod file_links;
 mod read;
 pub(crate) mod settle;
 mod store_ledger;
@@ -26,6 +27,7 @@ use crate::view::ReadView;
 
 pub use command::LedgerChange;
 pub use read::*;
+pub(crate) use store_ledger::OtherNames;
 use store_ledger::linked_stores;
 pub use store_ledger::{Rejection, StoreLedger, known_stores};
 

@@ -8,8 +8,12 @@ use stevedore_common::file_identity::{FileVersion, StoreIdentity};
 use stevedore_common::ids::TableId;
 use stevedore_common::uploaded_file::UPLOAD_FOLDER;
 
+use super::file_links::FileLinks;
 use super::{LedgerEntry, resolve, store_number};
 use crate::catalog::Table;
+use crate::command::ListedFile;
+use crate::jobs::Job;
+use crate::level::feature_level;
 use crate::view::ReadView;
 use crate::{jobs, keys};
 
@@ -51,8 +55,12 @@ impl StoreLedger {
     /// # Errors
     /// Storage.
     pub fn of_uploads(view: &dyn ReadView, table: &Table) -> Result<Self> {
-        let mut ledger = Self::empty(table);
-        let all = keys::ledger_of_generation(table.id, table.ledger_generation);
+        Self::empty(table).with_uploads(view)
+    }
+
+    fn with_uploads(self, view: &dyn ReadView) -> Result<Self> {
+        let mut ledger = self;
+        let all = keys::ledger_of_generation(ledger.table, ledger.generation);
         let mut store = 0;
         // One read for each store that has entries: no path contains the byte 0xFF.
         while let Some((key, _)) = view.scan(&all, Some(&ledger.key(store, "").u8(0xFF)), 1)?.pop() {
@@ -62,20 +70,6 @@ impl StoreLedger {
             }
         }
         Ok(ledger)
-    }
-
-    /// For the other names of a store.
-    pub(crate) fn linked_with(
-        view: &dyn ReadView,
-        table: TableId,
-        generation: u64,
-        store: u32,
-    ) -> Result<Self> {
-        Ok(Self {
-            table,
-            generation,
-            stores: linked_stores(view, table, generation, store)?.into_iter().collect(),
-        })
     }
 
     fn empty(table: &Table) -> Self {
@@ -114,6 +108,59 @@ impl StoreLedger {
             }
         }
         Ok(merged)
+    }
+
+    /// As [`StoreLedger::entry`], together with the paths that are linked with this one.
+    ///
+    /// # Errors
+    /// Storage.
+    pub fn entry_with_links(&self, view: &dyn ReadView, path: &str) -> Result<LedgerEntry> {
+        let mut merged = self.entry(view, path)?;
+        for links in self.file_links() {
+            for other in links.other_paths(view, path)? {
+                merged.merge(self.entry(view, &other)?);
+            }
+        }
+        Ok(merged)
+    }
+
+    /// Of paths with their present targets, those for which the ledger has another target.
+    ///
+    /// # Errors
+    /// Storage.
+    pub fn changed_links(
+        &self,
+        view: &dyn ReadView,
+        mut paths: Vec<(String, Option<String>)>,
+    ) -> Result<Vec<(String, Option<String>)>> {
+        let has_links = self.has_links(view)?;
+        let Some(links) = self.file_links().next().filter(|_| has_links) else {
+            paths.retain(|(_, target)| target.is_some());
+            return Ok(paths);
+        };
+        let mut changed = Vec::new();
+        for (path, target) in paths {
+            if links.target(view, &path)? != target {
+                changed.push((path, target));
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Whether any symbolic link is recorded. Local files have only one store.
+    ///
+    /// # Errors
+    /// Storage.
+    pub fn has_links(&self, view: &dyn ReadView) -> Result<bool> {
+        self.file_links().next().map_or(Ok(false), |links| Ok(!links.is_empty(view)?))
+    }
+
+    fn file_links(&self) -> impl Iterator<Item = FileLinks> {
+        self.stores.iter().map(|store| FileLinks {
+            table: self.table,
+            generation: self.generation,
+            store: *store,
+        })
     }
 
     /// The entry of one path with this prefix that is loaded or claimed.
@@ -162,6 +209,43 @@ impl StoreLedger {
             }
         }
         Ok(false)
+    }
+}
+
+/// Where else the ledger may have the files that a job claims: under another name of the store, under a symbolic link, or
+/// in the stage of another user who has uploaded them.
+pub(crate) struct OtherNames {
+    stores: StoreLedger,
+    /// The job's own store, if it has links.
+    links: Option<StoreLedger>,
+    uploads: Option<StoreLedger>,
+}
+
+impl OtherNames {
+    pub(crate) fn of(view: &dyn ReadView, table: TableId, job: &Job, files: &[ListedFile]) -> Result<Self> {
+        let (generation, store) = (job.ledger_generation, job.store);
+        let ledger =
+            |stores: &[u32]| StoreLedger { table, generation, stores: stores.iter().copied().collect() };
+        let has_links = !FileLinks { table, generation, store }.is_empty(view)?;
+        let has_uploads =
+            files.iter().any(|file| file.path.starts_with(UPLOAD_FOLDER)) && feature_level(view)? >= 2;
+        Ok(Self {
+            stores: ledger(&linked_stores(view, table, generation, store)?),
+            links: has_links.then(|| ledger(&[store])),
+            uploads: has_uploads.then(|| ledger(&[]).with_uploads(view)).transpose()?,
+        })
+    }
+
+    /// The loads and claims of a file under these names. They may include those under its own.
+    pub(crate) fn entry(&self, view: &dyn ReadView, path: &str) -> Result<LedgerEntry> {
+        let mut merged = self.stores.entry(view, path)?;
+        if let Some(links) = &self.links {
+            merged.merge(links.entry_with_links(view, path)?);
+        }
+        if let Some(uploads) = self.uploads.as_ref().filter(|_| path.starts_with(UPLOAD_FOLDER)) {
+            merged.merge(uploads.entry(view, path)?);
+        }
+        Ok(merged)
     }
 }
 

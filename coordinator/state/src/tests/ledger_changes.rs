@@ -30,6 +30,39 @@ fn linked_stores_share_claims_and_loads_until_truncate() {
 }
 
 #[test]
+fn a_link_and_its_current_target_are_one_file() {
+    let link = |path: &str, target: &str| {
+        LedgerChange::LinkFiles(vec![(format!("dir/{path}"), Some(format!("dir/{target}")))])
+    };
+    let mut world = World::new();
+    let table = world.table("t");
+    let (first, second) = (world.copy(1, table), world.copy(2, table));
+    world.ok(change(first, link("latest", "monday")));
+    assert_eq!(world.claim(first, &["monday", "latest"]), [claimed(0), ClaimOutcome::AlreadyLoaded]);
+    assert_eq!(world.claim(second, &["latest"]), [ClaimOutcome::ClaimedBy(first)]);
+    world.load(first);
+
+    world.ok(change(second, link("latest", "tuesday")));
+    assert_eq!(world.claim(second, &["latest"]), [claimed(0)]);
+    world.load(second);
+    let third = world.copy(3, table);
+    world.ok(change(third, link("newest", "tuesday")));
+    assert_eq!(world.claim(third, &["tuesday", "newest"]), [ClaimOutcome::AlreadyLoaded; 2]);
+}
+
+#[test]
+fn two_users_who_upload_a_file_share_one_claim() {
+    let mut world = World::new();
+    let table = world.table("t");
+    let first = world.copy(1, table);
+    let second = world.copy_with(2, table, |spec| spec.store = Some(other_store()));
+    let upload = ListedFile { path: "stevedore-load/1.2.a.csv".into(), ..listed("a", 1) };
+    let files = vec![upload, listed("b", 1)];
+    assert_eq!(world.claim_files(first, files.clone()), [claimed(0), claimed(1)]);
+    assert_eq!(world.claim_files(second, files), [ClaimOutcome::ClaimedBy(first), claimed(0)]);
+}
+
+#[test]
 fn an_adopted_load_counts_and_replaces_none() {
     let mut world = World::new();
     let table = world.table("t");

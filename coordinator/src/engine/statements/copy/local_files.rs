@@ -49,8 +49,11 @@ fn status(
         return Ok(of_load(&loaded));
     }
     let mut entry = LedgerEntry::default();
-    for path in [&file.path, &file.given_path].into_iter().filter_map(|path| path.strip_prefix('/')) {
+    if let Some(path) = file.given_path.strip_prefix('/') {
         entry.merge(in_place.entry(view, path)?);
+    }
+    if let Some(path) = file.path.strip_prefix('/') {
+        entry.merge(in_place.entry_with_links(view, path)?);
     }
     let is_same = |version: &FileVersion| {
         (version.size, version.last_modified_ms) == (file.size, file.last_modified_ms)

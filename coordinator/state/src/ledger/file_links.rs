@@ -1,0 +1,78 @@
+//! Symbolic links among local files. A link and its target are one file: a claim or load of either counts for both.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use stevedore_common::Result;
+use stevedore_common::ids::TableId;
+
+use crate::apply::WriteSet;
+use crate::keys;
+use crate::view::ReadView;
+
+/// The links that a target lists, since a claim reads an entry for each. Further ones still know their target and these links.
+const MAX_LINKS: usize = 64;
+
+/// The record of one path.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Links {
+    /// The file that the path leads to, if it is a link.
+    target: Option<String>,
+    /// The links that lead to the path.
+    links: BTreeSet<String>,
+}
+
+/// The links that a table knows in one store.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FileLinks {
+    pub(crate) table: TableId,
+    pub(crate) generation: u64,
+    pub(crate) store: u32,
+}
+
+impl FileLinks {
+    fn key(self, path: &str) -> keys::Key {
+        keys::file_links(self.table, self.generation, self.store).text(path)
+    }
+
+    fn read(self, view: &dyn ReadView, path: &str) -> Result<Links> {
+        Ok(keys::read(view, &self.key(path))?.unwrap_or_default())
+    }
+
+    pub(crate) fn is_empty(self, view: &dyn ReadView) -> Result<bool> {
+        Ok(view.scan(&self.key(""), None, 1)?.is_empty())
+    }
+
+    pub(crate) fn target(self, view: &dyn ReadView, path: &str) -> Result<Option<String>> {
+        Ok(self.read(view, path)?.target)
+    }
+
+    /// The other paths of the same file.
+    pub(crate) fn other_paths(self, view: &dyn ReadView, path: &str) -> Result<BTreeSet<String>> {
+        let Links { target, mut links } = self.read(view, path)?;
+        if let Some(target) = target {
+            links.extend(self.read(view, &target)?.links);
+            links.insert(target);
+        }
+        links.remove(path);
+        Ok(links)
+    }
+
+    /// Records where a path leads now; `None`: it is no longer a link.
+    pub(crate) fn set(self, writes: &mut WriteSet<'_>, path: &str, target: Option<&str>) -> Result<()> {
+        let mut own = self.read(writes.view(), path)?;
+        let former = std::mem::replace(&mut own.target, target.map(str::to_owned));
+        writes.put(self.key(path), &own)?;
+        if let Some(former) = former {
+            let mut record = self.read(writes.view(), &former)?;
+            record.links.remove(path);
+            writes.put(self.key(&former), &record)?;
+        }
+        let Some(target) = target else { return Ok(()) };
+        let mut record = self.read(writes.view(), target)?;
+        if record.links.len() < MAX_LINKS {
+            record.links.insert(path.to_owned());
+        }
+        writes.put(self.key(target), &record)
+    }
+}
