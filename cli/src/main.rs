@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use stevedore::commands::Cli;
+use stevedore_common::printable::printable;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
@@ -12,7 +13,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Nobody may be there to read it.
-            let _ = writeln!(std::io::stderr(), "error: {error}");
+            let _ = writeln!(std::io::stderr(), "error: {}", printable(&error.to_string(), &['\n', '\t']));
             ExitCode::FAILURE
         }
     }

@@ -22,6 +22,7 @@ pub mod manifest;
 pub mod merged_type;
 pub mod metadata_cache;
 pub mod name_mapping;
+pub mod printable;
 pub mod privilege;
 pub mod process_metrics;
 pub mod row_lineage;

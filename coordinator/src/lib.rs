@@ -14,6 +14,7 @@ mod compat;
 pub mod config;
 pub mod context;
 pub mod cron;
+mod data_folder;
 pub mod engine;
 mod flight_tokens;
 mod key_ring;

@@ -136,8 +136,7 @@ impl Coordinator {
     ) -> Result<Self> {
         let shutdown = CancellationToken::new();
         config.validate()?;
-        std::fs::create_dir_all(&config.data_dir)
-            .map_err(|e| Error::from(e).context(format!("data folder '{}'", config.data_dir.display())))?;
+        crate::data_folder::prepare(&config.data_dir)?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let client_listener = bind(config.listen, "client").await?;
         let cluster_listener = bind(config.cluster_listen, "cluster").await?;
@@ -160,6 +159,7 @@ impl Coordinator {
                 allow_ambient_credentials: config.allow_ambient_credentials,
             },
         );
+        crate::data_folder::protect_warehouse(stores.warehouse());
         let committer = Committer::new(stores.warehouse().file_io());
         let warehouse = stores.warehouse().store().clone();
         let dialer = Dialer::new(config.cluster_tls.as_ref())?;
@@ -175,6 +175,7 @@ impl Coordinator {
         }
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
         let replica = Self::start_raft(&config, raft_tick, &place, &peers, clock.clone()).await?;
+        crate::data_folder::restrict_state(&config.data_dir);
         members::founding::is_founded(&config.data_dir)?;
         if config.join.is_some() {
             // Only its own state says who the others are.

@@ -60,6 +60,7 @@ pub use backend::Presigned;
 pub use cached::CachedRange;
 pub use data_files::DataFiles;
 pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+pub use fs::protected::protect_local_path;
 pub use iceberg::file_io;
 pub use list::{ListOptions, StagePattern, UNFINISHED};
 pub use pinned::{PinnedFile, ReadAhead};

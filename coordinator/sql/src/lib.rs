@@ -23,7 +23,7 @@ pub mod variables;
 pub mod view;
 
 pub use ast::Statement;
-pub use mask::{mask_for_record, mask_secrets};
+pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets};
 pub use query::ScanFilter;
 
 use session::Session;

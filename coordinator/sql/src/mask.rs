@@ -1,25 +1,48 @@
-//! Texts of statements without their secrets, for logs, job records and histories.
+//! Statement texts without their secrets, for logs, job records and histories.
 //!
-//! Works on any text, also on one that is no statement: what cannot be read to its end is cut.
+//! Works in one pass on any text, also on one that is not a statement: what cannot be read to its end is cut.
 
 use stevedore_common::secret::MASK;
 
+use crate::MAX_STATEMENT_BYTES;
 use crate::connection::is_secret_option;
 use crate::lexer::{Tok, Token, tokenize};
 
+/// What a masked text is for. Each purpose hides what the one before it does, apart from the values of columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Purpose {
+    /// Any name that looks like that of a secret counts, also a column's.
+    Request,
+    /// Only options count.
+    Options,
+    Job,
+    Record,
+}
+
 /// The text with the value of every option that is, or looks like, a secret replaced by `******`, and
-/// with the user part of URLs (`scheme://user:password@host`) replaced too.
+/// with the user part of URLs (`scheme://user:password@host`) replaced too. Digests of stored requests depend on this form.
 pub fn mask_secrets(sql: &str) -> String {
-    mask(sql, false)
+    mask(sql, Purpose::Request)
 }
 
-/// The same for texts that others keep and read: also without comments, in which an old key may stand, and without what
-/// follows the `?` of web addresses, where presigned ones carry their signature.
+/// Whether an option or URL of the text has a secret. A column named `token_count` is not one.
+pub fn has_secret(sql: &str) -> bool {
+    mask(sql, Purpose::Options) != sql
+}
+
+/// For the statement of a job: also without the queries of web addresses, where presigned ones have their signature, and
+/// without comments that may hold a secret.
+pub fn mask_for_job(sql: &str) -> String {
+    mask(sql, Purpose::Job)
+}
+
+/// For logs and the audit log: also without any comments, and without the strings of SET VARIABLE.
 pub fn mask_for_record(sql: &str) -> String {
-    mask(sql, true)
+    mask(sql, Purpose::Record)
 }
 
-fn mask(sql: &str, for_record: bool) -> String {
+fn mask(whole: &str, purpose: Purpose) -> String {
+    let sql = &whole[..whole.floor_char_boundary(MAX_STATEMENT_BYTES)];
     let (tokens, readable) = match tokenize(sql) {
         Ok(tokens) => (tokens, sql.len()),
         // Behind the place that cannot be read a secret may stand in any form.
@@ -27,34 +50,40 @@ fn mask(sql: &str, for_record: bool) -> String {
     };
     let mut masked = String::with_capacity(sql.len());
     // Between tokens there are white space and comments.
-    let between = |from: usize, to: usize| {
-        let text = sql.get(from..to).unwrap_or("");
-        if for_record && !text.trim().is_empty() { " " } else { text }
+    let between = |from: usize, to: usize| match sql.get(from..to).unwrap_or("") {
+        text if text.trim().is_empty() => text,
+        _ if purpose == Purpose::Record => " ",
+        text if purpose == Purpose::Job && may_hold_secret(text) => " ",
+        text => text,
     };
+    let mut secrets = Secrets::new(&tokens, purpose);
     let mut copied = 0;
-    for (i, token) in tokens.iter().enumerate() {
+    for (index, token) in tokens.iter().enumerate() {
         masked.push_str(between(copied, token.start));
         copied = token.end;
         let text = sql.get(token.start..token.end).unwrap_or("");
-        match &token.tok {
-            Tok::Str(_) if is_secret_value(&tokens, i) => {
-                masked.push('\'');
-                masked.push_str(MASK);
-                masked.push('\'');
-            }
-            _ if is_secret_value(&tokens, i) => masked.push_str(MASK),
-            Tok::Str(value) | Tok::Uri(value) if value.contains("://") => {
+        match (&token.tok, secrets.is_secret(index)) {
+            (Tok::Str(_), true) => masked.extend(["'", MASK, "'"]),
+            (_, true) => masked.push_str(MASK),
+            (Tok::Str(value) | Tok::Uri(value), false) if value.contains("://") => {
                 let text = if user_part(value).is_some() { mask_user_parts(text) } else { text.to_owned() };
-                masked.push_str(if for_record { without_query(&text) } else { text }.as_str());
+                masked.push_str(if purpose >= Purpose::Job { without_query(&text) } else { text }.as_str());
             }
             _ => masked.push_str(text),
         }
     }
     masked.push_str(between(copied, readable));
-    if readable < sql.len() {
+    if readable < whole.len() {
         masked.push_str(MASK);
     }
     masked
+}
+
+/// Whether a comment has a URL or a word that is, or introduces, a secret.
+fn may_hold_secret(comment: &str) -> bool {
+    let mut words = comment.split(|c: char| !c.is_alphanumeric() && c != '_');
+    comment.contains("://")
+        || words.any(|word| is_secret_option(word) || word.eq_ignore_ascii_case("IDENTIFIED"))
 }
 
 /// A literal with what follows the `?` of a web address masked.
@@ -69,37 +98,95 @@ fn without_query(literal: &str) -> String {
     format!("{before}{MASK}{closing}")
 }
 
-/// Whether the token is the value of a secret option: `NAME = value`, `NAME => value`, `NAME 'value'`.
-fn is_secret_value(tokens: &[Token], index: usize) -> bool {
-    // Many services put what authorises a message into the URL of their webhook.
-    let of_webhook = tokens
-        .iter()
-        .take(5)
-        .zip(tokens.iter().skip(1))
-        .any(|(a, b)| a.is_word("NOTIFICATION") && b.is_word("INTEGRATION"));
-    let is_secret = |token: Option<&Token>| match token.map(|token| &token.tok) {
-        Some(Tok::Word(name) | Tok::Quoted(name) | Tok::Str(name)) => {
-            is_secret_option(name) || (of_webhook && name.eq_ignore_ascii_case("URL"))
+/// Keywords after which names are columns, and those after which they are not.
+const STARTS_EXPRESSIONS: [&str; 7] = ["SELECT", "WHERE", "ON", "HAVING", "WHEN", "QUALIFY", "VALUES"];
+const ENDS_EXPRESSIONS: [&str; 4] = ["FROM", "JOIN", "CREATE", "ALTER"];
+/// Clauses with options in parentheses.
+const OPTION_LISTS: [&str; 3] = ["CONNECTION", "CREDENTIALS", "WEBHOOK"];
+
+/// Finds the secret values among tokens, which must be asked for in order.
+struct Secrets<'t> {
+    tokens: &'t [Token],
+    purpose: Purpose,
+    /// Many services put what authorizes a message into the URL of their webhook.
+    is_webhook: bool,
+    is_set_variable: bool,
+    previous_is_secret: bool,
+    is_update: bool,
+    in_expression: bool,
+    /// `in_expression` outside of each open parenthesis.
+    outer: Vec<bool>,
+}
+
+impl<'t> Secrets<'t> {
+    fn new(tokens: &'t [Token], purpose: Purpose) -> Self {
+        let starts_with = |first: &str, second: &str| {
+            tokens.windows(2).take(5).any(|pair| pair[0].is_word(first) && pair[1].is_word(second))
+        };
+        Self {
+            tokens,
+            purpose,
+            is_webhook: starts_with("NOTIFICATION", "INTEGRATION"),
+            is_set_variable: purpose == Purpose::Record && starts_with("SET", "VARIABLE"),
+            previous_is_secret: false,
+            is_update: false,
+            in_expression: false,
+            outer: Vec::new(),
         }
-        _ => false,
-    };
-    let back = |n: usize| index.checked_sub(n).and_then(|i| tokens.get(i));
-    let Some(before) = back(1) else { return false };
-    if before.is_sym("=") || before.is_sym("=>") || before.is_sym(":=") || before.is_sym(":") {
-        return is_secret(back(2));
     }
-    // `IDENTIFIED BY 'password'`, `IDENTIFIED WITH kind BY 'password'`.
-    let is_word = |n: usize, word: &str| back(n).is_some_and(|token| token.is_word(word));
-    if is_word(1, "BY") && (is_word(2, "IDENTIFIED") || is_word(4, "IDENTIFIED")) {
-        return true;
+
+    fn is_secret(&mut self, index: usize) -> bool {
+        let is_variable = self.is_set_variable && matches!(self.tokens[index].tok, Tok::Str(_));
+        self.previous_is_secret = self.is_secret_value(index);
+        if self.purpose != Purpose::Request {
+            self.follow_clauses(index);
+        }
+        self.previous_is_secret || is_variable
     }
-    // Pieces of a value without quotes: `KEY = a/b+c`.
-    let same_piece = before.end == tokens.get(index).map_or(0, |token| token.start);
-    if same_piece && !before.is_sym("(") && !before.is_sym(",") && index > 0 {
-        return is_secret_value(tokens, index - 1)
-            && !matches!(tokens.get(index).map(|t| &t.tok), Some(Tok::Sym(")" | "," | ";")));
+
+    fn follow_clauses(&mut self, index: usize) {
+        let token = &self.tokens[index];
+        let is_any = |token: &Token, words: &[&str]| words.iter().any(|word| token.is_word(word));
+        if token.is_sym("(") {
+            self.outer.push(self.in_expression);
+            let before = &self.tokens[index.saturating_sub(2)..index];
+            self.in_expression &= !before.iter().any(|token| is_any(token, &OPTION_LISTS));
+        } else if token.is_sym(")") {
+            self.in_expression = self.outer.pop().unwrap_or_default();
+        } else if token.is_sym(";") || is_any(token, &ENDS_EXPRESSIONS) {
+            (self.in_expression, self.is_update) = (false, false);
+        } else if token.is_word("UPDATE") {
+            self.is_update = true;
+        } else if is_any(token, &STARTS_EXPRESSIONS) || self.is_update && token.is_word("SET") {
+            self.in_expression = true;
+        }
     }
-    matches!(tokens.get(index).map(|token| &token.tok), Some(Tok::Str(_))) && is_secret(Some(before))
+
+    /// Whether the token is the value of a secret option: `NAME = value`, `NAME => value`, `NAME 'value'`.
+    fn is_secret_value(&self, index: usize) -> bool {
+        let names_secret = |token: Option<&Token>| match token.map(|token| &token.tok) {
+            Some(Tok::Word(name) | Tok::Quoted(name) | Tok::Str(name)) => {
+                is_secret_option(name) || (self.is_webhook && name.eq_ignore_ascii_case("URL"))
+            }
+            _ => false,
+        };
+        let token = &self.tokens[index];
+        let back = |n: usize| index.checked_sub(n).and_then(|i| self.tokens.get(i));
+        let Some(before) = back(1) else { return false };
+        if before.is_sym("=") || before.is_sym("=>") || before.is_sym(":=") || before.is_sym(":") {
+            return (!self.in_expression || before.is_sym("=>")) && names_secret(back(2));
+        }
+        // `IDENTIFIED BY 'password'`, `IDENTIFIED WITH kind BY 'password'`.
+        let is_word = |n: usize, word: &str| back(n).is_some_and(|token| token.is_word(word));
+        if is_word(1, "BY") && (is_word(2, "IDENTIFIED") || is_word(4, "IDENTIFIED")) {
+            return true;
+        }
+        // Pieces of a value without quotes: `KEY = a/b+c`.
+        if before.end == token.start && !before.is_sym("(") && !before.is_sym(",") {
+            return self.previous_is_secret && !matches!(token.tok, Tok::Sym(")" | "," | ";"));
+        }
+        matches!(token.tok, Tok::Str(_)) && !self.in_expression && names_secret(Some(before))
+    }
 }
 
 /// The `user:password@` of a URL, as a byte range.
@@ -185,6 +272,44 @@ mod tests {
         // What names a request is as the client wrote it.
         let sql = "COPY INTO t FROM 'https://h/a.csv?year=2024' -- all";
         assert_eq!(mask_secrets(sql), sql);
+    }
+
+    #[test]
+    fn columns_are_not_secrets_but_options_beside_them_are() {
+        for sql in [
+            "DELETE FROM u WHERE token_count = 0 AND (token = 'a')",
+            "UPDATE u SET password_changed = true, secret = 'no'",
+            "MERGE INTO a USING b ON a.token_id = b.token_id WHEN MATCHED THEN UPDATE SET token = b.token",
+            "SELECT v:token:id, token_count = 0 FROM u",
+        ] {
+            assert!(!has_secret(sql), "{sql}");
+            assert_eq!(mask_for_record(sql), sql);
+        }
+        for sql in [
+            "COPY INTO 's3://b/' FROM (SELECT 1 WHERE true) CONNECTION = (SECRET_ACCESS_KEY = 'hush')",
+            "SELECT (SELECT 1 FROM 's3://b/' (CONECTION => (SECRET_ACCESS_KEY = 'hush')))",
+            "SELECT 1 FROM a JOIN b ON true, 's3://b/' (CONNECTION => (SECRET_ACCESS_KEY = 'hush'))",
+            "CREATE TASK t WHEN true AS CREATE CONNECTION c SECRET_ACCESS_KEY = 'hush'",
+            "BEGIN UPDATE u SET a = 1; ALTER STAGE s SET TOKEN = 'hush'; END",
+        ] {
+            assert!(has_secret(sql) && !mask_for_job(sql).contains("hush"), "{sql}");
+        }
+        assert_eq!(mask_for_record("SET VARIABLE k = 'hush'"), "SET VARIABLE k = '******'");
+    }
+
+    #[test]
+    fn a_job_keeps_its_harmless_comments() {
+        let sql =
+            "/* nightly */ COPY INTO t FROM 'https://h/a?sig=1' /* SECRET_ACCESS_KEY = 'old' */ FORCE = TRUE";
+        assert_eq!(mask_for_job(sql), "/* nightly */ COPY INTO t FROM 'https://h/a?******' FORCE = TRUE");
+    }
+
+    #[test]
+    fn long_runs_of_adjacent_tokens_need_no_stack_and_huge_texts_are_cut() {
+        let sql = format!("SELECT 1{}", "+1".repeat(400_000));
+        assert_eq!(mask_secrets(&sql), sql);
+        let huge = mask_for_record(&"1,".repeat(MAX_STATEMENT_BYTES));
+        assert_eq!(huge.len(), MAX_STATEMENT_BYTES + MASK.len());
     }
 
     #[test]

@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
 use super::doors::caller_of;
+use crate::engine::job_keys::{shown_key, stored_key};
 use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, seen_job};
 use crate::progress::shown_phase;
 use crate::sign_in::Caller;
@@ -50,7 +51,12 @@ impl Jobs {
         Ok(v1::Job {
             waits_for,
             job_id: job.id.to_string(),
-            idempotency_key: spec.as_ref().and_then(|spec| spec.idempotency_key.clone()).unwrap_or_default(),
+            idempotency_key: spec
+                .as_ref()
+                .and_then(|spec| spec.idempotency_key.as_deref())
+                .map(shown_key)
+                .unwrap_or_default()
+                .to_owned(),
             kind: job.kind.as_str().to_owned(),
             statement: spec.as_ref().map(|spec| spec.statement.clone()).unwrap_or_default(),
             table: spec.map(|spec| spec.table_name).unwrap_or_default(),
@@ -110,7 +116,9 @@ impl Jobs {
         let view = rights.view();
         let id = match (request.job_id.as_str(), request.idempotency_key.as_str()) {
             ("", "") => return Err(Error::invalid("GetJob needs a job id or an idempotency key")),
-            ("", key) => jobs::job_by_key(&**view, key)?
+            ("", key) => jobs::job_by_key(&**view, &stored_key(&rights, key)?)?
+                // Those who may see all jobs find them by any key.
+                .or(jobs::job_by_key(&**view, key)?)
                 .ok_or_else(|| Error::not_found(format!("no job has the idempotency key '{key}'")))?,
             (id, _) => id.parse()?,
         };

@@ -12,4 +12,5 @@ pub mod raft_service;
 pub mod scaling;
 pub mod sessions;
 pub mod stage_service;
+mod transfers;
 pub mod worker_service;

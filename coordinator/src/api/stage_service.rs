@@ -1,7 +1,7 @@
 //! StageService on the client port: the bytes of files in stages, in both directions.
 //!
 //! Owns: what PUT and GET of a client come to. Bytes are passed on, piece by piece, between the client and the
-//! store; nothing is decoded, and no more than `MOST_TRANSFERS` files are on their way at a time, so that
+//! store; nothing is decoded, and only so many files are on their way at a time, so that
 //! memory stays bounded. A file appears only when all of it has come and its checksum is right.
 
 use std::sync::Arc;
@@ -19,18 +19,16 @@ use stevedore_proto::v1::download_stage_file_response::Part as DownloadPart;
 use stevedore_proto::v1::stage_service_server::StageService;
 use stevedore_proto::v1::upload_stage_file_request::Part as UploadPart;
 use stevedore_status::status_of;
-use tokio::sync::Semaphore;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use super::doors::caller_of;
 use super::sessions::Sessions;
+use super::transfers::{Transfers, next_piece};
 use crate::audit::Entry;
 use crate::engine::Engine;
 use crate::stores::ResolvedSource;
 
-/// Files on their way at a time through this coordinator; an upload to an object store holds some parts.
-pub(super) const MOST_TRANSFERS: usize = 8;
 /// Bytes of a message of a download.
 const MESSAGE_BYTES: usize = 1 << 20;
 
@@ -39,7 +37,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 pub struct StageFiles {
     engine: Arc<Engine>,
     sessions: Arc<Sessions>,
-    transfers: Arc<Semaphore>,
+    transfers: Arc<Transfers>,
 }
 
 fn missing(what: &str) -> Error {
@@ -70,7 +68,7 @@ fn version_of(file: &v1::StageFile) -> FileVersion {
 impl StageFiles {
     /// Over the engine and the sessions of the client port.
     pub fn new(engine: Arc<Engine>, sessions: Arc<Sessions>) -> Self {
-        Self { engine, sessions, transfers: Arc::new(Semaphore::new(MOST_TRANSFERS)) }
+        Self { engine, sessions, transfers: Arc::default() }
     }
 
     /// The entry of a call in the audit log.
@@ -97,11 +95,16 @@ impl StageFiles {
             .await
     }
 
-    async fn describe(&self, source: &ResolvedSource, with_sha256: bool) -> Result<v1::StageFile> {
+    async fn describe(
+        &self,
+        source: &ResolvedSource,
+        with_sha256: bool,
+        extensions: &Extensions,
+    ) -> Result<v1::StageFile> {
         let FileEntry { path, version } = source.store.head(source.file()?).await?;
         let mut sha256 = Vec::new();
         if with_sha256 {
-            let _transfer = self.transfers.acquire().await;
+            let _transfer = self.transfers.begin(caller_of(extensions).user()).await;
             let mut hash = Sha256::new();
             let file = source.store.open(&path, &version).await?;
             let mut bytes = file.chunks(0..version.size, ReadAhead::default());
@@ -125,13 +128,13 @@ impl StageFiles {
         let call = (&metadata, &extensions);
         let source = self.place(call, Some(&at), None, Privilege::Write, entry).await?;
         let path = source.file()?.to_owned();
-        let _transfer = self.transfers.acquire().await;
+        let _transfer = self.transfers.begin(caller_of(&extensions).user()).await;
         let mut writer = source.store.writer(&path).await?;
         let received = async {
             let mut hash = Sha256::new();
             let mut size = 0u64;
             loop {
-                match parts.message().await.map_err(broken)?.and_then(|message| message.part) {
+                match next_piece(parts.message()).await?.map_err(broken)?.and_then(|message| message.part) {
                     Some(UploadPart::Data(data)) => {
                         size += data.len() as u64;
                         hash.update(&data);
@@ -186,7 +189,7 @@ impl StageFiles {
             return Err(Error::invalid(format!("offset {} is after the end of the file", request.offset)));
         }
         let pinned = source.store.open(source.file()?, &version).await?;
-        let transfer = self.transfers.clone().acquire_owned().await;
+        let transfer = self.transfers.begin(caller_of(&extensions).user()).await;
         let mut bytes = pinned.chunks(request.offset..version.size, ReadAhead::default());
         Ok(async_stream::try_stream! {
             let _transfer = transfer;
@@ -227,7 +230,7 @@ impl StageService for StageFiles {
         let source = self.place(call, request.location.as_ref(), pattern, Privilege::Read, &mut entry).await;
         let source = entry.end(source).map_err(status_of)?;
         let files = if request.one_file {
-            match self.describe(&source, false).await {
+            match self.describe(&source, false, &extensions).await {
                 Ok(file) => futures::stream::iter([Ok(file)]).boxed(),
                 Err(error) if error.kind() == ErrorKind::NotFound => futures::stream::empty().boxed(),
                 Err(error) => return Err(status_of(error)),
@@ -251,7 +254,7 @@ impl StageService for StageFiles {
         let mut entry = self.entry(&extensions, "LIST").only_failure();
         let source = self.place(call, request.file.as_ref(), None, Privilege::Read, &mut entry).await;
         let source = entry.end(source).map_err(status_of)?;
-        self.describe(&source, request.with_sha256).await.map(Response::new).map_err(status_of)
+        self.describe(&source, request.with_sha256, &extensions).await.map(Response::new).map_err(status_of)
     }
 
     async fn upload_stage_file(

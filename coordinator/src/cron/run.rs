@@ -59,7 +59,7 @@ fn change_session(session: &mut StatementHandle, change: SessionChange) {
 
 /// What a statement that was run before has changed in the session.
 fn past_change(sql: &str) -> Result<Option<SessionChange>> {
-    Ok(match stevedore_sql::parse(sql)? {
+    Ok(match stevedore_sql::task::parse(sql)? {
         Statement::Use { database } => Some(SessionChange::Database(database)),
         Statement::Set { settings, .. } => {
             let set = settings.into_iter().map(|(name, value)| (name, Some(value)));
@@ -76,7 +76,7 @@ fn past_change(sql: &str) -> Result<Option<SessionChange>> {
 fn begun_transaction(run: Uuid, finished: &[String]) -> Result<Option<TransactionRef>> {
     let mut begun_by = None;
     for (step, sql) in finished.iter().enumerate() {
-        match stevedore_sql::parse(sql)? {
+        match stevedore_sql::task::parse(sql)? {
             Statement::Transaction(TransactionControl::Begin) => begun_by = begun_by.or(Some(step)),
             Statement::Transaction(_) => begun_by = None,
             _ => {}
@@ -297,7 +297,7 @@ impl<'a> Attempt<'a> {
 
     /// Runs a statement to its end; its rows are nobody's.
     async fn execute(&self, handle: &StatementHandle) -> Result<Option<SessionChange>> {
-        check_fits_task(&stevedore_sql::parse(&handle.sql)?)?;
+        check_fits_task(&stevedore_sql::task::parse(&handle.sql)?)?;
         let mut execution = self.engine.execute(handle).await?;
         while let Some(batch) = execution.batches.next().await {
             batch?;

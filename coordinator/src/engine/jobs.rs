@@ -42,7 +42,7 @@ pub struct SubmittedJob {
 }
 
 pub(super) fn recorded_text(sql: &str) -> String {
-    let mut text = stevedore_sql::mask_secrets(sql);
+    let mut text = stevedore_sql::mask_for_job(sql);
     if text.len() > MOST_STATEMENT {
         let cut = (0..=MOST_STATEMENT).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         text.truncate(cut);

@@ -13,6 +13,7 @@ mod core;
 mod dispatch;
 mod formats;
 mod history;
+pub(crate) mod job_keys;
 mod jobs;
 mod listing;
 mod names;
@@ -184,7 +185,7 @@ impl Engine {
         let running = self.dispatch(handle, statement).boxed();
         let result = running.instrument(span).await.map_err(|error| pointed(error, handle));
         tracing::info!(
-            sql = %stevedore_sql::mask_secrets(&handle.sql),
+            sql = %stevedore_sql::mask_for_record(&handle.sql),
             user = handle.user,
             elapsed_ms = started.elapsed().as_millis() as u64,
             error = result.as_ref().err().map(tracing::field::display),

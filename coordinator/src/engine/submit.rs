@@ -8,6 +8,7 @@ use stevedore_state::accounts::Principal;
 use stevedore_state::jobs;
 
 use super::core::Engine;
+use super::job_keys::stored_key;
 use super::jobs::SubmittedJob;
 use super::session::handle::StatementHandle;
 use crate::audit::Entry;
@@ -69,6 +70,7 @@ impl Engine {
         let rights = self.rights(&handle.who).await?;
         let view = rights.view().clone();
         let request = digest(handle);
+        let key = key.map(|key| stored_key(&rights, &key)).transpose()?;
         // The objects that it names may be gone by now; whether another request has the key is the state's to say.
         if let Some(key) = &key
             && let Some(job) = jobs::job_by_key(&*view, key)?

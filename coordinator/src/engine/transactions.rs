@@ -81,7 +81,7 @@ impl Engine {
         let rights = self.rights(who).await?;
         if let Some(record) = transactions::transaction(&**rights.view(), id)?
             && rights.has_accounts()
-            && record.user != rights.name()
+            && (record.user != rights.name() || record.begun_on_ms < rights.created_on_ms())
         {
             return Err(unknown(id));
         }
@@ -133,15 +133,15 @@ impl Engine {
         handle: &StatementHandle,
         control: TransactionControl,
     ) -> Result<Execution> {
+        if let Some(transaction) = handle.transaction.filter(|_| handle.asked_by.is_some()) {
+            let record = transactions::transaction(&*self.replica.read().await?, transaction.id)?;
+            if record.is_some_and(|record| record.user != handle.user) {
+                return Err(unknown(transaction.id));
+            }
+        }
         match (control, handle.transaction) {
             (TransactionControl::Begin, None) => {
-                let begin = TransactionCommand::Begin {
-                    id: TransactionId(handle.id),
-                    session: Some(handle.session.clone()),
-                    user: handle.user.clone(),
-                    idle_limit_ms: idle_limit_ms(&handle.settings),
-                };
-                propose(&self.replica, begin).await?;
+                self.begin(handle, TransactionId(handle.id), Some(handle.session.clone())).await?;
             }
             // There are no nested transactions: it goes on.
             (TransactionControl::Begin, Some(transaction)) => {
@@ -156,6 +156,29 @@ impl Engine {
             (TransactionControl::RollBack, Some(transaction)) => self.roll_back(transaction.id).await?,
         }
         Ok(Execution::nothing())
+    }
+
+    /// Begins a transaction. With accounts, one user may have half of those that can be open.
+    async fn begin(
+        &self,
+        handle: &StatementHandle,
+        id: TransactionId,
+        session: Option<String>,
+    ) -> Result<()> {
+        const MAX_OF_USER: usize = transactions::MOST_OPEN / 2;
+        let user = handle.user.clone();
+        if handle.asked_by.is_some() {
+            let open = transactions::open_transactions(&*self.replica.local())?;
+            if open.iter().filter(|record| record.user == user && record.id != id).count() >= MAX_OF_USER {
+                return Err(Error::exhausted(format!(
+                    "user '{user}' has {MAX_OF_USER} open transactions, which is the limit"
+                ))
+                .hint("COMMIT or ROLLBACK some; system.transactions lists them")
+                .retryable(true));
+            }
+        }
+        let idle_limit_ms = idle_limit_ms(&handle.settings);
+        propose(&self.replica, TransactionCommand::Begin { id, session, user, idle_limit_ms }).await.map(drop)
     }
 
     /// COMMIT as a statement: the end of a transaction of which a statement has failed, as its client knows, is no
@@ -236,13 +259,7 @@ impl Engine {
             }
             (Joins::Never, _) => Err(refused(what)),
             (Joins::WithTables, None) => {
-                let begin = TransactionCommand::Begin {
-                    id,
-                    session: None,
-                    user: handle.user.clone(),
-                    idle_limit_ms: idle_limit_ms(&handle.settings),
-                };
-                propose(&self.replica, begin).await?;
+                self.begin(handle, id, None).await?;
                 Ok(handle.clone())
             }
             (Joins::WithoutTables | Joins::WithTables, Some(record)) => {

@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 
 use futures::StreamExt;
 use stevedore_common::ids::JobId;
+use stevedore_common::privilege::Privilege;
 use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_state::accounts::{Grantee, Object, Principal, Rights, Who};
+use stevedore_state::catalog;
 use stevedore_state::command::{Command, JobCommit, JobEnding, NewSlice, NewTable, TableContents};
 use stevedore_state::jobs::{self, DataFiles, Job, JobColumns, JobKind, JobPhase, JobSpec, PurgeOutcome};
 use stevedore_state::result::CommandResult;
@@ -213,6 +216,21 @@ pub(super) fn new_schema_of(prepared: &Prepared) -> Option<i32> {
     (prepared.schema_id != prepared.base_schema_id).then_some(prepared.schema_id)
 }
 
+/// Whether CREATE OR REPLACE TABLE … AS may drop the table that has its name now. The statement was authorized for the table that
+/// had it when the job began; another user may have created one since.
+fn may_replace(context: &Context, job: JobId, spec: &JobSpec, new: &NewTablePlan) -> Result<bool> {
+    let Some(asked) = &spec.asked_by else { return Ok(true) };
+    let view = context.replica.local();
+    let table = catalog::table(&*view, &new.database, &new.name)?;
+    let (Some(table), Some(job)) = (table, jobs::job(&*view, job)?) else { return Ok(true) };
+    let may_drop = |grantee: &Grantee| {
+        let who = Who { principal: Principal::Owner(grantee.clone()), ..Who::default() };
+        let rights = Rights::of(view.clone(), &who);
+        rights.and_then(|rights| rights.may(Privilege::Drop, &Object::Table(table.id))).unwrap_or(false)
+    };
+    Ok(table.created_on_ms < job.created_on_ms || may_drop(&asked.by) || may_drop(&asked.owner))
+}
+
 async fn commit_new_table(
     context: &Context,
     job: JobId,
@@ -220,6 +238,7 @@ async fn commit_new_table(
     new: NewTablePlan,
     append: Append,
 ) -> Result<()> {
+    let or_replace = new.or_replace && may_replace(context, job, spec, &new)?;
     let prepared = context.committer.append(&new.metadata_location, &append).await?;
     let uuid = Uuid::parse_str(&prepared.table_uuid)
         .map_err(|_| Error::internal(format!("'{}' is no table UUID", prepared.table_uuid)))?;
@@ -235,7 +254,7 @@ async fn commit_new_table(
         transient: new.transient,
         options: new.options,
         if_not_exists: new.if_not_exists,
-        or_replace: new.or_replace,
+        or_replace,
         contents,
     };
     let command = Command::CommitJob(JobCommit { job, tables: Vec::new(), new_table: Some(table) });

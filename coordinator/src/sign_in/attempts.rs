@@ -1,10 +1,12 @@
 //! Slower answers to whoever guesses passwords.
 //!
-//! Failures count by user and address together, by address, and by user. A user who is guessed at from elsewhere is hardly
-//! slowed down himself, so that nobody can keep others out.
+//! Failures count by user and address together, and by user; further tries of that user are refused for a while. An address at
+//! which many names have failed is only paced, since a load balancer puts all users behind one.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use stevedore_common::clock::UnixMillis;
@@ -14,6 +16,11 @@ use stevedore_common::{Error, Result};
 const FORGOTTEN_AFTER_MS: i64 = 15 * 60 * 1_000;
 /// What is remembered at most.
 const MOST: usize = 20_000;
+/// Names that may fail at an address before its tries are paced, and the time between two tries from then on.
+const FREE_NAMES: u32 = 20;
+const PACE_MS: i64 = 100;
+/// A try that would have to wait longer for its turn is refused.
+const MAX_QUEUED_MS: i64 = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Key {
@@ -23,22 +30,9 @@ enum Key {
     User(String),
 }
 
-impl Key {
-    fn of(user: &str, from: Option<IpAddr>) -> Vec<Self> {
-        // A name may be as long as a header, and finds its user in any case.
-        let user = user.chars().take(100).collect::<String>().to_lowercase();
-        let both = Self::Both(user.clone(), from);
-        from.map(Self::Address).into_iter().chain([both, Self::User(user)]).collect()
-    }
-
-    /// How many tries are free, and the longest wait, ms.
-    fn limits(&self) -> (u32, i64) {
-        match self {
-            Self::Both(..) => (4, 60_000),
-            Self::Address(_) => (20, 60_000),
-            Self::User(_) => (50, 5_000),
-        }
-    }
+/// A name may be as long as a header, and finds its user in any case.
+fn normalized(user: &str) -> String {
+    user.chars().take(100).collect::<String>().to_lowercase()
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -48,61 +42,86 @@ struct Tries {
     next_ms: UnixMillis,
 }
 
+impl Tries {
+    /// Counts a try, and returns how many there are.
+    fn add(&mut self, now_ms: UnixMillis) -> u32 {
+        if now_ms - self.last_ms >= FORGOTTEN_AFTER_MS {
+            *self = Self::default();
+        }
+        (self.count, self.last_ms) = (self.count + 1, now_ms);
+        self.count
+    }
+}
+
 #[derive(Debug, Default)]
-pub(super) struct Attempts(Mutex<HashMap<Key, Tries>>);
+pub(super) struct Attempts {
+    tries: Mutex<HashMap<Key, Tries>>,
+    /// Names share them by their hashes.
+    turns: [tokio::sync::Mutex<()>; 32],
+    hasher: RandomState,
+}
+
+fn too_many(wait_ms: i64) -> Error {
+    Error::unauthenticated(format!(
+        "too many sign-ins have failed: the next one is looked at in {} s",
+        (wait_ms + 999) / 1_000
+    ))
+    .retryable(true)
+}
 
 impl Attempts {
-    /// Takes a try, which counts as failed until it has succeeded.
+    /// Waits until no other password of this name is being checked, so that the connections of a pool are one try.
+    pub(super) async fn turn_of(&self, user: &str) -> tokio::sync::MutexGuard<'_, ()> {
+        self.turns[self.hasher.hash_one(normalized(user)) as usize % self.turns.len()].lock().await
+    }
+
+    /// Takes a try, which counts as failed until it has succeeded. Returns how long it must wait first.
     ///
     /// # Errors
     /// Unauthenticated, with how long to wait, if there were too many.
-    pub(super) fn begin(&self, user: &str, from: Option<IpAddr>, now_ms: UnixMillis) -> Result<()> {
-        let mut tries = self.0.lock();
+    pub(super) fn begin(&self, user: &str, from: Option<IpAddr>, now_ms: UnixMillis) -> Result<Duration> {
+        let mut tries = self.tries.lock();
         if tries.len() >= MOST {
             tries.retain(|_, tries| now_ms - tries.last_ms < FORGOTTEN_AFTER_MS);
         }
         if tries.len() >= MOST {
             tries.clear();
         }
-        let keys = Key::of(user, from);
-        let wait = keys.iter().filter_map(|key| tries.get(key)).map(|tries| tries.next_ms - now_ms).max();
-        if let Some(wait) = wait.filter(|wait| *wait > 0) {
-            return Err(Error::unauthenticated(format!(
-                "too many sign-ins have failed: the next one is looked at in {} s",
-                (wait + 999) / 1_000
-            ))
-            .retryable(true));
+        let user = normalized(user);
+        let (both, address) = (Key::Both(user.clone(), from), from.map(Key::Address));
+        let wait_of = |key: &Key| tries.get(key).map_or(0, |tries| (tries.next_ms - now_ms).max(0));
+        let queued = address.as_ref().map_or(0, wait_of);
+        let wait = wait_of(&both).max(wait_of(&Key::User(user.clone()))).max(queued - MAX_QUEUED_MS);
+        if wait > 0 {
+            return Err(too_many(wait));
         }
-        for key in keys {
-            let (free, longest) = key.limits();
+        // How many tries are free, and the longest wait in ms.
+        let mut count = |key: Key, free: u32, longest: i64| {
             let known = tries.entry(key).or_default();
-            if now_ms - known.last_ms >= FORGOTTEN_AFTER_MS {
-                *known = Tries::default();
+            if let Some(over) = known.add(now_ms).checked_sub(free) {
+                known.next_ms = now_ms + (1_000_i64 << over.min(16)).min(longest);
             }
-            known.count += 1;
-            known.last_ms = now_ms;
-            if known.count >= free {
-                let doubled = 1_000_i64 << (known.count - free).min(16);
-                known.next_ms = now_ms + doubled.min(longest);
+            known.count
+        };
+        let is_new_name = count(both, 4, 60_000) == 1;
+        count(Key::User(user), 50, 5_000);
+        if let Some(known) = address.map(|address| tries.entry(address).or_default()) {
+            let names = if is_new_name { known.add(now_ms) } else { known.count };
+            if names >= FREE_NAMES {
+                known.next_ms = now_ms + queued + PACE_MS;
             }
         }
-        Ok(())
+        Ok(Duration::from_millis(queued.unsigned_abs()))
     }
 
     /// The try was a good one.
     pub(super) fn succeeded(&self, user: &str, from: Option<IpAddr>) {
-        let mut tries = self.0.lock();
-        for key in Key::of(user, from) {
-            match key {
-                // One who knows a password may guess others'.
-                Key::Address(_) => {
-                    if let Some(known) = tries.get_mut(&key) {
-                        known.count = known.count.saturating_sub(1);
-                        known.next_ms = 0;
-                    }
-                }
-                Key::Both(..) | Key::User(_) => drop(tries.remove(&key)),
-            }
+        let (mut tries, user) = (self.tries.lock(), normalized(user));
+        tries.remove(&Key::Both(user.clone(), from));
+        tries.remove(&Key::User(user));
+        // The other names stay: one who knows a password may guess others'.
+        if let Some(known) = from.and_then(|from| tries.get_mut(&Key::Address(from))) {
+            known.count = known.count.saturating_sub(1);
         }
     }
 }
@@ -134,13 +153,23 @@ mod tests {
     }
 
     #[test]
-    fn guessing_at_many_users_counts_by_address() {
+    fn guessing_at_many_users_is_paced_by_address() {
         let attempts = Attempts::default();
-        for user in 0..20 {
-            attempts.begin(&format!("u{user}"), address(1), 0).unwrap();
+        let begin = |user: u32, from| attempts.begin(&format!("u{user}"), address(from), 0);
+        let waits: Vec<u128> = (0..120).map(|user| begin(user, 1).unwrap().as_millis()).collect();
+        assert_eq!([waits[19], waits[20], waits[21], waits[119]], [0, 100, 200, 10_000]);
+        begin(120, 1).unwrap_err();
+        assert_eq!(begin(120, 2).unwrap(), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_client_with_a_stale_password_does_not_delay_others_at_its_address() {
+        let attempts = Attempts::default();
+        for now_ms in (0..3_600_000).step_by(500) {
+            let _ = attempts.begin("stale", address(1), now_ms);
+            assert_eq!(attempts.begin("ada", address(1), now_ms).unwrap(), Duration::ZERO);
+            attempts.succeeded("ada", address(1));
         }
-        attempts.begin("u20", address(1), 0).unwrap_err();
-        attempts.begin("u20", address(2), 0).unwrap();
     }
 
     #[test]

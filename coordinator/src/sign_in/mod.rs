@@ -213,13 +213,16 @@ impl SignIn {
     /// The user of a name and password.
     async fn check(&self, name: &str, password: &Secret<String>, from: Option<IpAddr>) -> Result<User> {
         let user = known_user(&*self.replica.local(), name)?.filter(|user| !user.password.is_none());
-        if let Some(user) = &user
-            && self.passwords.was_right(user, password)
-        {
+        // What was right a moment ago is not slowed down by what others guess.
+        let remembered = || user.as_ref().filter(|user| self.passwords.was_right(user, password));
+        if let Some(user) = remembered() {
             return enabled(user);
         }
-        // What was right a moment ago is not slowed down by what others guess.
-        self.attempts.begin(name, from, self.replica.now_ms())?;
+        let _turn = self.attempts.turn_of(name).await;
+        if let Some(user) = remembered() {
+            return enabled(user);
+        }
+        tokio::time::sleep(self.attempts.begin(name, from, self.replica.now_ms())?).await;
         let is_right = self.passwords.is_right(user.as_ref(), password).await?;
         match user.as_ref().filter(|_| is_right) {
             Some(user) => {

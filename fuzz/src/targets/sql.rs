@@ -10,4 +10,6 @@ pub fn check(input: &[u8]) {
     let _ = split_script(&text);
     let _ = completeness(&text);
     let _ = stevedore_sql::mask_secrets(&text);
+    let _ = stevedore_sql::mask_for_job(&text);
+    let _ = stevedore_sql::mask_for_record(&text);
 }

@@ -458,3 +458,30 @@ async fn users_of_an_issuer_sign_in_with_its_tokens() {
     let error = refused(&short, "SELECT 1").await.to_string();
     assert!(error.contains("the session's token has ended"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_user_has_idempotency_keys_of_their_own() {
+    let (instance, ada) = with_ada().await;
+    for sql in [
+        "CREATE TABLE t (a INT)",
+        "CREATE USER bob IDENTIFIED BY 'the password of bob'",
+        "GRANT INSERT ON t TO bob",
+    ] {
+        rows(&ada, sql).await;
+    }
+    let bob = signed_in(instance.url(), "bob", "the password of bob").await;
+    let idempotency_key = "nightly".to_owned();
+    let mut jobs = Vec::new();
+    for client in [&bob, &ada, &bob, &ada] {
+        let sql = "INSERT INTO t VALUES (1)".to_owned();
+        let request =
+            v1::SubmitJobRequest { sql, idempotency_key: idempotency_key.clone(), ..Default::default() };
+        let submitted = client.jobs().submit_job(request).await.unwrap().into_inner();
+        let request = v1::GetJobRequest { idempotency_key: idempotency_key.clone(), ..Default::default() };
+        let found = client.jobs().get_job(request).await.unwrap().into_inner();
+        assert_eq!((&found.job_id, &found.idempotency_key), (&submitted.job_id, &idempotency_key));
+        jobs.push(submitted.job_id);
+    }
+    assert!(jobs[0] != jobs[1] && jobs[..2] == jobs[2..], "{jobs:?}");
+    instance.stop().await;
+}

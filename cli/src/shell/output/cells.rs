@@ -77,13 +77,5 @@ pub(super) fn json_texts(name: &str, array: &ArrayRef) -> Result<Vec<String>> {
 
 /// Control characters as escapes, so that a value cannot command the terminal.
 pub(super) fn printable(text: &str, one_line: bool) -> String {
-    let harmless = |c: char| !c.is_control() || (c == '\n' && !one_line);
-    if text.chars().all(harmless) {
-        return text.to_owned();
-    }
-    let mut shown = String::with_capacity(text.len() + 8);
-    for c in text.chars() {
-        if harmless(c) { shown.push(c) } else { shown.extend(c.escape_default()) }
-    }
-    shown
+    stevedore_common::printable::printable(text, if one_line { &[] } else { &['\n'] }).into_owned()
 }

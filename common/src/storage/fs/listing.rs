@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::mpsc;
 
-use super::{FsBackend, explain, version_of};
+use super::{FsBackend, explain, protected, version_of};
 use crate::error::{Error, Result};
 use crate::file_identity::{FileEntry, FileVersion};
 use crate::storage::list::UNFINISHED;
@@ -68,6 +68,7 @@ impl Walk<'_> {
             Err(e) if matches!(e.kind(), IoKind::NotFound | IoKind::NotADirectory) => return Ok(true),
             Err(e) => return Err(explain(e, name.trim_end_matches('/'))),
         };
+        let has_protected = protected::is_parent(real);
         for entry in entries {
             let entry = entry.map_err(|e| explain(e, name.trim_end_matches('/')))?;
             let child = entry.file_name().into_string().map_err(|raw: OsString| {
@@ -80,6 +81,9 @@ impl Walk<'_> {
             let wanted = path.starts_with(self.prefix) || self.prefix.starts_with(&format!("{path}/"));
             let asked_for = self.prefix.get(name.len()..).is_some_and(|rest| rest.starts_with(UNFINISHED));
             if (child.starts_with(UNFINISHED) && !asked_for) || !wanted {
+                continue;
+            }
+            if has_protected && !self.backend.allowed(&entry.path()) {
                 continue;
             }
             // A file lies where its folder does, which is allowed: its path need not be resolved.

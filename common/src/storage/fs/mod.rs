@@ -6,6 +6,7 @@
 //! No system call that may block runs on tokio's core threads.
 
 mod listing;
+pub(super) mod protected;
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::{ErrorKind as IoKind, Write as _};
@@ -61,12 +62,12 @@ impl FsBackend {
     }
 
     fn allowed(&self, resolved: &Path) -> bool {
-        self.roots.iter().any(|root| resolved.starts_with(root))
+        self.roots.iter().any(|root| protected::reaches(root, resolved))
     }
 
     fn refused(&self, path: &str) -> Error {
         Error::denied(format!("the local path '/{path}' is outside the folders that are allowed"))
-            .hint("an operator allows folders with --allow-fs")
+            .hint("an operator allows folders with --allow-fs; the server's own files and its warehouse only by their own path")
     }
 
     /// The real path of something that exists.
@@ -97,7 +98,7 @@ impl FsBackend {
         let named = Path::new("/").join(folder);
         std::fs::create_dir_all(&named).map_err(|e| explain(e, folder))?;
         let real = named.canonicalize().map_err(|e| explain(e, folder))?;
-        if !self.allowed(&real) {
+        if !self.allowed(&real.join(name)) {
             return Err(self.refused(path));
         }
         Ok(real.join(name))

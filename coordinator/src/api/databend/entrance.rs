@@ -93,6 +93,8 @@ pub(super) struct Call {
     pub(super) caller: Caller,
     /// Without accounts it is whatever the client calls itself.
     pub(super) user: String,
+    /// Whose open results are: not those of an earlier user of the same name.
+    pub(super) account: String,
     remote: Remote,
     headers: HeaderMap,
 }
@@ -184,7 +186,10 @@ async fn let_in(door: &Door, path: &str, headers: HeaderMap, remote: Remote) -> 
         Some(user) => user.to_owned(),
         None => own_name(secret)?,
     };
-    Ok(Call { caller, user, remote, headers })
+    let created = stevedore_state::accounts::user(&*door.engine.replica().local(), &user)?
+        .map(|user| user.created_on_ms);
+    let account = format!("{}:{user}", created.unwrap_or_default());
+    Ok(Call { caller, user, account, remote, headers })
 }
 
 /// What a caller calls itself where there are no accounts.

@@ -108,9 +108,14 @@ impl<'a> Form<'a> {
 
 impl Door {
     /// Answers the size of the file.
-    async fn write(&self, target: &ResolvedSource, mut pieces: Pieces<'_>) -> Result<usize> {
+    async fn write(
+        &self,
+        user: Option<&str>,
+        target: &ResolvedSource,
+        mut pieces: Pieces<'_>,
+    ) -> Result<usize> {
         let path = target.file()?;
-        let _transfer = self.transfers.acquire().await;
+        let _transfer = self.transfers.begin(user).await;
         let mut writer = target.store.writer(path).await?;
         let mut size = 0;
         let received = async {
@@ -146,7 +151,7 @@ impl Door {
                 .engine
                 .place_in_stage((&call.user, &who), stage, path, None, Privilege::Write, &mut entry)
                 .await?;
-            let size = self.write(&target, pieces).await?;
+            let size = self.write(call.caller.user(), &target, pieces).await?;
             Ok((target, size))
         };
         let put = put.await;
@@ -245,7 +250,7 @@ pub(super) async fn streaming_load(
 pub(super) async fn upload_by_link(State(door): State<Arc<Door>>, uri: Uri, body: Body) -> Answer {
     let mut body = body.into_data_stream();
     let written = match door.engine.follow_link(uri.query().unwrap_or_default(), true).await {
-        Ok((target, entry)) => entry.end(door.write(&target, pieces_of(&mut body)).await),
+        Ok((target, entry)) => entry.end(door.write(None, &target, pieces_of(&mut body)).await),
         Err(error) => Err(error),
     };
     discard(&mut body).await;
@@ -259,7 +264,7 @@ pub(super) async fn download_by_link(State(door): State<Arc<Door>>, uri: Uri) ->
         Ok((source.store.open(&found.path, &found.version).await?, found.version.size))
     };
     let (file, size) = entry.end(opened.await)?;
-    let transfer = door.transfers.clone().acquire_owned().await;
+    let transfer = door.transfers.begin(None).await;
     let pieces = file.chunks(0..size, ReadAhead::default()).inspect(move |_| {
         let _held_until_the_end = &transfer;
     });

@@ -25,14 +25,13 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post, put};
 use http::{StatusCode, Uri};
 use stevedore_common::Error;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::entrance::Reach;
 use self::messages::Refusal;
 use self::open_queries::OpenQueries;
 use super::doors::Porter;
-use super::stage_service::MOST_TRANSFERS;
+use super::transfers::Transfers;
 use crate::config::CoordinatorConfig;
 use crate::engine::Engine;
 
@@ -41,7 +40,7 @@ struct Door {
     engine: Arc<Engine>,
     porter: Porter,
     queries: Arc<OpenQueries>,
-    transfers: Arc<Semaphore>,
+    transfers: Transfers,
     cluster_id: String,
     /// Clients send it back with requests for pages, so that a proxy can route by it.
     node_id: String,
@@ -60,7 +59,7 @@ pub fn routes(
         engine,
         porter,
         queries: Arc::default(),
-        transfers: Arc::new(Semaphore::new(MOST_TRANSFERS)),
+        transfers: Transfers::default(),
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id.to_string(),
         request_bytes: config.limits.message_bytes,

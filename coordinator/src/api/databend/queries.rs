@@ -83,7 +83,7 @@ pub(super) async fn start(
         .await
         .map_err(task_failed)?;
     let statement = Statement::new(door.engine.clone(), &call, &id, session, sql).await;
-    let query = door.queries.find_or_start(&call.user, &id, statement.handle.id, || {
+    let query = door.queries.find_or_start(&call.account, &id, statement.handle.id, || {
         Query::start(&call, id.clone(), door.node_id.clone(), statement, paging)
     })?;
     Ok((cookie, page_of(&call, query, 0).await?).into_response())
@@ -99,7 +99,7 @@ pub(super) async fn page(
     Extension(call): Extension<Call>,
     Path((id, number)): Path<(String, u64)>,
 ) -> Answer {
-    page_of(&call, door.queries.touch(&call.user, &id)?, number).await
+    page_of(&call, door.queries.touch(&call.account, &id)?, number).await
 }
 
 pub(super) async fn state(
@@ -107,7 +107,7 @@ pub(super) async fn state(
     Extension(call): Extension<Call>,
     Path(id): Path<String>,
 ) -> Answer {
-    Ok(json_answer(&door.queries.touch(&call.user, &id)?.summary()))
+    Ok(json_answer(&door.queries.touch(&call.account, &id)?.summary()))
 }
 
 pub(super) async fn close(
@@ -115,9 +115,9 @@ pub(super) async fn close(
     Extension(call): Extension<Call>,
     Path(id): Path<String>,
 ) -> Answer {
-    let query = door.queries.touch(&call.user, &id)?;
+    let query = door.queries.touch(&call.account, &id)?;
     if query.final_page_bytes().is_none() {
-        door.queries.forget(&call.user, &id);
+        door.queries.forget(&call.account, &id);
     }
     Ok(json_answer(&query.summary()))
 }
@@ -127,7 +127,7 @@ pub(super) async fn kill(
     Extension(call): Extension<Call>,
     Path(id): Path<String>,
 ) -> Answer {
-    let query = door.queries.touch(&call.user, &id)?;
+    let query = door.queries.touch(&call.account, &id)?;
     call.spawn(query.kill(door.engine.clone(), call.clone())).await.map_err(task_failed)??;
     Ok(json_answer(&json!({"error": null})))
 }
@@ -145,6 +145,6 @@ pub(super) async fn heartbeat(
 ) -> Answer {
     let Heartbeat { mut node_to_queries } = read_json(body, door.request_bytes).await?;
     let mut gone = node_to_queries.remove(&door.node_id).unwrap_or_default();
-    gone.retain(|id| door.queries.touch(&call.user, id).is_err());
+    gone.retain(|id| door.queries.touch(&call.account, id).is_err());
     Ok(json_answer(&json!({"queries_to_remove": gone})))
 }

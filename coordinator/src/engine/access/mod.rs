@@ -20,7 +20,7 @@ use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{GrantedOn, ObjectRef, Statement};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Rights, Seen, Who};
 use stevedore_state::view::ReadView;
-use stevedore_state::{catalog, jobs, streams, tasks};
+use stevedore_state::{catalog, streams, tasks};
 
 pub(crate) use self::needs::{Need, Needs, On};
 use self::needs::{is_operators, needs};
@@ -219,7 +219,7 @@ impl Check<'_> {
                 }
             }
             Need::Administration { of_user } => {
-                if of_user.as_deref() != Some(rights.name()) {
+                if rights.is_role() || of_user.as_deref() != Some(rights.name()) {
                     return Err(administrators_only("changes other users"));
                 }
             }
@@ -336,9 +336,7 @@ impl Engine {
         }
         handle.asked_by = rights.asked_by();
         // A ticket may name the job of somebody else, whose answer it would get.
-        if let Some(spec) = jobs::job_spec(&**rights.view(), JobId(handle.id))?
-            && !rights.may_see_work(spec.asked_by.as_ref())?
-        {
+        if !rights.may_see_job(JobId(handle.id))? {
             return Err(Error::denied("the statement belongs to another user"));
         }
         programs::check(&handle.who, rights.name(), &statement)?;
@@ -380,11 +378,7 @@ impl Engine {
     /// # Errors
     /// Unauthenticated; unavailable.
     pub async fn may_see_job(&self, who: &Who, id: JobId) -> Result<bool> {
-        let rights = self.rights(who).await?;
-        match jobs::job_spec(&**rights.view(), id)? {
-            Some(spec) => rights.may_see_work(spec.asked_by.as_ref()),
-            None => Ok(true),
-        }
+        self.rights(who).await?.may_see_job(id)
     }
 
     /// The object of a GRANT.

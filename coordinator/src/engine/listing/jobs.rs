@@ -40,7 +40,7 @@ pub(crate) fn seen_job(rights: &Rights, id: JobId) -> Result<Option<Job>> {
     let view = &**rights.view();
     let Some(job) = jobs::job(view, id)? else { return Ok(None) };
     let asked_by = jobs::job_spec(view, id)?.and_then(|spec| spec.asked_by);
-    Ok(rights.may_see_work(asked_by.as_ref())?.then_some(job))
+    Ok(rights.may_see_work_of(asked_by.as_ref(), job.created_on_ms)?.then_some(job))
 }
 
 /// NULL without accounts, and for upkeep.
@@ -53,7 +53,8 @@ fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job
     let view = &**rights.view();
     let wanted = |job: Job| -> Result<Option<(Job, JobSpec)>> {
         let Some(spec) = jobs::job_spec(view, job.id)? else { return Ok(None) };
-        let is_wanted = like.matches(&spec.statement) && rights.may_see_work(spec.asked_by.as_ref())?;
+        let is_wanted = like.matches(&spec.statement)
+            && rights.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms)?;
         Ok(is_wanted.then_some((job, spec)))
     };
     let mut found = Vec::new();

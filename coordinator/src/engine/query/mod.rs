@@ -147,7 +147,10 @@ impl Engine {
         all.sort_by_key(|query| std::cmp::Reverse(query.started));
         let mut seen = Vec::new();
         for query in all {
-            if !query.token.is_cancelled() && rights.may_see_work(query.handle.asked_by.as_ref())? {
+            let began_ms = self.replica.now_ms() - query.started.elapsed().as_millis() as i64;
+            if !query.token.is_cancelled()
+                && rights.may_see_work_of(query.handle.asked_by.as_ref(), began_ms)?
+            {
                 seen.push(query);
             }
         }

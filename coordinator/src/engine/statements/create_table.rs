@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use iceberg::spec::Transform;
 use stevedore_common::ids::JobId;
+use stevedore_common::privilege::Privilege;
 use stevedore_common::schema::{Column, TableSchema};
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
@@ -13,7 +14,9 @@ use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
 use uuid::Uuid;
 
+use crate::audit::Entry;
 use crate::committer::{self, Created, check_column_name, options};
+use crate::engine::access::{Need, Needs, On};
 use crate::engine::columns::system::is_virtual_database;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::query_job;
@@ -189,6 +192,11 @@ impl Engine {
         let consumes = consumed(&relations);
         let plan = query_plan(handle, query.sql.clone(), relations, field_ids, Some(new_table));
         let plan = self.store_plan(JobId(handle.id), JobPlan::Query(Box::new(plan))).await?;
+        if or_replace && handle.asked_by.is_some() {
+            // The table may have been created while the query was planned.
+            let needs = Needs(vec![Need::Replacing(Privilege::Drop, On::Relation(create.table.clone()))]);
+            self.require(handle, &needs, &mut Entry::default()).await?;
+        }
         Ok(JobSpec {
             table_name: format!("{database}.{name}"),
             schema_id: created.metadata.current_schema_id(),

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_common::clock::UnixMillis;
+use stevedore_common::privilege::Privilege;
 use stevedore_common::worker_group::WorkerGroup;
 use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{
@@ -16,6 +17,8 @@ use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::require_worker_group;
 
+use crate::audit::Entry;
+use crate::engine::access::{Needs, On};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::listing::warehouses::awaits;
 use crate::engine::names::mode_flags;
@@ -53,7 +56,7 @@ fn check_setting(name: &str, value: &str) -> Result<()> {
 
 /// A task keeps its text where everybody who may see it reads it.
 fn check_no_secret(text: &str) -> Result<()> {
-    if stevedore_sql::mask_secrets(text) == text {
+    if !stevedore_sql::has_secret(text) {
         return Ok(());
     }
     Err(Error::invalid("the statements of a task hold a secret, and a task shows its statements")
@@ -63,7 +66,7 @@ fn check_no_secret(text: &str) -> Result<()> {
 fn check_body(body: &str) -> Result<()> {
     check_no_secret(body)?;
     for sql in stevedore_sql::task::statements(body)? {
-        check_fits_task(&stevedore_sql::parse(&sql)?)?;
+        check_fits_task(&stevedore_sql::task::parse(&sql)?)?;
     }
     Ok(())
 }
@@ -247,11 +250,24 @@ impl Engine {
         self.expect_workers(&group).await
     }
 
+    /// A task holds up the schedule of its predecessors and keeps them from being dropped, so they must be the user's own.
+    async fn require_predecessors(&self, handle: &StatementHandle, after: &[GivenName]) -> Result<()> {
+        if after.is_empty() {
+            return Ok(());
+        }
+        let mut needs = Needs::default();
+        for name in tasks_named(&*self.replica.read().await?, after)? {
+            needs.on(Privilege::Ownership, On::Task(name));
+        }
+        self.require(handle, &needs, &mut Entry::default()).await.map(drop)
+    }
+
     pub(crate) async fn create_task(
         &self,
         handle: &StatementHandle,
         create: &CreateTask,
     ) -> Result<Execution> {
+        self.require_predecessors(handle, &create.after).await?;
         self.expect_workers_of(&create.options).await?;
         let view = self.replica.read().await?;
         check_body(&create.body)?;
@@ -294,8 +310,10 @@ impl Engine {
     }
 
     pub(crate) async fn alter_task(&self, handle: &StatementHandle, alter: &AlterTask) -> Result<Execution> {
-        if let AlterTaskAction::Set(options) = &alter.action {
-            self.expect_workers_of(options).await?;
+        match &alter.action {
+            AlterTaskAction::Set(options) => self.expect_workers_of(options).await?,
+            AlterTaskAction::AddAfter(after) => self.require_predecessors(handle, after).await?,
+            _ => {}
         }
         self.read_and_propose(handle, |view| {
             let task = match tasks::require_task(view, &alter.name) {

@@ -77,6 +77,13 @@ impl Keys {
         }
     }
 
+    /// The fitting keys after a new fetch, unless there was one a moment ago.
+    pub(super) async fn fetched_again(&self, header: &Header, now_ms: UnixMillis) -> Vec<DecodingKey> {
+        let _turn = self.fetching.lock().await;
+        self.fetch(now_ms).await;
+        self.fitting(header)
+    }
+
     /// Fetches old keys again before they serve. Nobody waits for an issuer that was away a moment ago.
     async fn refresh_if_old(self: &Arc<Self>, now_ms: UnixMillis) {
         let was_just_away = {
@@ -178,6 +185,15 @@ mod tests {
             assert_eq!(keys.of(&header("d"), now_ms).await.is_ok(), is_found, "{now_ms}");
         }
         assert!(keys.of(&header("a"), 5_000).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_wrong_signature_has_the_keys_fetched_again_after_the_pause() {
+        let (file, keys) = keys(&["a"]);
+        keys.of(&header("a"), 0).await.unwrap();
+        file.write(&["b"]);
+        assert_eq!(keys.fetched_again(&header("a"), 999).await.len(), 1);
+        assert!(keys.fetched_again(&header("a"), 1_000).await.is_empty());
     }
 
     #[tokio::test]

@@ -55,7 +55,14 @@ impl Issuer {
     async fn check(&self, token: &str, now_ms: UnixMillis) -> std::result::Result<Claims, Refusal> {
         let header = claims::header(token, &self.config)?;
         let keys = self.keys.of(&header, now_ms).await?;
-        claims::signed(token, &header, &keys, &self.config)
+        match claims::signed(token, &header, &keys, &self.config) {
+            // The issuer may have a new key under the same id, or without one.
+            Err(refusal) if !refusal.is_genuine => {
+                let keys = self.keys.fetched_again(&header, now_ms).await;
+                claims::signed(token, &header, &keys, &self.config)
+            }
+            checked => checked,
+        }
     }
 }
 
@@ -88,7 +95,8 @@ impl SignIn {
                     tracing::warn!(user = %user.escape_debug(), ?from, %error, "a token was refused");
                     if !is_genuine {
                         // No user's name has a colon: whoever guesses at a user's password is counted apart.
-                        self.attempts.begin(&format!("token:{user}"), from, now_ms)?;
+                        tokio::time::sleep(self.attempts.begin(&format!("token:{user}"), from, now_ms)?)
+                            .await;
                     }
                 }
                 Err(error)

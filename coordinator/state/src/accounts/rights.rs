@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use stevedore_common::clock::UnixMillis;
 use stevedore_common::ids::DatabaseId;
+use stevedore_common::ids::JobId;
 use stevedore_common::privilege::Privilege;
 use stevedore_common::{Error, Result};
 
@@ -14,6 +16,7 @@ use super::{
 };
 use crate::catalog;
 use crate::catalog::objects::DEFAULT_DATABASE;
+use crate::jobs;
 use crate::keys;
 use crate::view::ReadView;
 
@@ -82,6 +85,7 @@ struct Holder {
     current: Grantee,
     granted: BTreeSet<String>,
     grantees: Vec<Grantee>,
+    created_on_ms: UnixMillis,
 }
 
 impl Holder {
@@ -109,6 +113,7 @@ impl Holder {
             granted,
             grantees: active.into_iter().map(Grantee::Role).chain([itself.clone()]).collect(),
             itself,
+            created_on_ms: user.created_on_ms,
         })
     }
 
@@ -120,6 +125,7 @@ impl Holder {
             current: Grantee::Role(role.to_owned()),
             granted: active.clone(),
             grantees: active.into_iter().map(Grantee::Role).collect(),
+            created_on_ms: 0,
         })
     }
 }
@@ -232,6 +238,35 @@ impl Rights {
     pub fn may_see_work(&self, asked_by: Option<&AskedBy>) -> Result<bool> {
         let is_own = |holder: &Holder| asked_by.is_some_and(|asked| holder.grantees.contains(&asked.by));
         Ok(self.holder.as_ref().is_none_or(is_own) || self.may(Privilege::Super, &Object::Everything)?)
+    }
+
+    /// As [`Rights::may_see_work`], for work that began at this time. That of an earlier user of the same name is not one's own.
+    ///
+    /// # Errors
+    /// Storage.
+    pub fn may_see_work_of(&self, asked_by: Option<&AskedBy>, began_ms: UnixMillis) -> Result<bool> {
+        let is_of_namesake = |asked: &&AskedBy| {
+            self.holder
+                .as_ref()
+                .is_some_and(|holder| holder.itself == asked.by && began_ms < holder.created_on_ms)
+        };
+        self.may_see_work(asked_by.filter(|asked| !is_of_namesake(asked)))
+    }
+
+    /// Whether somebody may see and cancel what runs under an id. An id that is not a job's hides nothing.
+    ///
+    /// # Errors
+    /// Storage.
+    pub fn may_see_job(&self, id: JobId) -> Result<bool> {
+        match (jobs::job(&*self.view, id)?, jobs::job_spec(&*self.view, id)?) {
+            (Some(job), Some(spec)) => self.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms),
+            _ => Ok(true),
+        }
+    }
+
+    /// When the user was created; 0 for a role, and without accounts.
+    pub fn created_on_ms(&self) -> UnixMillis {
+        self.holder.as_ref().map_or(0, |holder| holder.created_on_ms)
     }
 
     /// The answer.

@@ -68,6 +68,13 @@ impl Engine {
         let stage_options =
             stage.as_ref().map(|stage| copy_options_of(&stage.copy_options)).transpose()?.unwrap_or_default();
         let options: CopyOptions = copy.options.or(&stage_options);
+        if options.purge() && !copy.options.purge() {
+            let mut needs = Needs::default();
+            needs.files(copy.location(), Privilege::Write);
+            self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
+                error.context("the stage's COPY_OPTIONS delete loaded files (PURGE = FALSE keeps them)")
+            })?;
+        }
         if options.purge() {
             let root = self.stores.resolve(&*view, &source)?.spec.root;
             if root.storage_type().traits().is_read_only {

@@ -1,0 +1,170 @@
+"""One user cannot stop, read or undo the work of another."""
+
+import json
+import stat
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from pyarrow import flight
+
+from databend_clients import Http, wait_until
+from stevedore_server import Server
+
+PASSWORD = "a long password"
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    """A server whose administrator is ada. It may read the folder that has its data folder."""
+    folder = tmp_path_factory.mktemp("isolation").resolve()
+    with Server(folder / "data", allow_fs=[folder]) as server:
+        Http(server).data(f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
+        yield server
+
+
+@pytest.fixture
+def ada(shop):
+    return Http(shop, ("ada", PASSWORD))
+
+
+@pytest.fixture
+def new_user(shop, ada):
+    """Creates a user with some privileges."""
+
+    def new_user(name, *grants):
+        ada.data(f"CREATE USER {name} IDENTIFIED BY '{PASSWORD}'")
+        for grant in grants:
+            ada.data(f"GRANT {grant} TO {name}")
+        return Http(shop, (name, PASSWORD))
+
+    return new_user
+
+
+def error(client, sql):
+    return client.pages_from(client.start(sql))[-1]["error"]["message"]
+
+
+def test_a_long_run_of_tokens_leaves_the_server_running(ada):
+    assert ada.data("SELECT 1" + ";" * 100_000) == [["1"]]
+
+
+def test_a_pool_signs_in_at_once_and_failures_of_others_keep_nobody_out(shop, new_user):
+    pool = new_user("pool")
+    for other in range(22):
+        assert Http(shop, (f"other{other}", "an old password")).send("POST", "/v1/verify").status_code == 401
+    with ThreadPoolExecutor(64) as threads:
+        assert set(threads.map(lambda _: pool.send("POST", "/v1/verify").status_code, range(64))) == {200}
+
+
+def test_the_purge_option_of_a_stage_needs_write(ada, new_user):
+    ada.data("CREATE STAGE landing FILE_FORMAT = (TYPE = CSV) COPY_OPTIONS = (PURGE = TRUE)")
+    ada.data("COPY INTO @landing FROM (SELECT 'an order')")
+    ada.data("CREATE TABLE landed (a VARCHAR)")
+    reader = new_user("reader", "READ ON STAGE landing", "INSERT ON default.landed")
+    assert "no WRITE on stage 'landing'" in error(reader, "COPY INTO landed FROM @landing")
+    reader.data("COPY INTO landed FROM @landing PURGE = FALSE")
+    assert len(ada.data("LIST @landing")) == 1
+
+
+def test_a_task_runs_only_after_own_tasks(ada, new_user):
+    ada.data("CREATE TASK payroll SCHEDULE = 1 MINUTE AS SELECT 1")
+    planner = new_user("planner", "CREATE TASK ON *.*")
+    planner.data("CREATE TASK first AS SELECT 1")
+    planner.data("CREATE TASK second AFTER first AS SELECT 1")
+    for sql in ("CREATE TASK third AFTER payroll AS SELECT 1", "ALTER TASK second ADD AFTER payroll"):
+        assert "'payroll' does not exist" in error(planner, sql)
+
+
+def test_a_task_may_name_columns_like_secrets_and_the_current_user(ada):
+    ada.data("CREATE TABLE usage (token_count INT, who VARCHAR)")
+    body = "BEGIN INSERT INTO usage SELECT 1, current_user(); UPDATE usage SET token_count = 2; END"
+    ada.data(f"CREATE TASK count_tokens AS {body}")
+    ada.data("EXECUTE TASK count_tokens")
+    wait_until(lambda: ada.data("SELECT * FROM usage") == [["2", "ada"]])
+
+
+def test_a_role_is_not_the_user_of_its_name(ada, new_user):
+    for sql in ("CREATE TOKEN kept", "CREATE ROLE ada", "GRANT CREATE TASK ON *.* TO ROLE ada"):
+        ada.data(sql)
+    member = new_user("member", "ROLE ada")
+    ada.data("ALTER USER member WITH DEFAULT_ROLE = 'ada'")
+    member.data("CREATE TASK dropping AS DROP TOKEN kept FOR USER ada")
+    member.data("EXECUTE TASK dropping")
+    wait_until(lambda: ada.data("SELECT state FROM task_history('dropping')") == [["FAILED"]])
+    assert "kept" in str(ada.data("SHOW TOKENS"))
+
+
+def test_a_new_user_of_a_dropped_name_sees_nothing_of_the_old_one(ada, new_user):
+    ada.data("CREATE TABLE pay AS SELECT number FROM numbers(5)")
+    old = new_user("temp", "SELECT, INSERT ON default.pay")
+    old.data("INSERT INTO pay VALUES (6)")
+    assert len(old.data("SELECT statement FROM system.jobs")) == 1
+    page = old.start("SELECT * FROM pay", pagination={"max_rows_per_page": 1, "wait_time_secs": 100})
+    ada.data("DROP USER temp")
+    new = new_user("temp")
+    assert new.data("SELECT statement FROM system.jobs") == []
+    assert "is not known here" in new.send("GET", page["next_uri"]).json()["error"]["message"]
+
+
+def test_a_ticket_cannot_end_the_transaction_of_another_user(shop, ada, new_user):
+    new_user("guest")
+    session = ada.pages_from(ada.start("BEGIN"))[-1]["session"]
+    [[transaction]] = ada.data("SELECT id FROM system.transactions WHERE phase = 'open'")
+    handle = {"id": str(uuid.uuid4()), "sql": "ROLLBACK", "session": "s", "user": "guest", "database": "default"}
+
+    def field(number, value):
+        return bytes([number << 3 | 2, len(value) & 127 | 128, len(value) >> 7]) + value
+
+    kind = b"type.googleapis.com/arrow.flight.protocol.sql.TicketStatementQuery"
+    ticket = field(1, kind) + field(2, field(1, json.dumps(handle | {"transaction": {"id": transaction}}).encode()))
+    with flight.connect(shop.address) as client:
+        options = flight.FlightCallOptions(headers=[client.authenticate_basic_token("guest", PASSWORD)])
+        with pytest.raises(Exception, match="is not known"):
+            client.do_get(flight.Ticket(ticket), options).read_all()
+    assert ada.data("SELECT id FROM system.transactions WHERE phase = 'open'") == [[transaction]]
+    ada.data("ROLLBACK", session=session)
+
+
+def test_or_replace_spares_a_table_that_another_user_created_meanwhile(ada, new_user):
+    builder = new_user("builder", "CREATE ON default.*")
+    slow = "CREATE OR REPLACE TABLE contested AS SELECT count(md5(number::VARCHAR)) AS c FROM numbers(1000000)"
+    replacing = threading.Thread(target=lambda: builder.pages_from(builder.start(slow)))
+    replacing.start()
+    wait_until(lambda: "contested" in str(ada.data("SHOW JOBS")))
+    ada.data("CREATE OR REPLACE TABLE contested (important INT)")
+    replacing.join()
+    assert [row[0] for row in ada.data("DESC contested")] == ["important"]
+
+
+def test_the_files_of_the_server_are_not_in_a_stage_above_them(shop, ada):
+    (shop.data_dir / "mine.csv").write_text("1\n")
+    (shop.data_dir.parent / "key.csv").symlink_to(shop.data_dir / "sealing.key")
+    ada.data("CREATE TABLE stored AS SELECT 1 AS a")
+    ada.data(f"CREATE STAGE above URL = 'fs://{shop.data_dir.parent}/' FILE_FORMAT = (TYPE = CSV)")
+    assert [row[0] for row in ada.data("LIST @above")] == ["data.log", "data/mine.csv"]
+    for read in ("@above/data/warehouse/", "@above (FILES => ('data/sealing.key'))", "@above (FILES => ('key.csv'))"):
+        assert "outside the folders that are allowed" in error(ada, f"SELECT $1 FROM {read}")
+    assert stat.S_IMODE((shop.data_dir / "raft").stat().st_mode) == 0o700
+
+
+def test_secrets_and_control_characters_reach_neither_the_log_nor_the_terminal(shop, ada, monkeypatch):
+    ada.data("SET VARIABLE k = 'hush'")
+    ada.data("SELECT 'https://example.com/a?signature=hush', '\x1b[2J\nINFO forged' /* SECRET_ACCESS_KEY = 'hush' */")
+    log = shop.log_text()
+    assert "INFO forged" in log and "\nINFO forged" not in log and "\x1b" not in log and "hush" not in log
+    monkeypatch.setenv("STEVEDORE_PASSWORD", PASSWORD)
+    shown = shop.sql_shell("--user", "ada", "-e", 'SELECT * FROM "\x1b[2J"').stderr
+    assert "does not exist" in shown and "\x1b" not in shown
+
+
+def test_one_user_gets_half_of_the_transactions(tmp_path):
+    with Server(tmp_path / "data") as server:
+        Http(server).data(f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
+        ada, bob = Http(server, ("ada", PASSWORD)), Http(server, ("bob", PASSWORD))
+        ada.data(f"CREATE USER bob IDENTIFIED BY '{PASSWORD}'")
+        for _ in range(500):
+            bob.data("BEGIN")
+        assert "user 'bob' has 500 open transactions" in error(bob, "BEGIN")
+        ada.data("BEGIN")
