@@ -36,6 +36,7 @@ pub mod scheduler;
 mod sealing;
 pub mod sign_in;
 mod state_machine;
+mod statement_timeout;
 pub mod stores;
 mod supervisor;
 pub mod table_queues;

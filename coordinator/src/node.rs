@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow_flight::flight_service_server::FlightServiceServer;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use stevedore_common::clock::{Clock, SystemClock};
 use stevedore_common::http_port::{self, Metrics};
@@ -216,6 +217,11 @@ impl Coordinator {
         let mut tasks = JoinSet::new();
         let journal = config.data_dir.join("unused-files");
         tasks.spawn(upkeep::delete_unused(context.clone(), journal, shutdown.clone()));
+        let watched = context.clone();
+        let timeouts = crate::leadership::while_leading(replica.status(), shutdown.clone(), move |term| {
+            term.run_until_cancelled_owned(crate::statement_timeout::watch_jobs(watched.clone())).map(drop)
+        });
+        tasks.spawn(timeouts.map(Ok));
         let driving = driver.clone().run(shutdown.clone());
         tasks.spawn(async move {
             driving.await;

@@ -1,10 +1,13 @@
 """One user cannot stop, read or undo the work of another."""
 
 import json
+import os
 import stat
 import threading
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from pyarrow import flight
@@ -168,3 +171,52 @@ def test_one_user_gets_half_of_the_transactions(tmp_path):
             bob.data("BEGIN")
         assert "user 'bob' has 500 open transactions" in error(bob, "BEGIN")
         ada.data("BEGIN")
+
+
+ENDLESS_JOINS = [
+    "SELECT count(*) FROM numbers(1000000) a, numbers(1000000) b WHERE a.number + b.number = -1",
+    "SELECT count(*) FROM numbers(1000000) a JOIN numbers(1000000) b"
+    " ON a.number % 2 = b.number % 2 AND a.number + b.number = -1",
+    "SELECT max(a.number + b.number) FROM numbers(1000000) a, numbers(1000000) b",
+]
+
+
+def is_idle(server):
+    """Whether the server uses less than a fifth of a core."""
+
+    def ticks():
+        return sum(map(int, Path(f"/proc/{server.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]))
+
+    before = ticks()
+    time.sleep(0.5)
+    return ticks() - before < os.sysconf("SC_CLK_TCK") / 10
+
+
+@pytest.mark.parametrize("join", ENDLESS_JOINS)
+def test_a_long_join_lets_other_queries_run_and_stops_when_it_is_killed(shop, ada, join):
+    running = [ada.start(join, pagination={"wait_time_secs": 1}) for _ in range(2)]
+    assert ada.data("SELECT 1") == [["1"]]
+    for page in running:
+        assert page["next_uri"] and ada.send("GET", page["kill_uri"]).ok
+    wait_until(lambda: is_idle(shop))
+
+
+@pytest.mark.parametrize("start", ["", "CREATE TABLE never AS "])
+def test_the_statement_timeout_ends_queries_and_jobs(shop, ada, start):
+    sql = f"SETTINGS (statement_timeout = 1) {start}{ENDLESS_JOINS[0]}"
+    assert "cancelled after 1 s, its statement_timeout" in error(ada, sql)
+    wait_until(lambda: is_idle(shop))
+    assert "never" not in str(ada.data("SHOW TABLES"))
+
+
+def test_a_stage_is_not_altered_to_use_the_identity_of_the_machine(tmp_path):
+    environment = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "key", "AWS_EC2_METADATA_DISABLED": "true"}
+    arguments = ["--allow-ambient-credentials", "--allow-private-network"]
+    with Server(tmp_path / "data", arguments=arguments, environment=environment) as server:
+        Http(server).data(f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
+        ada, bob = Http(server, ("ada", PASSWORD)), Http(server, ("bob", PASSWORD))
+        ada.data(f"CREATE USER bob IDENTIFIED BY '{PASSWORD}'")
+        ada.data("GRANT CREATE STAGE ON *.* TO bob")
+        place = f"ENDPOINT_URL = 'http://127.0.0.1:{server.http_port}' REGION = 'us-east-1'"
+        bob.data(f"CREATE STAGE s URL = 's3://b/' CONNECTION = ({place} ACCESS_KEY_ID = 'a' SECRET_ACCESS_KEY = 'b')")
+        assert "the rights of the server itself" in error(bob, f"ALTER STAGE s SET CONNECTION = ({place})")

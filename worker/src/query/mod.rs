@@ -37,6 +37,7 @@ mod extremes;
 mod field_ids;
 mod float_order;
 mod group_by_all;
+mod interrupts;
 mod literals;
 mod manifests;
 pub(crate) mod normalize;

@@ -49,6 +49,7 @@ use stevedore_decode::parse::datetime::Zone;
 use stevedore_proto::v1::{QuerySpec, TableScan};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::batch_rows;
@@ -57,6 +58,7 @@ use super::extremes;
 use super::float_order::FloatOrder;
 use super::functions;
 use super::group_by_all;
+use super::interrupts::interruptible;
 use super::manifests::MetadataReader;
 use super::names::{self, Relations};
 use super::normalize::{natural_batch, natural_schema};
@@ -361,8 +363,12 @@ impl QueryEngine {
         let (sender, receiver) = mpsc::channel(RESULT_BATCHES);
         let target = Arc::clone(&schema);
         let folder = Arc::clone(&self.spill_dir);
-        let mut stream =
-            self.cpu.run(async move { run(&state, &plan).await.map_err(|e| from_datafusion(&e)) }).await?;
+        let stop = CancellationToken::new();
+        let _stops = stop.clone().drop_guard();
+        let mut stream = self
+            .cpu
+            .run(async move { run(&state, &plan, &stop).await.map_err(|e| from_datafusion(&e)) })
+            .await?;
         let task = self.cpu.spawn(async move {
             while let Some(batch) = stream.next().await {
                 let batch = batch
@@ -375,7 +381,7 @@ impl QueryEngine {
             }
         });
         let _cpu = Arc::clone(&self.cpu);
-        Ok(ResultStream { schema, receiver, task: Some(task), done: false, _cpu, _reader: reader })
+        Ok(ResultStream { schema, receiver, task: Some(task), done: false, _stops, _cpu, _reader: reader })
     }
 
     /// Plans and runs.
@@ -401,7 +407,11 @@ fn reads_once(plan: &LogicalPlan) -> bool {
     visited.is_ok() && scans == 1
 }
 
-async fn run(state: &SessionState, plan: &LogicalPlan) -> DfResult<SendableRecordBatchStream> {
+async fn run(
+    state: &SessionState,
+    plan: &LogicalPlan,
+    stop: &CancellationToken,
+) -> DfResult<SendableRecordBatchStream> {
     let physical = state.create_physical_plan(plan).await?;
     let (physical, rows) = batch_rows::fit(physical, state.config().batch_size()).await?;
     let config = state.config().clone().with_batch_size(rows);
@@ -409,7 +419,7 @@ async fn run(state: &SessionState, plan: &LogicalPlan) -> DfResult<SendableRecor
     let (scalars, aggregates, windows) = Default::default();
     let (id, runtime) = (state.session_id().to_owned(), Arc::clone(state.runtime_env()));
     execute_stream(
-        physical,
+        interruptible(physical, stop)?,
         Arc::new(TaskContext::new(None, id, config, scalars, aggregates, windows, runtime)),
     )
 }
@@ -589,6 +599,8 @@ pub struct ResultStream {
     receiver: mpsc::Receiver<Result<RecordBatch>>,
     task: Option<AbortOnDropHandle<()>>,
     done: bool,
+    /// Stops the operators that an aborted task would leave running.
+    _stops: DropGuard,
     /// The threads live as long as what they compute is wanted. After the task, which must stop first.
     _cpu: Arc<CpuRuntime>,
     _reader: Reader,

@@ -7,12 +7,14 @@ pub(crate) mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, SchemaRef};
 use dashmap::DashMap;
-use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use stevedore_common::schema::TableSchema;
 use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
@@ -27,6 +29,7 @@ use super::class::Explain;
 use super::core::{Engine, Execution, RunningQuery};
 use super::session::handle::{Description, StatementHandle, StatementKind};
 use crate::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
+use crate::statement_timeout;
 use crate::stores::PlacePlan;
 
 fn text_of(query: &AnalyzedQuery, explain: Explain) -> String {
@@ -133,11 +136,12 @@ impl Engine {
         };
         // Before the worker is asked: an aggregate does nearly all its work before its first batch.
         self.running.insert(running.key, query);
+        let mut stopped = stopped(token, statement_timeout::of(&handle.settings)).boxed();
         let (schema, batches) = tokio::select! {
-            () = token.cancelled() => return Err(cancelled()),
+            error = &mut stopped => return Err(error),
             answer = self.workers.run_noting(&group, spec, &progress) => answer?,
         };
-        let batches = until_cancelled(batches, token, running);
+        let batches = until_stopped(batches, stopped, running);
         Ok(Execution { schema, batches, affected: None, session_change: None })
     }
 
@@ -222,21 +226,30 @@ impl Drop for Running {
     }
 }
 
-fn cancelled() -> Error {
+/// Waits until a query is cancelled or its time is over, and returns its error.
+async fn stopped(token: CancellationToken, timeout: Option<Duration>) -> Error {
+    match timeout {
+        None => token.cancelled().await,
+        Some(timeout) => {
+            if tokio::time::timeout(timeout, token.cancelled()).await.is_err() {
+                return statement_timeout::exceeded(timeout);
+            }
+        }
+    }
     Error::cancelled("the query was cancelled")
 }
 
-fn until_cancelled(
+fn until_stopped(
     batches: BoxStream<'static, Result<RecordBatch>>,
-    token: CancellationToken,
+    stopped: BoxFuture<'static, Error>,
     running: Running,
 ) -> BoxStream<'static, Result<RecordBatch>> {
-    futures::stream::unfold(Some((batches, token, running)), |state| async move {
-        let (mut batches, token, running) = state?;
+    futures::stream::unfold(Some((batches, stopped, running)), |state| async move {
+        let (mut batches, mut stopped, running) = state?;
         tokio::select! {
             biased;
-            () = token.cancelled() => Some((Err(cancelled()), None)),
-            batch = batches.next() => batch.map(|batch| (batch, Some((batches, token, running)))),
+            error = &mut stopped => Some((Err(error), None)),
+            batch = batches.next() => batch.map(|batch| (batch, Some((batches, stopped, running)))),
         }
     })
     .boxed()

@@ -7,6 +7,7 @@ use stevedore_common::{Error, Result, scan_optimizations};
 
 use super::identity::{DATABEND, IDENTIFY_AS};
 use super::tuning::only_tunes;
+use crate::statement_timeout;
 
 /// A setting.
 pub(crate) struct Setting {
@@ -43,6 +44,15 @@ pub(crate) const SETTINGS: &[Setting] = &[
         default: "1",
         description: "0 turns off pruning, pushdown, dynamic filters, answers from statistics and Parquet column copying",
         check: |value| one_of(value, &scan_optimizations::VALUES),
+    },
+    Setting {
+        name: statement_timeout::SETTING,
+        default: "0",
+        description: "a query or a job is cancelled after so many seconds; 0: never",
+        check: |value| match value.parse::<u32>() {
+            Ok(0..=statement_timeout::MAX_SECONDS) => Ok(()),
+            _ => Err(format!("0 to {} seconds", statement_timeout::MAX_SECONDS)),
+        },
     },
     Setting {
         name: TRANSACTION_IDLE_TIMEOUT,

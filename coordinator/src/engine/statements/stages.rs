@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use stevedore_common::location::Location;
+use stevedore_common::privilege::Privilege;
 use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{
     AlterStage, ConnectionRef, ConnectionSpec, CreateStage, FileFormatRef, LocationRef,
@@ -14,6 +15,8 @@ use stevedore_state::result::CommandResult;
 use stevedore_state::sealing::stage_owner;
 use stevedore_state::view::ReadView;
 
+use crate::audit::Entry;
+use crate::engine::access::{Need, Needs};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::formats::option_pairs;
 use crate::engine::names::mode_flags;
@@ -136,6 +139,11 @@ impl Engine {
                 }
                 ConnectionSpec::Inline(pairs) => {
                     let options = ConnectionOptions::from_pairs(storage_type, pairs.iter().cloned())?;
+                    // Without keys, the stage may be read with the identity of the machine.
+                    let has_keys = options.secrets.contains_key("secret_access_key");
+                    let need = |privilege| Need::Operators { url: url.clone(), has_keys, privilege };
+                    let needs = Needs([Privilege::Read, Privilege::Write].map(need).into());
+                    self.require(handle, &needs, &mut Entry::default()).await?;
                     self.inline_source(&alter.name, &options)?
                 }
             };

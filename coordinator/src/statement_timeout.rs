@@ -1,0 +1,67 @@
+//! The setting `statement_timeout`. A query is stopped by the coordinator that relays it, a job by the leader.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use stevedore_common::ids::JobId;
+use stevedore_common::{Error, Result};
+use stevedore_state::command::{Command, JobEnding};
+use stevedore_state::jobs::{self, JobPhase};
+
+use crate::context::Context;
+
+pub(crate) const SETTING: &str = "statement_timeout";
+/// A week, in seconds.
+pub(crate) const MAX_SECONDS: u32 = 604_800;
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// `None`: there is no limit.
+pub(crate) fn of(settings: &BTreeMap<String, String>) -> Option<Duration> {
+    settings.get(SETTING)?.parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
+}
+
+pub(crate) fn exceeded(timeout: Duration) -> Error {
+    Error::cancelled(format!("the statement was cancelled after {} s, its {SETTING}", timeout.as_secs()))
+        .hint(format!("SET {SETTING} = 0 removes the limit"))
+}
+
+/// Aborts the jobs that have run for too long. Never returns.
+pub(crate) async fn watch_jobs(context: Context) {
+    let mut timeouts = HashMap::new();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Ok(live) = jobs::live_jobs(&*context.replica.local()) else { continue };
+        let mut known = std::mem::take(&mut timeouts);
+        for id in live {
+            match check_job(&context, id, known.remove(&id)).await {
+                Ok(timeout) => timeouts.extend(timeout.map(|timeout| (id, timeout))),
+                Err(error) => tracing::debug!(job = %id, %error, "the timeout of a job was not checked"),
+            }
+        }
+    }
+}
+
+/// Aborts the job if its time is over. Returns its timeout once that is known; the plans of short jobs are never read.
+async fn check_job(
+    context: &Context,
+    id: JobId,
+    known: Option<Option<Duration>>,
+) -> Result<Option<Option<Duration>>> {
+    let job = jobs::job(&*context.replica.local(), id)?;
+    let Some(job) = job.filter(|job| matches!(job.phase, JobPhase::Claiming | JobPhase::Running)) else {
+        return Ok(None);
+    };
+    let age = Duration::from_millis((context.replica.now_ms() - job.created_on_ms).try_into().unwrap_or(0));
+    let timeout = match known {
+        Some(timeout) => timeout,
+        None if age.as_secs() == 0 => return Ok(None),
+        None => of(context.plan(&context.spec(id)?).await?.settings()),
+    };
+    if let Some(timeout) = timeout.filter(|timeout| age >= *timeout) {
+        context
+            .replica
+            .propose(Command::EndJob { job: id, end: JobEnding::Aborted(exceeded(timeout)) })
+            .await?;
+    }
+    Ok(Some(timeout))
+}
