@@ -71,6 +71,19 @@ def test_the_purge_option_of_a_stage_needs_write(ada, new_user):
     assert len(ada.data("LIST @landing")) == 1
 
 
+def test_a_user_without_select_reads_no_value_from_errors(ada, new_user):
+    ada.data("CREATE TABLE staff AS SELECT 1 AS id, 'hidden-1' AS ssn")
+    ada.data("COPY INTO @~/staff/ FROM (SELECT 'hidden-2', 'x') FILE_FORMAT = (TYPE = CSV)")
+    ada.data("COPY INTO staff FROM @~/staff/ FILE_FORMAT = (TYPE = CSV) ON_ERROR = CONTINUE")
+    writer = new_user("writer", "UPDATE, DELETE ON default.staff")
+    history = "SELECT first_error FROM system.load_history WHERE table_name = 'staff'"
+    for sql in ("UPDATE staff SET id = ssn::INT", "DELETE FROM staff WHERE ssn::INT = 0"):
+        assert "withheld" in error(writer, sql) and "hidden-1" in error(ada, sql)
+    assert "withheld" in str(writer.data(history)) and "hidden-2" in str(ada.data(history))
+    assert "hidden-" not in str(writer.data("SELECT * FROM system.jobs"))
+    writer.data("UPDATE staff SET id = id + 1")
+
+
 def test_a_task_runs_only_after_own_tasks(ada, new_user):
     ada.data("CREATE TASK payroll SCHEDULE = 1 MINUTE AS SELECT 1")
     planner = new_user("planner", "CREATE TASK ON *.*")

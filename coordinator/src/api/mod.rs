@@ -13,4 +13,5 @@ pub mod scaling;
 pub mod sessions;
 pub mod stage_service;
 mod transfers;
+mod withheld;
 pub mod worker_service;

@@ -283,6 +283,7 @@ impl WorkerSessions {
             .error
             .as_ref()
             .map_or_else(|| Error::internal("a slice failed without a reason"), error_of);
+        let error = super::withheld::without_values(&self.replica, attempt.slice.job, error);
         if failed.given_back {
             tracing::info!(%attempt, "a worker that is stopping gave a slice back");
             self.workers.ended(attempt);

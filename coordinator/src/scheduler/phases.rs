@@ -8,7 +8,7 @@ use futures::StreamExt;
 use stevedore_common::ids::JobId;
 use stevedore_common::privilege::Privilege;
 use stevedore_common::{Error, ErrorKind, Result};
-use stevedore_state::accounts::{Grantee, Object, Principal, Rights, Who};
+use stevedore_state::accounts::Object;
 use stevedore_state::catalog;
 use stevedore_state::command::{Command, JobCommit, JobEnding, NewSlice, NewTable, TableContents};
 use stevedore_state::jobs::{self, DataFiles, Job, JobColumns, JobKind, JobPhase, JobSpec, PurgeOutcome};
@@ -223,12 +223,7 @@ fn may_replace(context: &Context, job: JobId, spec: &JobSpec, new: &NewTablePlan
     let view = context.replica.local();
     let table = catalog::table(&*view, &new.database, &new.name)?;
     let (Some(table), Some(job)) = (table, jobs::job(&*view, job)?) else { return Ok(true) };
-    let may_drop = |grantee: &Grantee| {
-        let who = Who { principal: Principal::Owner(grantee.clone()), ..Who::default() };
-        let rights = Rights::of(view.clone(), &who);
-        rights.and_then(|rights| rights.may(Privilege::Drop, &Object::Table(table.id))).unwrap_or(false)
-    };
-    Ok(table.created_on_ms < job.created_on_ms || may_drop(&asked.by) || may_drop(&asked.owner))
+    Ok(table.created_on_ms < job.created_on_ms || asked.may(view, Privilege::Drop, &Object::Table(table.id)))
 }
 
 async fn commit_new_table(

@@ -9,8 +9,10 @@ use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use stevedore_common::Result;
 use stevedore_common::file_identity::FileVersion;
-use stevedore_common::ids::JobId;
+use stevedore_common::ids::{JobId, TableId};
+use stevedore_common::privilege::Privilege;
 use stevedore_sql::ScanFilter;
+use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, FileStatus, HistoryCursor, HistoryEntry, HistoryFile, SkipReason};
 
@@ -66,6 +68,15 @@ fn told(file: HistoryFile) -> Told {
     }
 }
 
+fn withhold_error(entry: &mut HistoryEntry) {
+    if let HistoryFile::Taken(file) = &mut entry.file
+        && !file.first_error.is_empty()
+    {
+        "withheld: the error may quote a value, and needs SELECT on the table"
+            .clone_into(&mut file.first_error);
+    }
+}
+
 fn copy_history_row(_: &(String, Table), entry: HistoryEntry) -> Vec<Value> {
     let HistoryEntry { job, ended_on_ms, file, .. } = entry;
     let file = told(file);
@@ -113,6 +124,8 @@ pub(crate) struct HistoryScan {
     row: fn(&(String, Table), HistoryEntry) -> Vec<Value>,
     /// Tables with their databases. The first is being read.
     tables: VecDeque<(String, Table)>,
+    /// Those of them whose errors are withheld, since they quote values that the user may not SELECT.
+    unreadable: BTreeSet<TableId>,
     position: Position,
     /// Rows that may still be returned.
     remaining: u64,
@@ -160,9 +173,20 @@ impl HistoryScan {
             columns: LOAD_HISTORY,
             row: load_history_row,
             tables: tables.into(),
+            unreadable: BTreeSet::new(),
             position: Position::default(),
             remaining: u64::MAX,
         }
+    }
+
+    /// The same for a user, who may see more tables than they can read.
+    pub(crate) fn for_user(mut self, rights: &Rights) -> Result<Self> {
+        for (_, table) in &self.tables {
+            if !rights.may(Privilege::Select, &Object::Table(table.id))? {
+                self.unreadable.insert(table.id);
+            }
+        }
+        Ok(self)
     }
 
     /// Applies as much of a filter as needs no query engine. Call it before the first page.
@@ -203,6 +227,9 @@ impl HistoryScan {
                 let (mut entries, after) =
                     jobs::load_history(&*replica.local(), &table.1, position.after, PAGE)?;
                 entries.retain(|entry| !position.is_repetition(entry));
+                if self.unreadable.contains(&table.1.id) {
+                    entries.iter_mut().for_each(withhold_error);
+                }
                 (position.entries, position.after, position.is_at_end) =
                     (entries.into(), after, after.is_none());
                 tokio::task::yield_now().await;

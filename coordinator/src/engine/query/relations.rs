@@ -11,6 +11,7 @@ use stevedore_proto::v1;
 use stevedore_sql::ast::{
     AnalyzedQuery, ObjectRef, RelationRef, RelationTarget as SqlTarget, StreamOptions, TimeTravel,
 };
+use stevedore_state::accounts::Seen;
 use stevedore_state::catalog::Stage;
 use stevedore_state::view::ReadView;
 
@@ -57,7 +58,9 @@ impl Engine {
                 SqlTarget::Table(name) if is_virtual_database(&self.qualify(handle, name).0) => {
                     let (database, name) = self.qualify(handle, name);
                     if database == "system" && name == "load_history" {
-                        let scan = HistoryScan::of_tables(all_tables(&*self.seen(&handle.who).await?)?);
+                        let rights = self.rights(&handle.who).await?;
+                        let scan =
+                            HistoryScan::of_tables(all_tables(&*Seen::by(&rights))?).for_user(&rights)?;
                         self.plan_history(handle, &relation.name, reader, scan).await?
                     } else {
                         rows_target(&self.virtual_rows(handle, &database, &name).await?)?

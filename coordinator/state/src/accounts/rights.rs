@@ -130,6 +130,16 @@ impl Holder {
     }
 }
 
+impl AskedBy {
+    /// Whether the user or the current role of a job has a privilege now. Other roles that only the session had do not count.
+    pub fn may(&self, view: Arc<dyn ReadView>, privilege: Privilege, object: &Object) -> bool {
+        [&self.by, &self.owner].into_iter().any(|grantee| {
+            let who = Who { principal: Principal::Owner(grantee.clone()), ..Who::default() };
+            Rights::of(view.clone(), &who).and_then(|rights| rights.may(privilege, object)).unwrap_or(false)
+        })
+    }
+}
+
 fn sign_in(why: &str) -> Error {
     Error::unauthenticated(why).hint("sign in with a user's name and password: stevedore sql --user NAME")
 }
