@@ -43,6 +43,7 @@ pub mod table_queues;
 mod table_turns;
 pub mod upkeep;
 mod vitals;
+mod warehouse_health;
 pub mod worker_directory;
 pub mod workers;
 

@@ -16,7 +16,8 @@ use crate::vitals::Vitals;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// Counters without labels; those with some have a place of their own.
-const COUNTERS: [&str; 10] = [
+const COUNTERS: [&str; 11] = [
+    "stevedore_backup_failures_total",
     "stevedore_commit_conflicts_total",
     "stevedore_compactions_total",
     "stevedore_files_swept_total",
@@ -32,6 +33,8 @@ const COUNTERS: [&str; 10] = [
 /// Sets them until shutdown.
 pub async fn keep(replica: Replica, vitals: Vitals, data_dir: PathBuf, shutdown: CancellationToken) {
     let _disk = AbortOnDropHandle::new(tokio::spawn(vitals.disk.clone().watch(data_dir)));
+    let warehouse = vitals.warehouse.clone();
+    let _warehouse = AbortOnDropHandle::new(tokio::spawn(async move { warehouse.watch().await }));
     for name in COUNTERS {
         counter!(name).increment(0);
     }
@@ -72,6 +75,11 @@ fn set(replica: &Replica, vitals: &Vitals) {
     if let Some(space) = vitals.disk.space() {
         gauge!("stevedore_disk_free_bytes").set(space.free as f64);
         gauge!("stevedore_disk_size_bytes").set(space.size as f64);
+    }
+    gauge!("stevedore_warehouse_available").set(is(vitals.warehouse.outage().is_none()));
+    if let Some((created_on_ms, size)) = vitals.backups.lock().newest {
+        gauge!("stevedore_last_backup_timestamp_seconds").set(created_on_ms as f64 / 1000.0);
+        gauge!("stevedore_last_backup_bytes").set(size as f64);
     }
     let mut queries = vitals.queries.wanted();
     queries.entry(WorkerGroup::default()).or_default();

@@ -59,6 +59,7 @@ use crate::peers::{PeerTransport, Peers};
 use crate::progress::{LiveProgress, ProgressBoard};
 use crate::replica::Replica;
 use crate::scheduler::job_driver::Driver;
+use crate::scheduler::outages::{self, Outages};
 use crate::sealing::{self, Sealing};
 use crate::sign_in::{Issuer, SignIn, first_user, passwords};
 use crate::state_machine::CommandMachine;
@@ -70,6 +71,16 @@ use crate::workers::Workers;
 
 /// How long shutdown waits for another node to take leadership over.
 const HANDOVER: Duration = Duration::from_secs(10);
+
+/// Timing options beside [`CoordinatorConfig`]; `None` selects the default.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Timing {
+    /// The Raft tick (100 ms). Heartbeats and elections scale with it, so all coordinators need the same value.
+    pub raft_tick: Option<Duration>,
+    /// How long a job waits for an unavailable warehouse (five minutes).
+    pub warehouse_wait: Option<Duration>,
+}
 
 /// A running coordinator.
 pub struct Coordinator {
@@ -111,27 +122,26 @@ impl Coordinator {
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
-        Self::start_with_raft_tick(config, None, metrics, asked)
+        Self::start_with_timing(config, Timing::default(), metrics, asked)
     }
 
-    /// [`Coordinator::start`] with another Raft tick than the default of 100 ms. Heartbeats and elections scale
-    /// with it, so all coordinators of a cluster need the same value.
+    /// [`Coordinator::start`] with other timing than the default.
     ///
     /// # Errors
     /// As for [`Coordinator::start`].
-    pub fn start_with_raft_tick(
+    pub fn start_with_timing(
         config: CoordinatorConfig,
-        raft_tick: Option<Duration>,
+        timing: Timing,
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
         // Else all that it starts would be compiled in the caller's crate, which waits for all others.
-        Box::pin(Self::started(config, raft_tick, metrics, asked))
+        Box::pin(Self::started(config, timing, metrics, asked))
     }
 
     async fn started(
         mut config: CoordinatorConfig,
-        raft_tick: Option<Duration>,
+        timing: Timing,
         metrics: Metrics,
         asked: CancellationToken,
     ) -> Result<Self> {
@@ -175,7 +185,7 @@ impl Coordinator {
             peers.heard(other.id, &other.cluster_address);
         }
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
-        let replica = Self::start_raft(&config, raft_tick, &place, &peers, clock.clone()).await?;
+        let replica = Self::start_raft(&config, timing.raft_tick, &place, &peers, clock.clone()).await?;
         crate::data_folder::restrict_state(&config.data_dir);
         members::founding::is_founded(&config.data_dir)?;
         if config.join.is_some() {
@@ -188,7 +198,7 @@ impl Coordinator {
         let config = Arc::new(config);
         let workers = Arc::new(Workers::default());
         let progress = Arc::new(ProgressBoard::default());
-        let vitals = Vitals::default();
+        let vitals = Vitals::new(warehouse.clone());
         let queries = vitals.queries.clone();
         let directory =
             WorkerDirectory::new(replica.clone(), peers.clone(), workers.clone(), tokens.clone(), queries);
@@ -212,7 +222,9 @@ impl Coordinator {
         )?;
         let engine = Arc::new(Engine::new(context.clone(), live, audit.clone()));
         let cron = CronDriver::new(engine.clone(), stores.clone(), config.scheduling.task_history_days);
-        let driver = Driver::new(context.clone(), workers.clone());
+        let outages =
+            Outages::new(vitals.warehouse.clone(), timing.warehouse_wait.unwrap_or(outages::DEFAULT_WAIT));
+        let driver = Driver::with_outages(context.clone(), workers.clone(), outages);
 
         let mut tasks = JoinSet::new();
         let journal = config.data_dir.join("unused-files");
@@ -247,8 +259,11 @@ impl Coordinator {
             config.cluster_id.clone(),
             shutdown.clone(),
         );
+        let checkpoints =
+            backup::checkpoint_writer::keep(replica.clone(), warehouse.clone(), shutdown.clone());
+        let logged = shutdown.clone().run_until_cancelled_owned(members::leader_log::run(replica.clone()));
         tasks.spawn(async move {
-            tokio::join!(raised, in_line, sealed_anew);
+            tokio::join!(raised, in_line, sealed_anew, checkpoints, logged);
             Ok(())
         });
         tasks.spawn(witness);
@@ -260,7 +275,12 @@ impl Coordinator {
             config.data_dir.clone(),
         );
         if let Some(schedule) = config.backups {
-            let made = backup::schedule::keep(backups.clone(), schedule, shutdown.clone());
+            let made = backup::schedule::keep_and_report(
+                backups.clone(),
+                schedule,
+                vitals.backups.clone(),
+                shutdown.clone(),
+            );
             tasks.spawn(async move {
                 made.await;
                 Ok(())

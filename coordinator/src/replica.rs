@@ -5,8 +5,8 @@
 //! is, always under the same (proposer, sequence), so that trying again can never apply it twice. Fails
 //! with `unavailable` when it certainly did not happen and with `outcome unknown` when it may have.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +20,10 @@ use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job};
 use stevedore_state::level::feature_level;
 use stevedore_state::result::CommandResult;
+use stevedore_state::statements::StatementCommand;
+use stevedore_state::transactions::TransactionCommand;
 use stevedore_state::view::ReadView;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -36,6 +38,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const CATCH_UP_FOR: Duration = Duration::from_secs(30);
 /// Between two tries.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long a statement waits for its checkpoint. It succeeds either way, since it has been applied.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This node's view of the group.
 #[derive(Clone)]
@@ -52,6 +56,7 @@ struct Inner {
     events: broadcast::Sender<Event>,
     /// The feature level that the state had when it was last asked for: it never falls.
     level: AtomicU32,
+    checkpoint_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<()>>>,
 }
 
 impl Replica {
@@ -66,6 +71,7 @@ impl Replica {
             clock,
             events,
             level: AtomicU32::new(0),
+            checkpoint_requests: OnceLock::new(),
         };
         let replica = Self { inner: Arc::new(inner) };
         replica.forward_events();
@@ -149,9 +155,28 @@ impl Replica {
 
     pub(crate) async fn submit_as(&self, proposer: String, sequence: u64, command: Command) -> Proposal {
         let name = command.name();
-        match self.encode(proposer, sequence, command) {
+        let needs_checkpoint = needs_checkpoint(&command);
+        let proposal = match self.encode(proposer, sequence, command) {
             Ok(bytes) => retry(name, || self.propose_once(bytes.clone())).await,
             Err(error) => Proposal::NotApplied(Err(error)),
+        };
+        if needs_checkpoint && matches!(proposal, Proposal::Applied(_)) {
+            self.wait_for_checkpoint().await;
+        }
+        proposal
+    }
+
+    /// Requests to write a checkpoint to the warehouse and then reply. Only the first caller receives any.
+    pub(crate) fn checkpoint_requests(&self) -> mpsc::UnboundedReceiver<oneshot::Sender<()>> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let _ = self.inner.checkpoint_requests.set(sender);
+        receiver
+    }
+
+    async fn wait_for_checkpoint(&self) {
+        let (request, written) = oneshot::channel();
+        if self.inner.checkpoint_requests.get().is_some_and(|requests| requests.send(request).is_ok()) {
+            let _ = timeout(CHECKPOINT_TIMEOUT, written).await;
         }
     }
 
@@ -215,8 +240,15 @@ impl Replica {
         let mut events = self.events();
         let created = Instant::now();
         loop {
-            match jobs::job(&*self.local(), id)? {
-                Some(job) if job.phase.is_ended() || job.prepared => return Ok(job),
+            let job = jobs::job(&*self.local(), id)?;
+            match job {
+                Some(job) if job.phase.is_ended() || job.prepared => {
+                    let spec = jobs::job_spec(&*self.local(), id)?;
+                    if job.phase.is_committed() && spec.is_some_and(|spec| !spec.consumes.is_empty()) {
+                        self.wait_for_checkpoint().await;
+                    }
+                    return Ok(job);
+                }
                 None if created.elapsed() > CATCH_UP_FOR => {
                     return Err(Error::unavailable(format!(
                         "job {id} is not known here; this coordinator lags behind"
@@ -271,6 +303,16 @@ impl Replica {
     pub fn now_ms(&self) -> i64 {
         self.inner.clock.now_ms()
     }
+}
+
+/// Whether a restore could not tell from the tables' own files that the command was applied.
+fn needs_checkpoint(mut command: &Command) -> bool {
+    while let Command::Owned { command: inner, .. }
+    | Command::Statement(StatementCommand::Run { command: inner, .. }) = command
+    {
+        command = inner;
+    }
+    matches!(command, Command::Stream(_) | Command::Transaction(TransactionCommand::Commit { .. }))
 }
 
 /// Repeats `attempt` until the state returns a result, an error is permanent, or the time is up.

@@ -1,5 +1,5 @@
 //! What a coordinator knows of itself beside the replicated state, and tells the others when they ask: the queries that it
-//! has on workers, and its disk.
+//! has on workers, its disk, the warehouse and the scheduled backups.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use stevedore_common::Error;
+use stevedore_common::clock::UnixMillis;
+use stevedore_common::storage::Store;
 use stevedore_common::worker_group::WorkerGroup;
+
+use crate::warehouse_health::WarehouseHealth;
 
 /// A query that found no worker is wanted for so long after it: whoever starts workers looks now and then only.
 const MISSED_FOR: Duration = Duration::from_secs(120);
@@ -17,12 +22,46 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const LITTLE: u64 = 10 << 30;
 
 /// All of it. A clone is another handle to the same.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Vitals {
     /// The queries.
     pub queries: Arc<Queries>,
     /// The disk.
     pub disk: Arc<Disk>,
+    pub(crate) warehouse: Arc<WarehouseHealth>,
+    pub(crate) backups: Arc<Mutex<BackupStatus>>,
+}
+
+/// The scheduled backups, as the leader knows them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct BackupStatus {
+    /// The time and size in bytes of the newest backup.
+    pub(crate) newest: Option<(UnixMillis, u64)>,
+    /// Why the last attempt failed.
+    pub(crate) failure: Option<Error>,
+}
+
+impl Vitals {
+    pub(crate) fn new(warehouse: Store) -> Self {
+        let warehouse = Arc::new(WarehouseHealth::new(warehouse));
+        Self { queries: Arc::default(), disk: Arc::default(), warehouse, backups: Arc::default() }
+    }
+
+    /// The problems that need an operator, separated by semicolons; empty if there are none.
+    pub(crate) fn trouble(&self) -> String {
+        let disk = Some(self.disk.trouble()).filter(|trouble| !trouble.is_empty());
+        let warehouse = self.warehouse.outage().map(|outage| {
+            let seconds = outage.since.elapsed().as_secs();
+            format!(
+                "the warehouse has been unavailable for {seconds} s: {}",
+                outage.error.message_with_context()
+            )
+        });
+        let failure = self.backups.lock().failure.clone();
+        let backup =
+            failure.map(|error| format!("the scheduled backup failed: {}", error.message_with_context()));
+        [disk, warehouse, backup].into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
 }
 
 #[derive(Debug, Default)]

@@ -175,6 +175,14 @@ impl Workers {
         }
     }
 
+    /// Closes a session, so that its worker registers again at once. It keeps its slices meanwhile.
+    pub(crate) fn disconnect(&self, id: &WorkerId, session: u64) {
+        if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {
+            // The stream to the worker ends when its last sender is dropped.
+            worker.outbox = mpsc::channel(1).0;
+        }
+    }
+
     /// Notes how a worker is.
     pub fn found(&self, id: &WorkerId, session: u64, condition: Condition) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {

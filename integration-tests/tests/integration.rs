@@ -21,6 +21,7 @@ mod operations;
 mod pipeline;
 mod random_kills;
 mod record_level;
+mod recovery;
 mod remote_warehouse;
 mod repeated_loads;
 mod shell;

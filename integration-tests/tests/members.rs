@@ -350,7 +350,8 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     let (disk, lost) = (cluster.coordinator_folder(0), cluster.coordinator_folder(0).with_extension("lost"));
     std::fs::rename(&disk, &lost).unwrap();
 
-    let told = with_config(&cluster, &["restore"]).unwrap();
+    // A commit may have been under way.
+    let told = with_config(&cluster, &["restore", "--accept-gaps"]).unwrap();
     assert!(told.contains("default.t: has changed since") && told.contains("loaded since"), "{told}");
     assert!(told.contains("default.later: was created since"), "{told}");
     assert!(told.contains("default.dropped: was dropped since"), "{told}");

@@ -11,6 +11,7 @@ use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::config::{
     BackupSchedule, CoordinatorConfig, Joining, Limits, Peer, Scheduling, Stopping,
 };
+use stevedore_coordinator::node::Timing;
 use tokio_util::sync::CancellationToken;
 
 use super::account::password_in;
@@ -97,6 +98,9 @@ pub(super) struct CoordinatorArgs {
     /// Then give open calls so long to end (5).
     #[arg(long, env = "STEVEDORE_STOP_GRACE_SECONDS")]
     stop_grace_seconds: Option<u32>,
+    /// How long a job waits for an unavailable warehouse before it fails (300); a fifth of that if access is denied.
+    #[arg(long, env = "STEVEDORE_WAREHOUSE_WAIT_SECONDS")]
+    warehouse_wait_seconds: Option<u32>,
     /// For tests: the Raft tick in milliseconds (100). An election begins after 10 to 20 ticks without a leader.
     #[arg(long, env = "STEVEDORE_RAFT_TICK_MS", hide = true, value_parser = clap::value_parser!(u64).range(10..=1000))]
     raft_tick_ms: Option<u64>,
@@ -248,7 +252,9 @@ fn host_name() -> Result<String> {
 }
 
 pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
-    let raft_tick = args.raft_tick_ms.map(Duration::from_millis);
+    let mut timing = Timing::default();
+    timing.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
+    timing.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
     let config = assemble(args).await?;
     let scheme = scheme(config.tls.as_ref());
     let shutdown = CancellationToken::new();
@@ -259,7 +265,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
     });
     // One that waits to join a cluster has nothing to hand over yet.
     let coordinator = tokio::select! {
-        started = Coordinator::start_with_raft_tick(config, raft_tick, metrics()?, shutdown.clone()) => started?,
+        started = Coordinator::start_with_timing(config, timing, metrics()?, shutdown.clone()) => started?,
         () = shutdown.cancelled() => return Ok(()),
     };
     println!("Stevedore coordinator: {scheme}://{}", coordinator.client_address);

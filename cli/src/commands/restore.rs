@@ -1,21 +1,29 @@
 //! `stevedore restore`: the first coordinator of a new cluster, from a backup of one that was lost.
 
 use std::path::Path;
+use std::time::Duration;
 
 use chrono::DateTime;
 use clap::Args;
 use stevedore_common::Result;
-use stevedore_coordinator::restore::{Outcome, Report, RestoredTable, Source, restore};
+use stevedore_coordinator::restore::{
+    Options, Outcome, Progress, Report, RestoredTable, Source, restore_with,
+};
 
 use super::coordinator::{CoordinatorArgs, assemble};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
     /// The file of a backup, or the name of one in the warehouse. By default the newest there.
     backup: Option<String>,
-    /// Go on although it is not known of all files whether they were loaded.
+    /// Continue although the outcome of a commit, the offset of a stream or some loaded files are unknown.
     #[arg(long)]
     accept_gaps: bool,
+    /// Discard commits whose outcome is unknown. With --accept-gaps alone they are kept.
+    #[arg(long)]
+    discard_unconfirmed: bool,
     /// Do nothing where the data folder has a store already, as before each start of a pod.
     #[arg(long)]
     if_empty: bool,
@@ -34,8 +42,21 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
         Some(name) if Path::new(&name).exists() => Source::File(name.into()),
         Some(name) => Source::Named(name),
     };
-    let report = restore(&config, &source, args.accept_gaps).await?;
+    let mut options = Options::default();
+    options.accepts_gaps = args.accept_gaps;
+    options.discards_unconfirmed = args.discard_unconfirmed;
+    let progress = Progress::default();
+    let mut restoring = std::pin::pin!(restore_with(&config, &source, options, &progress));
+    let (report, warnings) = loop {
+        eprintln!("Restoring: {progress}");
+        if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut restoring).await {
+            break result?;
+        }
+    };
     print(&report);
+    for warning in warnings {
+        println!("Warning: {warning}");
+    }
     println!("Start the coordinator with the same configuration; others join it.");
     Ok(())
 }
@@ -54,7 +75,7 @@ fn print(report: &Report) {
         println!("{}: {}", table.name, told(table));
     }
     if report.streams > 0 {
-        println!("{} streams were read since, and stand where that ended.", report.streams);
+        println!("{} streams were created or consumed since, and have their latest offsets.", report.streams);
     }
 }
 

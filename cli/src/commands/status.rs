@@ -56,6 +56,7 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
         let behind = newest.saturating_sub(member.applied_index);
         vec![
             member.node_id.to_string(),
+            member.name.clone(),
             if member.reachable { member.role.clone() } else { format!("{}, away", member.role) },
             member.version.clone(),
             if member.applied_index == 0 { String::new() } else { behind.to_string() },
@@ -63,7 +64,12 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
             member.client_address.clone(),
         ]
     });
-    add(&mut text, "Coordinators", ["id", "role", "version", "entries behind", "disk free", "address"], rows);
+    add(
+        &mut text,
+        "Coordinators",
+        ["id", "name", "role", "version", "entries behind", "disk free", "address"],
+        rows,
+    );
     let rows = status.workers.iter().map(|worker| {
         let state = match worker {
             worker if !worker.connected => "disconnected",
@@ -117,16 +123,19 @@ fn troubles(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
     let newest = newest(status);
     for member in &status.coordinators {
         let id = member.node_id;
+        // A member of an older version may have no name.
+        let who =
+            if member.name.is_empty() { id.to_string() } else { format!("'{}' (id {id})", member.name) };
         let behind = newest.saturating_sub(member.applied_index);
         match member {
-            member if !member.reachable => troubles.push(format!("Coordinator {id} does not answer.")),
+            member if !member.reachable => troubles.push(format!("Coordinator {who} does not answer.")),
             member if member.applied_index > 0 && behind > ON_THE_WAY => {
-                troubles.push(format!("Coordinator {id} is {behind} entries behind."));
+                troubles.push(format!("Coordinator {who} is {behind} entries behind."));
             }
             _ => {}
         }
         if !member.trouble.is_empty() {
-            troubles.push(format!("Coordinator {id}: {}", member.trouble));
+            troubles.push(format!("Coordinator {who}: {}", member.trouble));
         }
     }
     for worker in status.workers.iter().filter(|worker| !worker.trouble.is_empty()) {
@@ -197,6 +206,7 @@ mod tests {
         let mut status = cluster();
         status.leader_id = 0;
         status.coordinators[0].reachable = false;
+        status.coordinators[0].name = "east".to_owned();
         status.coordinators[1].applied_index = 1;
         status.workers[0].trouble = "folder '/w' is full".to_owned();
         let job = Job { waits_for: "a worker of warehouse 'etl'".to_owned(), ..Default::default() };
@@ -204,7 +214,7 @@ mod tests {
             troubles(&status, &[job.clone(), job]),
             [
                 "There is no leader: nothing is written until a majority of coordinators runs.",
-                "Coordinator 1 does not answer.",
+                "Coordinator 'east' (id 1) does not answer.",
                 "Coordinator 2 is 5000 entries behind.",
                 "Worker w: folder '/w' is full",
                 "2 jobs wait for a worker of warehouse 'etl'.",

@@ -23,6 +23,7 @@ use crate::members::{admission, members};
 use crate::replica::Replica;
 use crate::sealing::{self, Sealing};
 use crate::vitals::Vitals;
+use crate::warehouse_health::Probe;
 use crate::worker_directory::WorkerDirectory;
 use crate::workers::Workers;
 use stevedore_status::status_of;
@@ -127,7 +128,8 @@ impl AdminService for Admin {
                 let all = tokio::join!(
                     members(&self.replica),
                     self.replica.peers().hello(),
-                    self.directory.listed()
+                    self.directory.listed(),
+                    self.vitals.warehouse.check(Probe::Read)
                 );
                 (all.0, all.1, all.2.unwrap_or_default())
             }
@@ -141,7 +143,7 @@ impl AdminService for Admin {
         let own = v1::HelloResponse {
             applied_index: status.applied,
             disk_free: space.map(|space| space.free),
-            trouble: self.vitals.disk.trouble(),
+            trouble: self.vitals.trouble(),
             ..Default::default()
         };
         let said = |id: NodeId| if id == self.replica.id() { Some(&own) } else { answers.get(&id) };

@@ -226,7 +226,7 @@ impl RaftService for RaftMessages {
             removed,
             applied_index: self.context.replica.status().borrow().applied,
             disk_free: self.vitals.disk.space().map(|space| space.free),
-            trouble: self.vitals.disk.trouble(),
+            trouble: self.vitals.trouble(),
             queries: self.vitals.queries.by_name(),
         }))
     }

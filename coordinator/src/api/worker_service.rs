@@ -100,6 +100,7 @@ impl WorkerSessions {
                 }
                 // It registers again, here, and is told its new token.
                 () = self.tokens.end_of(&info.token_key) => {
+                    self.workers.disconnect(&info.id, session);
                     let _ = outbox.send(self.not_leader()).await;
                     return;
                 }
@@ -296,18 +297,8 @@ impl WorkerSessions {
         }
         tracing::info!(%attempt, %error, permanent = failed.permanent, "a slice failed");
         let file = failed.file.as_ref().and_then(|file| file_report(file).ok());
-        // What another attempt may get past is this worker's: its disk, its way to the store.
-        let error = match self.workers.failed(attempt) {
-            Some(worker) if !failed.permanent => error.context(format!("worker '{worker}'")),
-            _ => error,
-        };
         self.progress.forget(attempt);
-        let command = Command::FailSlice { attempt, error, permanent: failed.permanent, file };
-        if let Err(error) = self.replica.propose(command).await {
-            // A refusal: another attempt is current, or the job ended. Else the lease runs out.
-            tracing::debug!(%attempt, %error, "a failure was not recorded");
-        }
-        self.driver.wake();
+        self.driver.fail_slice(attempt, error, failed.permanent, file).await;
     }
 }
 

@@ -1,10 +1,12 @@
 //! Backups of the replicated state: the catalog, the ledger, jobs, tasks, streams and sealed secrets.
 //!
 //! Each is of one applied index, taken while the cluster works, and sealed with the cluster's key. The rows of the tables
-//! are not in it: they lie in the warehouse, which also says what has happened since a backup (`committer::load_record`,
-//! `upkeep::descriptions`). `restore` puts both together. Backups in the warehouse are made on demand and by the leader,
+//! are not in it: they lie in the warehouse, which also says what has happened since a backup (`checkpoint`,
+//! `committer::load_record`). `restore` puts both together. Backups in the warehouse are made on demand and by the leader,
 //! and kept by number and age.
 
+pub(crate) mod checkpoint;
+pub(crate) mod checkpoint_writer;
 pub mod file;
 pub mod folder;
 pub mod schedule;

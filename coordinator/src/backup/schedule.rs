@@ -1,7 +1,9 @@
 //! The backups that the leader makes by itself.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use stevedore_common::clock::UnixMillis;
 use stevedore_common::storage::Store;
 use stevedore_common::{Error, Result};
@@ -13,6 +15,7 @@ use super::folder::{Backup, outdated};
 use crate::config::BackupSchedule;
 use crate::leadership::while_leading;
 use crate::pause_point::pause_point;
+use crate::vitals::BackupStatus;
 
 /// How often it is looked whether one is due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -23,20 +26,27 @@ const HEAD_BYTES: u64 = 64 << 10;
 
 /// Makes backups whenever this node leads, until shutdown.
 pub async fn keep(backups: Backups, schedule: BackupSchedule, shutdown: CancellationToken) {
-    let status = backups.replica.status();
-    while_leading(status, shutdown, move |term| {
-        let backups = backups.clone();
+    keep_and_report(backups, schedule, Arc::default(), shutdown).await;
+}
+
+/// [`keep`] that also updates `status`.
+pub(crate) async fn keep_and_report(
+    backups: Backups,
+    schedule: BackupSchedule,
+    status: Arc<Mutex<BackupStatus>>,
+    shutdown: CancellationToken,
+) {
+    while_leading(backups.replica.status(), shutdown, move |term| {
+        let (backups, status) = (backups.clone(), status.clone());
         async move {
-            tokio::select! {
-                () = term.cancelled() => {}
-                () = lead(&backups, schedule) => {}
-            }
+            term.run_until_cancelled(lead(&backups, schedule, &status)).await;
+            *status.lock() = BackupStatus::default();
         }
     })
     .await;
 }
 
-async fn lead(backups: &Backups, schedule: BackupSchedule) {
+async fn lead(backups: &Backups, schedule: BackupSchedule, status: &Mutex<BackupStatus>) {
     let mut due_ms = 0;
     let mut keys = backups.keys.needed();
     loop {
@@ -53,18 +63,23 @@ async fn lead(backups: &Backups, schedule: BackupSchedule) {
             continue;
         }
         due_ms = match round(backups, schedule, now_ms).await {
-            Ok(newest_ms) => newest_ms + schedule.every_ms,
+            Ok(newest) => {
+                *status.lock() =
+                    BackupStatus { newest: Some((newest.created_on_ms, newest.size)), failure: None };
+                newest.created_on_ms + schedule.every_ms
+            }
             Err(error) => {
                 tracing::warn!(%error, "no backup was made");
                 metrics::counter!("stevedore_backup_failures_total").increment(1);
+                status.lock().failure = Some(error);
                 now_ms + TRY_AGAIN_AFTER_MS
             }
         };
     }
 }
 
-/// Makes a backup if one is due, and deletes those that are kept no longer; answers when the newest was made.
-async fn round(backups: &Backups, schedule: BackupSchedule, now_ms: UnixMillis) -> Result<UnixMillis> {
+/// Makes a backup if one is due, and deletes those that are kept no longer; returns the newest.
+async fn round(backups: &Backups, schedule: BackupSchedule, now_ms: UnixMillis) -> Result<Backup> {
     let mut known = backups.list().await?;
     let is_due = match known.first() {
         Some(newest) if now_ms < newest.created_on_ms + schedule.every_ms => {
@@ -78,10 +93,7 @@ async fn round(backups: &Backups, schedule: BackupSchedule, now_ms: UnixMillis) 
             backups.warehouse.delete(&old.path).await?;
         }
     }
-    let newest = known.first().ok_or_else(|| Error::internal("the backup just made is missing"))?;
-    metrics::gauge!("stevedore_last_backup_timestamp_seconds").set(newest.created_on_ms as f64 / 1000.0);
-    metrics::gauge!("stevedore_last_backup_bytes").set(newest.size as f64);
-    Ok(newest.created_on_ms)
+    known.into_iter().next().ok_or_else(|| Error::internal("the backup just made is missing"))
 }
 
 /// Whether a backup is sealed with a key that the cluster no longer needs, and that its operator may so throw away.

@@ -169,8 +169,23 @@ impl NewRecord {
     }
 }
 
-fn location(metadata: &TableMetadata, name: &str) -> String {
-    format!("{}/{FOLDER}/{name}", metadata.location().trim_end_matches('/'))
+/// The folder of a table's records.
+pub(crate) fn folder(metadata: &TableMetadata) -> String {
+    format!("{}/{FOLDER}", metadata.location().trim_end_matches('/'))
+}
+
+pub(crate) fn location(metadata: &TableMetadata, name: &str) -> String {
+    format!("{}/{name}", folder(metadata))
+}
+
+/// Decodes a record; `location` is for error messages.
+pub(crate) fn lines(location: String, bytes: Bytes) -> Result<impl Iterator<Item = Result<Line>>> {
+    let damaged = move |e: &dyn Display| Error::bad_data(format!("{location} cannot be read: {e}"));
+    let text = BufReader::new(zstd::Decoder::new(Cursor::new(bytes)).map_err(|e| damaged(&e))?);
+    let line = move |line: std::io::Result<String>| {
+        serde_json::from_str(&line.map_err(|e| damaged(&e))?).map_err(|e| damaged(&e))
+    };
+    Ok(text.lines().map(line))
 }
 
 impl Committer {
@@ -198,11 +213,6 @@ impl Committer {
         let Some(bytes) = read.await.map_err(|e| failed(&format!("reading {location}"), e))? else {
             return Ok(None);
         };
-        let damaged = move |e: &dyn Display| Error::bad_data(format!("{location} cannot be read: {e}"));
-        let text = BufReader::new(zstd::Decoder::new(Cursor::new(bytes)).map_err(|e| damaged(&e))?);
-        let line = move |line: std::io::Result<String>| {
-            serde_json::from_str(&line.map_err(|e| damaged(&e))?).map_err(|e| damaged(&e))
-        };
-        Ok(Some(text.lines().map(line)))
+        lines(location, bytes).map(Some)
     }
 }

@@ -15,6 +15,7 @@
 mod added;
 mod alter;
 mod append;
+mod completeness;
 mod create;
 mod evolve;
 mod history;

@@ -61,8 +61,7 @@ pub async fn find_place(
             "this coordinator was removed from its cluster as number {}: it joins as a new one", me.id
         );
     }
-    // Whoever answers is there, whatever the warehouse says: a cluster of an older version has no file yet.
-    if hello(config, joining, dialer, None).await.is_empty() && founds(config, warehouse).await? {
+    if is_founder(config, joining, dialer, warehouse).await? {
         let me = Peer { id: NodeId(1), ..joining.me.clone() };
         let incarnation = Some(founder(&config.data_dir)?);
         tracing::info!(cluster = config.cluster_id, "founding a new cluster");
@@ -105,10 +104,34 @@ fn founder(data_dir: &Path) -> Result<String> {
     Ok(name)
 }
 
+/// [`founds`], unless a coordinator responds. Waits while the warehouse is unavailable or denies access.
+async fn is_founder(
+    config: &CoordinatorConfig,
+    joining: &Joining,
+    dialer: &Dialer,
+    warehouse: &Store,
+) -> Result<bool> {
+    let mut logged = String::new();
+    // Whoever answers is there, whatever the warehouse says: a cluster of an older version has no file yet.
+    while hello(config, joining, dialer, None).await.is_empty() {
+        founder(&config.data_dir)?;
+        match founds(config, warehouse).await {
+            Err(error) if error.is_retryable() || error.kind() == ErrorKind::PermissionDenied => {
+                if logged != error.to_string() {
+                    logged = error.to_string();
+                    tracing::warn!("waiting for the warehouse: {logged}");
+                }
+            }
+            result => return result,
+        }
+        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+    }
+    Ok(false)
+}
+
 /// Whether this coordinator is the one that founds the cluster of its warehouse.
 async fn founds(config: &CoordinatorConfig, warehouse: &Store) -> Result<bool> {
-    let (cluster_id, founder) = (config.cluster_id.clone(), founder(&config.data_dir)?);
-    let own = Witness { cluster_id, founder, replaces: None };
+    let own = Witness::new(&config.cluster_id, &founder(&config.data_dir)?);
     let said = match Witness::read(warehouse).await? {
         Some(said) => said,
         None if config.bootstrap => {
@@ -182,7 +205,10 @@ async fn join(
     };
     let mut said = String::new();
     loop {
-        let mut waits_for = format!("no coordinator of it answers at {}", joining.addresses.join(", "));
+        let mut waits_for = format!(
+            "no coordinator of it answers at {}; if all of them have lost their disks, run `stevedore restore` on one",
+            joining.addresses.join(", ")
+        );
         for (address, _) in hello(config, joining, dialer, None).await {
             match ask_to_join(dialer, address, request.clone()).await {
                 Ok(answer) => {

@@ -5,6 +5,7 @@
 
 pub mod admission;
 pub mod founding;
+pub mod leader_log;
 pub mod level;
 pub mod presence;
 pub mod steward;

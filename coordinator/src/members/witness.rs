@@ -8,17 +8,15 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use stevedore_common::storage::Store;
 use stevedore_common::{Error, ErrorKind, Result};
-use stevedore_state::members::members;
-use tokio::sync::mpsc;
+use stevedore_state::members::{Member, members};
 use tokio_util::sync::CancellationToken;
 
-use crate::leadership::while_leading;
 use crate::replica::Replica;
 
 /// Within the warehouse.
 const PATH: &str = "_stevedore/cluster.json";
-/// Where the store did not take it, or this coordinator is not known yet.
-const TRY_AGAIN_AFTER: Duration = Duration::from_secs(2);
+/// Between two checks, until one succeeds and while there is no leader.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What the file says.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,9 +29,37 @@ pub struct Witness {
     /// lost, and must not go on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
+    /// The founders of the clusters that earlier restores replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced_earlier: Vec<String>,
 }
 
 impl Witness {
+    /// For a cluster that replaces none.
+    pub fn new(cluster_id: &str, founder: &str) -> Self {
+        Self::succeeding(None, cluster_id, founder)
+    }
+
+    /// For a cluster that was restored from a backup of `lost`.
+    pub fn succeeding(lost: Option<&Self>, cluster_id: &str, founder: &str) -> Self {
+        let earlier = lost.into_iter().flat_map(|lost| lost.replaced_earlier.iter().chain(&lost.replaces));
+        Self {
+            cluster_id: cluster_id.to_owned(),
+            founder: founder.to_owned(),
+            replaces: lost.map(|lost| lost.founder.clone()),
+            replaced_earlier: earlier.cloned().collect(),
+        }
+    }
+
+    fn is_of(&self, members: &[Member]) -> bool {
+        has_member(members, &self.founder)
+    }
+
+    fn has_replaced(&self, members: &[Member]) -> bool {
+        !self.is_of(members)
+            && self.replaces.iter().chain(&self.replaced_earlier).any(|lost| has_member(members, lost))
+    }
+
     /// What the warehouse says; `None`: nothing yet.
     ///
     /// # Errors
@@ -108,71 +134,86 @@ impl Witness {
     }
 }
 
-/// Has the warehouse say whose it is, whenever this node leads, until shutdown: clusters that were founded without it
-/// get the file, and one that shares its warehouse is told.
+fn has_member(members: &[Member], incarnation: &str) -> bool {
+    members.iter().any(|member| member.description.incarnation == incarnation)
+}
+
+/// The founder that the warehouse names, if it belongs to this cluster.
+pub async fn own_founder(replica: &Replica, warehouse: &Store) -> Result<Option<String>> {
+    let known = members(&*replica.local())?;
+    Ok(Witness::read(warehouse).await?.filter(|witness| witness.is_of(&known)).map(|witness| witness.founder))
+}
+
+/// Checks the file at the start, whenever this node becomes leader, and while there is no leader. The leader creates a
+/// missing file, and logs an error if it names another cluster. Failures of the warehouse are retried.
 ///
 /// # Errors
-/// That the cluster was lost and restored from a backup: this coordinator must end.
+/// The cluster was lost and restored from a backup: this coordinator must end.
 pub async fn keep(
     replica: Replica,
     warehouse: Store,
     cluster_id: String,
     shutdown: CancellationToken,
 ) -> Result<()> {
-    let status = replica.status();
-    let (replaced, mut is_replaced) = mpsc::channel(1);
-    let leading = while_leading(status, shutdown, move |term| {
-        let (replica, warehouse, cluster_id) = (replica.clone(), warehouse.clone(), cluster_id.clone());
-        let replaced = replaced.clone();
-        async move {
-            let said = async {
-                while let Err(error) = leave_word(&replica, &warehouse, &cluster_id).await {
-                    if error.kind() == ErrorKind::PermissionDenied {
-                        let _ = replaced.send(error).await;
-                        return;
-                    }
-                    tracing::debug!(%error, "the warehouse does not say yet whose it is");
-                    tokio::time::sleep(TRY_AGAIN_AFTER).await;
-                }
+    let watch = async {
+        let mut status = replica.status();
+        loop {
+            let (leads, has_leader) = {
+                let status = status.borrow();
+                (status.leads_with_current_state, status.leader.is_some())
             };
+            let checked = check(&replica, &warehouse, &cluster_id, leads).await;
+            match &checked {
+                Ok(Standing::Replaced) => break,
+                Ok(Standing::Valid) => {}
+                Err(error) => tracing::debug!(%error, "the warehouse's cluster file was not checked"),
+            }
+            let changed = status.wait_for(|status| {
+                (status.leads_with_current_state, status.leader.is_some()) != (leads, has_leader)
+            });
+            let is_settled = has_leader && checked.is_ok();
             tokio::select! {
-                () = term.cancelled() => {}
-                () = said => {}
+                // After an error the node has ended, and shutdown follows.
+                true = async { changed.await.is_ok() } => {}
+                () = async {
+                    if is_settled { std::future::pending().await } else { tokio::time::sleep(RETRY_INTERVAL).await }
+                } => {}
             }
         }
-    });
-    tokio::select! {
-        () = leading => Ok(()),
-        Some(error) = is_replaced.recv() => Err(error),
+    };
+    match shutdown.run_until_cancelled(watch).await {
+        None => Ok(()),
+        Some(()) => Err(Error::denied(
+            "this cluster was restored from a backup, and this coordinator belongs to the one that was lost",
+        )
+        .hint("move its data folder away, and start it to join the restored cluster")),
     }
 }
 
-async fn leave_word(replica: &Replica, warehouse: &Store, cluster_id: &str) -> Result<()> {
+enum Standing {
+    Valid,
+    /// By a restored cluster.
+    Replaced,
+}
+
+async fn check(replica: &Replica, warehouse: &Store, cluster_id: &str, leads: bool) -> Result<Standing> {
     let known = members(&*replica.local())?;
-    let is_known = |disk: &str| known.iter().any(|member| member.description.incarnation == disk);
     let own = replica.handle().incarnation();
-    if !is_known(own) {
+    if leads && !has_member(&known, own) {
         return Err(Error::unavailable("this coordinator is not described yet"));
     }
     match Witness::read(warehouse).await? {
-        Some(witness) if is_known(&witness.founder) => {}
-        Some(Witness { replaces: Some(lost), .. }) if is_known(&lost) => {
-            return Err(Error::denied(
-                "this cluster was restored from a backup, and this coordinator is of the one that was lost",
-            )
-            .hint("move its data folder away, and start it to join the restored cluster"));
-        }
-        Some(witness) => {
+        Some(witness) if witness.has_replaced(&known) => return Ok(Standing::Replaced),
+        Some(witness) if leads && !witness.is_of(&known) => {
             tracing::error!(
                 "{}: two clusters write to it, and neither knows what the other has loaded",
                 witness.refusal(warehouse)
             );
         }
-        None => {
-            let (cluster_id, founder) = (cluster_id.to_owned(), own.to_owned());
-            let witness = Witness { cluster_id, founder, replaces: None };
-            witness.create(warehouse).await?;
+        None if leads => {
+            Witness::new(cluster_id, own).create(warehouse).await?;
         }
+        _ => {}
     }
-    Ok(())
+    Ok(Standing::Valid)
 }

@@ -1,16 +1,25 @@
 //! What was loaded into a table after a backup, from the records that its commits left.
 
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::TableMetadata;
 use stevedore_common::clock::UnixMillis;
 use stevedore_common::ids::TableId;
+use stevedore_common::storage::{ListOptions, Store};
 use stevedore_common::{Error, Result};
 use stevedore_raft::seed::Seed;
 use stevedore_state::restore::{self, RestoredFile, RestoredLoad};
 use stevedore_state::streams::StreamMove;
+use tokio::sync::Semaphore;
 
-use crate::committer::Committer;
-use crate::committer::load_record::{Line, newest, written_ms};
+use super::progress::Progress;
+use crate::committer::load_record::{self, Line, newest, written_ms, written_ms_of_path};
+use crate::committer::sweep::file_name;
 
+/// Records read at a time, over all tables.
+const CONCURRENCY: usize = 64;
 /// Clocks of coordinators differ. What the backup has already is recorded again, to the same effect.
 const CLOCKS_DIFFER_MS: i64 = 3_600_000;
 /// Files recorded at a time.
@@ -25,33 +34,73 @@ pub struct MadeUp {
     pub gap: Option<(UnixMillis, UnixMillis)>,
 }
 
-/// Records since a backup, the oldest first.
-async fn records(
-    committer: &Committer,
-    metadata: &TableMetadata,
+/// The records of a table since a backup.
+#[derive(Default)]
+pub(super) struct Records {
+    /// Location and content, the oldest first.
+    chain: Vec<(String, Bytes)>,
+    gap: Option<(UnixMillis, UnixMillis)>,
+}
+
+pub(super) struct RecordReader<'a> {
+    warehouse: &'a Store,
     backup_ms: UnixMillis,
-    made_up: &mut MadeUp,
-) -> Result<Vec<String>> {
-    let mut names: Vec<String> = Vec::new();
-    let mut next = newest(metadata).map(str::to_owned);
-    while let Some(name) = next.take() {
-        let on_ms = written_ms(&name)
-            .ok_or_else(|| Error::bad_data(format!("'{name}' is no name of a record of loaded files")))?;
-        if on_ms < backup_ms - CLOCKS_DIFFER_MS {
-            break;
-        }
-        let Some(lines) = committer.read_record(metadata, &name).await? else {
-            // Older than the backup: what it had is in there.
-            if on_ms >= backup_ms {
-                made_up.gap = Some((backup_ms, on_ms));
-            }
-            break;
-        };
-        next = record_before(lines)?;
-        names.push(name);
+    progress: &'a Progress,
+    requests: Semaphore,
+}
+
+impl<'a> RecordReader<'a> {
+    pub(super) fn new(warehouse: &'a Store, backup_ms: UnixMillis, progress: &'a Progress) -> Self {
+        Self { warehouse, backup_ms, progress, requests: Semaphore::new(CONCURRENCY) }
     }
-    names.reverse();
-    Ok(names)
+
+    /// Follows the chain of records from a version back to the backup. Records of failed commits are not part of it.
+    pub(super) async fn read(&self, metadata: &TableMetadata) -> Result<Records> {
+        let mut records = Records::default();
+        let mut next = newest(metadata).map(str::to_owned);
+        if next.is_none() {
+            return Ok(records);
+        }
+        let since_ms = self.backup_ms - CLOCKS_DIFFER_MS;
+        let mut stored = self.read_since(metadata, since_ms).await?;
+        while let Some(name) = next.take() {
+            let on_ms = written_ms(&name)
+                .ok_or_else(|| Error::bad_data(format!("'{name}' is not a valid name of a load record")))?;
+            let Some(bytes) = stored.remove(&name) else {
+                // The backup includes older records.
+                records.gap = (on_ms >= self.backup_ms).then_some((self.backup_ms, on_ms));
+                break;
+            };
+            let location = load_record::location(metadata, &name);
+            next = record_before(load_record::lines(location.clone(), bytes.clone())?)?;
+            records.chain.push((location, bytes));
+        }
+        records.chain.reverse();
+        Ok(records)
+    }
+
+    /// Lists the folder and reads in parallel, since following the chain would take one round trip for each record.
+    async fn read_since(
+        &self,
+        metadata: &TableMetadata,
+        since_ms: UnixMillis,
+    ) -> Result<HashMap<String, Bytes>> {
+        let folder = self.warehouse.path_of_uri(&load_record::folder(metadata))?;
+        let files = self.warehouse.list(&format!("{folder}/"), ListOptions::default());
+        let is_recent = |path: &str| written_ms_of_path(path).is_some_and(|on_ms| on_ms >= since_ms);
+        let files: Vec<_> =
+            files.try_filter(|file| std::future::ready(is_recent(&file.path))).try_collect().await?;
+        self.progress.commits.add_total(files.len());
+        let reads = files.into_iter().map(|file| async move {
+            let _permit = self.requests.acquire().await;
+            let bytes =
+                self.warehouse.open(&file.path, &file.version).await?.read_all(file.version.size).await?;
+            self.progress.commits.advance();
+            // A copy, because a response can keep a much larger network buffer alive.
+            Ok((file_name(&file.path).to_owned(), Bytes::copy_from_slice(&bytes)))
+        });
+        stream::iter(reads).buffer_unordered(CONCURRENCY).try_collect().await
+    }
 }
 
 /// The record before one, which the first of its lines names.
@@ -66,18 +115,17 @@ fn record_before(mut lines: impl Iterator<Item = Result<Line>>) -> Result<Option
 ///
 /// # Errors
 /// Storage; bad data.
-pub(super) async fn make_up(
-    committer: &Committer,
+pub(super) fn make_up(
     seed: &Seed,
     table: TableId,
-    metadata: &TableMetadata,
+    records: Records,
     backup_ms: UnixMillis,
     now_ms: UnixMillis,
     moves: &mut Vec<StreamMove>,
 ) -> Result<MadeUp> {
-    let mut made_up = MadeUp::default();
-    for name in records(committer, metadata, backup_ms, &mut made_up).await? {
-        let Some(lines) = committer.read_record(metadata, &name).await? else { continue };
+    let mut made_up = MadeUp { files: 0, gap: records.gap };
+    for (location, bytes) in records.chain {
+        let lines = load_record::lines(location, bytes)?;
         let mut job = None;
         let mut files = Vec::new();
         let record = |job: &Option<(_, _, _)>, files: &mut Vec<RestoredFile>| {

@@ -1,26 +1,34 @@
 //! Restoring a backup: the first coordinator of a new cluster, on an empty disk, over the same warehouse.
 //!
-//! Comes in: a backup, and what the warehouse says has happened since. Goes out: a store that a coordinator starts on, and
-//! a report. Tables move to their newest versions, files that were loaded after the backup stay loaded, and streams stand
-//! where they were read up to. What stands in the catalog alone (stages, connections, tasks, users) is as in the backup.
-//! Fails, and leaves nothing behind, where a file could be loaded twice without anybody having said that this is fine.
+//! Comes in: a backup, and what the warehouse records of later changes. Goes out: a store that a coordinator starts on, and
+//! a report. Tables move to their newest committed versions, files that were loaded after the backup stay loaded, and
+//! streams keep their latest offsets. Everything else (stages, connections, tasks, users) is as in the backup. Fails, and
+//! creates no store, if rows could be lost or duplicated and the operator has not accepted that.
 
 mod loads;
 mod opening;
+mod progress;
+mod streams;
 mod tables;
 mod versions;
 
 use std::path::PathBuf;
 
+use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
 use stevedore_common::ids::NodeId;
 use stevedore_common::storage::Store;
 use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
+use stevedore_raft::seed::Seed;
 use stevedore_state::members;
 use stevedore_status::Dialer;
 
 pub use self::loads::MadeUp;
-use self::tables::Restoring;
+pub use self::progress::Progress;
+use self::streams::Streams;
+use self::tables::Tables;
+use self::versions::Versions;
+use crate::backup::checkpoint::{self, CLOCK_SKEW_MS, Checkpoint};
 use crate::backup::file::Header;
 use crate::committer::Committer;
 use crate::config::CoordinatorConfig;
@@ -74,18 +82,42 @@ pub struct Report {
     pub backup: Header,
     /// All tables, by name.
     pub tables: Vec<RestoredTable>,
-    /// Streams that were read after the backup.
+    /// Streams that were created or consumed after the backup.
     pub streams: usize,
     /// The id of the coordinator that the store is for.
     pub coordinator: NodeId,
 }
 
+/// What the operator accepts where the warehouse leaves the outcome open.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Continue despite every uncertainty, and keep unconfirmed commits.
+    pub accepts_gaps: bool,
+    /// Discard unconfirmed commits.
+    pub discards_unconfirmed: bool,
+}
+
 /// Restores a backup into the data folder of a configuration.
 ///
 /// # Errors
-/// Already exists, if the folder has a store; conflict, if the old cluster still runs, or a file could be loaded twice and
-/// `accepts_gaps` is not set; bad data; storage.
+/// As [`restore_with`].
 pub async fn restore(config: &CoordinatorConfig, source: &Source, accepts_gaps: bool) -> Result<Report> {
+    let options = Options { accepts_gaps, ..Options::default() };
+    Ok(restore_with(config, source, options, &Progress::default()).await?.0)
+}
+
+/// [`restore`] with more options. Also returns a warning for each uncertainty that `options` accepted.
+///
+/// # Errors
+/// Already exists, if the folder has a store; conflict, if the old cluster still runs, or rows could be lost or duplicated
+/// and `options` does not accept that; bad data; storage.
+pub async fn restore_with(
+    config: &CoordinatorConfig,
+    source: &Source,
+    options: Options,
+    progress: &Progress,
+) -> Result<(Report, Vec<String>)> {
     if config.peers.len() > 1 {
         return Err(Error::invalid(
             "a backup is restored for one coordinator, and its configuration has peers",
@@ -104,25 +136,74 @@ pub async fn restore(config: &CoordinatorConfig, source: &Source, accepts_gaps: 
     check_is_gone(config, &backup.cluster_id, &old).await?;
     let voters = seed.view().meta().membership.voters.clone();
 
-    let restoring =
-        Restoring::new(Committer::new(warehouse.file_io()), warehouse.store(), seed, backup.created_on_ms);
-    let (seed, tables, streams) = restoring.run(&config.cluster_id).await?;
-    if !accepts_gaps {
-        check_gaps(&tables)?;
-    }
+    let (committer, warehouse) = (&Committer::new(warehouse.file_io()), warehouse.store());
+    let witness = Witness::read(warehouse).await?;
+    let (checkpoint, has_checkpoint) = newest_checkpoint(warehouse, witness.as_ref(), &seed, &backup).await?;
+    let (checkpoint, now_ms) = (&checkpoint, SystemClock.now_ms());
+    seed.write(&stevedore_state::restore::begin(&seed.view(), now_ms, &config.cluster_id)?)?;
+    let streams_before = streams::remove_all(&seed, now_ms)?;
+    let versions =
+        Versions { committer, warehouse, checkpoint, keeps_unconfirmed: !options.discards_unconfirmed };
+    let tables =
+        Tables { seed: &seed, versions, has_checkpoint, progress, backup_ms: backup.created_on_ms, now_ms };
+    let mut restored = tables.restore().await?;
+    let streams = Streams {
+        committer,
+        seed: &seed,
+        checkpoint,
+        is_checkpoint_current: has_checkpoint && !restored.is_checkpoint_stale,
+        tables: &restored.ids,
+        moves: &restored.moves,
+        now_ms,
+    };
+    let streams = streams.restore(&mut restored.gaps).await?;
+    let streams = streams.iter().filter(|stream| !streams_before.contains(stream)).count();
+    let warnings = accept(options, restored.unconfirmed, restored.gaps)?;
+
     let highest = old.iter().map(|member| member.id.0).chain(voters).max().unwrap_or_default();
     // Ids are given out once; one that is told is the operator's.
     let coordinator = if config.join.is_some() { NodeId(highest + 1) } else { config.node_id };
-    let identity = seed.finish(&config.cluster_id, coordinator)?;
-    take_warehouse(warehouse.store(), &config.cluster_id, identity.incarnation).await?;
-    Ok(Report { backup, tables, streams, coordinator })
+    let first_checkpoint = Checkpoint::of(&seed.view(), now_ms)?.encode()?;
+    let founder = seed.finish(&config.cluster_id, coordinator)?.incarnation;
+    let take_over = async {
+        // Before the cluster file points to its folder, so that a second loss never finds that empty.
+        warehouse.put(&checkpoint::path(&founder, 0), first_checkpoint).await?;
+        Witness::succeeding(witness.as_ref(), &config.cluster_id, &founder).replace(warehouse).await
+    };
+    if let Err(error) = take_over.await {
+        std::fs::remove_dir_all(&place)?;
+        return Err(error);
+    }
+    if let Some(lost) = witness
+        && let Err(error) = warehouse.delete_folder(&checkpoint::folder(&lost.founder)).await
+    {
+        tracing::debug!(%error, "the checkpoints of the lost cluster were not deleted");
+    }
+    Ok((Report { backup, tables: restored.tables, streams, coordinator }, warnings))
 }
 
-/// Has the warehouse say whose it is now.
-async fn take_warehouse(store: &Store, cluster_id: &str, founder: String) -> Result<()> {
-    let before = Witness::read(store).await?;
-    let replaces = before.map(|before| before.founder);
-    Witness { cluster_id: cluster_id.to_owned(), founder, replaces }.replace(store).await
+/// The newer of the backup's state and the warehouse's checkpoint, and whether the warehouse has one.
+async fn newest_checkpoint(
+    warehouse: &Store,
+    witness: Option<&Witness>,
+    seed: &Seed,
+    backup: &Header,
+) -> Result<(Checkpoint, bool)> {
+    let own = Checkpoint::of(&seed.view(), backup.created_on_ms - CLOCK_SKEW_MS)?;
+    let Some(Witness { founder, .. }) = witness else { return Ok((own, false)) };
+    let stored = Checkpoint::read_newest(warehouse, founder).await?;
+    let Some((applied, stored)) =
+        stored.filter(|(_, stored)| stored.catalog_created_on_ms == own.catalog_created_on_ms)
+    else {
+        return Ok((own, false));
+    };
+    // A backup that does not know the founder was made before an earlier restore.
+    let is_same_log =
+        members::members(&seed.view())?.iter().any(|member| member.description.incarnation == *founder);
+    if is_same_log && backup.applied > applied {
+        return Ok((Checkpoint { taken_on_ms: own.taken_on_ms.max(stored.taken_on_ms), ..own }, true));
+    }
+    Ok((stored, true))
 }
 
 /// Two clusters on one warehouse would each load files that the other one has loaded.
@@ -142,14 +223,28 @@ async fn check_is_gone(config: &CoordinatorConfig, cluster_id: &str, old: &[memb
     Ok(())
 }
 
-fn check_gaps(tables: &[RestoredTable]) -> Result<()> {
-    let gap = tables.iter().find_map(|table| Some((&table.name, table.loads.gap?)));
-    let Some((name, (from_ms, to_ms))) = gap else { return Ok(()) };
-    let time = |ms| chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339();
+/// Returns all messages as warnings if `options` accepts them, and as an error otherwise.
+fn accept(options: Options, unconfirmed: Vec<String>, gaps: Vec<String>) -> Result<Vec<String>> {
+    let is_decided = unconfirmed.is_empty() || options.discards_unconfirmed;
+    let is_accepted = options.accepts_gaps || (is_decided && gaps.is_empty());
+    let messages = [unconfirmed, gaps].concat();
+    if is_accepted {
+        return Ok(messages);
+    }
+    let discard =
+        if is_decided { "" } else { ", or --discard-unconfirmed to discard the commits in question" };
     Err(Error::conflict(format!(
-        "which files table '{name}' has loaded between {} and {} is not known any more: they would be loaded again",
-        time(from_ms),
-        time(to_ms)
+        "nothing was restored, because rows could be lost or duplicated:\n  {}",
+        messages.join("\n  ")
     ))
-    .hint("restore a newer backup, or go on with --accept-gaps and look at such tables before they are loaded again"))
+    .hint(format!(
+        "add --accept-gaps to continue as described{discard}; then check these tables and streams"
+    )))
+}
+
+fn format_time(ms: UnixMillis) -> String {
+    chrono::DateTime::from_timestamp_millis(ms)
+        .unwrap_or_default()
+        .format("%Y-%m-%d %H:%M:%S UTC")
+        .to_string()
 }

@@ -1,32 +1,66 @@
-//! The tables and streams of a backup, brought up to what the warehouse says has happened since.
+//! The tables of a backup, brought up to date with the warehouse.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
-use iceberg::spec::TableMetadata;
-use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
+use futures::{StreamExt, TryStreamExt, stream};
+use stevedore_common::clock::UnixMillis;
 use stevedore_common::ids::TableId;
-use stevedore_common::storage::Store;
 use stevedore_common::{Error, Result};
 use stevedore_raft::seed::Seed;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{NewTable, TableContents};
 use stevedore_state::restore::{self, TableVersion};
-use stevedore_state::streams::{self, StreamMove};
+use stevedore_state::streams::StreamMove;
 use uuid::Uuid;
 
-use super::loads::{self, MadeUp};
-use super::{Outcome, RestoredTable, versions};
-use crate::committer::Committer;
+use super::loads::{self, MadeUp, RecordReader, Records};
+use super::progress::Progress;
+use super::versions::{self, Found, Versions};
+use super::{Outcome, RestoredTable, format_time};
 use crate::upkeep::descriptions::Description;
 
-/// What a restoration works on.
-pub(super) struct Restoring {
-    committer: Committer,
-    warehouse: Store,
-    seed: Seed,
-    backup_ms: UnixMillis,
-    now_ms: UnixMillis,
-    moves: Vec<StreamMove>,
+/// Tables read at a time.
+const CONCURRENCY: usize = 32;
+
+pub(super) struct Tables<'a> {
+    pub(super) seed: &'a Seed,
+    pub(super) versions: Versions<'a>,
+    /// False if the cluster wrote no checkpoints, and the one in `versions` only reflects the backup.
+    pub(super) has_checkpoint: bool,
+    pub(super) progress: &'a Progress,
+    pub(super) backup_ms: UnixMillis,
+    pub(super) now_ms: UnixMillis,
+}
+
+/// The result of restoring the tables.
+#[derive(Default)]
+pub(super) struct Restored {
+    /// Sorted by name.
+    pub(super) tables: Vec<RestoredTable>,
+    pub(super) ids: HashMap<Uuid, TableId>,
+    /// The consumptions of streams that the tables' commits recorded.
+    pub(super) moves: Vec<StreamMove>,
+    /// Some table has confirmed commits that the checkpoint lacks.
+    pub(super) is_checkpoint_stale: bool,
+    /// One message for each table with a commit whose outcome is unknown.
+    pub(super) unconfirmed: Vec<String>,
+    /// Messages about information that is missing from the warehouse.
+    pub(super) gaps: Vec<String>,
+}
+
+/// A table whose newest version is to be found.
+enum Target {
+    /// In the backup, under this name and with this note in the report.
+    Known(Table, String, Option<String>),
+    /// Newer than the backup.
+    New(Description),
+}
+
+/// What the warehouse has of a table.
+struct Stored {
+    found: Found,
+    version: TableVersion,
+    records: Records,
 }
 
 /// A table of the backup, with its database, and what the warehouse says of it.
@@ -55,39 +89,81 @@ impl Known {
     }
 }
 
-impl Restoring {
-    pub(super) fn new(committer: Committer, warehouse: &Store, seed: Seed, backup_ms: UnixMillis) -> Self {
-        let now_ms = SystemClock.now_ms();
-        Self { committer, warehouse: warehouse.clone(), seed, backup_ms, now_ms, moves: Vec::new() }
+impl Tables<'_> {
+    pub(super) async fn restore(&self) -> Result<Restored> {
+        let mut restored = Restored::default();
+        let targets = self.restore_names(&mut restored).await?;
+        self.progress.tables.add_total(targets.len());
+        let checkpoint = self.versions.checkpoint.tables.iter();
+        let locations: HashMap<Uuid, &str> =
+            checkpoint.map(|table| (table.description.uuid, table.metadata_location.as_str())).collect();
+        let reader = RecordReader::new(self.versions.warehouse, self.backup_ms, self.progress);
+        let (locations, reader) = (&locations, &reader);
+        let reads = targets.into_iter().map(|target| async move {
+            self.read(&target, locations, reader).await.map(|stored| (target, stored))
+        });
+        let mut reads = stream::iter(reads).buffered(CONCURRENCY);
+        while let Some((target, stored)) = reads.try_next().await? {
+            self.write(target, stored, &mut restored)?;
+            self.progress.tables.advance();
+        }
+        restored.tables.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(restored)
     }
 
-    /// Brings the state up to what the warehouse says; answers the tables by name, and how many streams have moved.
-    pub(super) async fn run(mut self, cluster_id: &str) -> Result<(Seed, Vec<RestoredTable>, usize)> {
-        self.seed.write(&restore::begin(&self.seed.view(), self.now_ms, cluster_id)?)?;
-        let described = Description::read_all(&self.warehouse).await?;
+    /// Drops, undrops and renames the tables of the backup. Returns all tables that exist now.
+    async fn restore_names(&self, restored: &mut Restored) -> Result<Vec<Target>> {
+        let checkpoint = &self.versions.checkpoint.tables;
+        let described = Description::read_all(self.versions.warehouse).await?;
         let mut described: HashMap<_, _> = described.into_iter().map(|table| (table.uuid, table)).collect();
+        if self.has_checkpoint {
+            for Known { database, table, .. } in self.known(&mut HashMap::new())? {
+                described.insert(
+                    table.uuid,
+                    Description { is_dropped: true, ..Description::of(&table, &database) },
+                );
+            }
+            described
+                .extend(checkpoint.iter().map(|table| (table.description.uuid, table.description.clone())));
+        }
         let (dropped, kept): (Vec<_>, Vec<_>) =
             self.known(&mut described)?.into_iter().partition(Known::is_dropped);
-        let mut tables = Vec::new();
         // First, since their names may have been given to others.
         for known in dropped {
             self.seed.write(&restore::drop_table(&self.seed.view(), self.now_ms, known.table.id)?)?;
             let (name, loads) = (known.old_name(), MadeUp::default());
-            tables.push(RestoredTable { name, outcome: Outcome::Dropped, loads, note: None });
+            restored.tables.push(RestoredTable { name, outcome: Outcome::Dropped, loads, note: None });
         }
         let mut notes = self.rename_all(&kept)?;
+        let mut targets = Vec::new();
         for known in kept {
             let note = notes.remove(&known.table.id);
             let name = if note.is_some() { known.old_name() } else { known.name() };
-            let (outcome, loads) = self.bring_up(&known.table).await?;
-            tables.push(RestoredTable { name, outcome, loads, note });
+            targets.push(Target::Known(known.table, name, note));
         }
-        for description in described.into_values().filter(|description| !description.is_dropped) {
-            tables.extend(self.add(description).await?);
+        for state in checkpoint {
+            let Some(Description { uuid, database, name, .. }) =
+                described.get(&state.description.uuid).cloned()
+            else {
+                continue;
+            };
+            let table = catalog::table_by_id(&self.seed.view(), state.id)?;
+            let description = described.remove(&uuid);
+            match table.filter(|table| table.uuid == uuid) {
+                // It keeps its id, and with that its load history and privileges.
+                Some(table) => {
+                    let undrop =
+                        restore::undrop_table(&self.seed.view(), self.now_ms, table.id, &database, &name);
+                    self.seed.write(&undrop?)?;
+                    let note = Some("it was undropped since".to_owned());
+                    targets.push(Target::Known(table, format!("{database}.{name}"), note));
+                }
+                None => targets.extend(description.map(Target::New)),
+            }
         }
-        tables.sort_by(|a, b| a.name.cmp(&b.name));
-        let streams = self.move_streams()?;
-        Ok((self.seed, tables, streams))
+        // Last, so that a table which only has a description never takes the name of one in the checkpoint.
+        targets.extend(described.into_values().filter(|table| !table.is_dropped).map(Target::New));
+        Ok(targets)
     }
 
     /// The tables of the backup, each with its description, which is taken out of `described`.
@@ -131,27 +207,32 @@ impl Restoring {
         self.seed.write(&restore::rename_table(&self.seed.view(), self.now_ms, from, to)?)
     }
 
-    /// Brings a table of the backup up to its newest version.
-    async fn bring_up(&mut self, table: &Table) -> Result<(Outcome, MadeUp)> {
-        let known = table.metadata_location.as_str();
-        let folder = known.rsplit_once('/').map_or(known, |(folder, _)| folder);
-        let newest = versions::newest(&self.committer, &self.warehouse, folder, Some(known)).await?;
-        let Some((location, metadata)) = newest else {
-            self.seed.write(&restore::drop_table(&self.seed.view(), self.now_ms, table.id)?)?;
-            return Ok((Outcome::Gone, MadeUp::default()));
+    /// `None` if there is no such table in the warehouse any more.
+    async fn read(
+        &self,
+        target: &Target,
+        locations: &HashMap<Uuid, &str>,
+        reader: &RecordReader<'_>,
+    ) -> Result<Option<Stored>> {
+        let (uuid, folder, in_backup) = match target {
+            Target::Known(table, ..) => {
+                let location = table.metadata_location.as_str();
+                (table.uuid, location.rsplit_once('/').map_or(location, |(folder, _)| folder), Some(location))
+            }
+            Target::New(table) => (table.uuid, table.metadata_folder.as_str(), None),
         };
-        if location == known {
-            return Ok((Outcome::Unchanged, MadeUp::default()));
+        let known = locations.get(&uuid).copied();
+        let Some(found) = self.versions.find(folder, known).await? else { return Ok(None) };
+        let (metadata, checkpoint) = (&*found.metadata, self.versions.checkpoint);
+        let is_older = metadata.last_updated_ms() < checkpoint.taken_on_ms
+            && !versions::jobs_of(metadata).iter().any(|job| checkpoint.live_jobs.contains(job));
+        if self.has_checkpoint && known.is_none() && is_older {
+            // It was dropped, and its description is outdated.
+            return Ok(None);
         }
-        let version = self.version_of(&location, &metadata).await?;
-        self.seed.write(&restore::move_table(&self.seed.view(), self.now_ms, table.id, &version)?)?;
-        Ok((Outcome::Moved, self.make_up(table.id, &metadata).await?))
-    }
-
-    async fn version_of(&self, location: &str, metadata: &TableMetadata) -> Result<TableVersion> {
-        let totals = self.committer.totals(metadata).await?;
-        Ok(TableVersion {
-            metadata_location: location.to_owned(),
+        let totals = self.versions.committer.totals(metadata).await?;
+        let version = TableVersion {
+            metadata_location: found.location.clone(),
             schema_id: metadata.current_schema_id(),
             spec_id: metadata.default_partition_spec_id(),
             last_field_id: metadata.last_column_id(),
@@ -160,24 +241,63 @@ impl Restoring {
                 num_rows: totals.records,
                 data_size: totals.bytes,
             },
-        })
+        };
+        let is_unchanged = in_backup == Some(found.location.as_str());
+        let records = if is_unchanged { Records::default() } else { reader.read(metadata).await? };
+        Ok(Some(Stored { found, version, records }))
     }
 
-    async fn make_up(&mut self, table: TableId, metadata: &TableMetadata) -> Result<MadeUp> {
-        let Self { committer, seed, backup_ms, now_ms, moves, .. } = self;
-        loads::make_up(committer, seed, table, metadata, *backup_ms, *now_ms, moves).await
+    fn write(&self, target: Target, stored: Option<Stored>, restored: &mut Restored) -> Result<()> {
+        let Some(Stored { found, version, records }) = stored else {
+            if let Target::Known(table, name, note) = target {
+                self.seed.write(&restore::drop_table(&self.seed.view(), self.now_ms, table.id)?)?;
+                restored.tables.push(RestoredTable {
+                    name,
+                    outcome: Outcome::Gone,
+                    loads: MadeUp::default(),
+                    note,
+                });
+            }
+            return Ok(());
+        };
+        let (outcome, (table, name, note)) = match target {
+            Target::Known(table, name, note) if table.metadata_location == found.location => {
+                (Outcome::Unchanged, (table, name, note))
+            }
+            Target::Known(table, name, note) => {
+                self.seed.write(&restore::move_table(&self.seed.view(), self.now_ms, table.id, &version)?)?;
+                (Outcome::Moved, (table, name, note))
+            }
+            Target::New(description) => (Outcome::Added, self.add(description, version)?),
+        };
+        let loads =
+            loads::make_up(self.seed, table.id, records, self.backup_ms, self.now_ms, &mut restored.moves)?;
+        if let Some((from_ms, to_ms)) = loads.gap {
+            restored.gaps.push(format!(
+                "table '{name}': it is unknown which files it loaded between {} and {}; COPY would load them again",
+                format_time(from_ms),
+                format_time(to_ms)
+            ));
+        }
+        if found.is_behind {
+            restored.gaps.push(format!(
+                "table '{name}': its newest metadata file is missing from the warehouse; the restore uses an older one"
+            ));
+        }
+        restored.unconfirmed.extend(found.unconfirmed.map(|commit| format!("table '{name}': {commit}")));
+        restored.is_checkpoint_stale |= found.is_hint_ahead;
+        restored.ids.insert(table.uuid, table.id);
+        restored.tables.push(RestoredTable { name, outcome, loads, note });
+        Ok(())
     }
 
-    /// Adds a table that is newer than the backup.
-    async fn add(&mut self, table: Description) -> Result<Option<RestoredTable>> {
-        let newest = versions::newest(&self.committer, &self.warehouse, &table.metadata_folder, None).await?;
-        let Some((location, metadata)) = newest else { return Ok(None) };
-        let version = self.version_of(&location, &metadata).await?;
+    /// Adds a table that is newer than the backup. Returns it with its full name and a note for the report.
+    fn add(&self, table: Description, version: TableVersion) -> Result<(Table, String, Option<String>)> {
         let mut new = NewTable {
             database: table.database,
             name: table.name,
             uuid: table.uuid,
-            metadata_location: location,
+            metadata_location: version.metadata_location,
             schema_id: version.schema_id,
             spec_id: version.spec_id,
             comment: table.comment,
@@ -195,30 +315,7 @@ impl Restoring {
         }
         self.seed.write(&restore::add_table(&self.seed.view(), self.now_ms, &new)?)?;
         let added = catalog::table(&self.seed.view(), &new.database, &new.name)?;
-        let id = added.ok_or_else(|| Error::internal("a table that was added is not there"))?.id;
-        let name = format!("{}.{}", new.database, new.name);
-        let loads = self.make_up(id, &metadata).await?;
-        Ok(Some(RestoredTable { name, outcome: Outcome::Added, loads, note }))
-    }
-
-    /// Moves streams along what was read of them; answers how many moved.
-    fn move_streams(&mut self) -> Result<usize> {
-        let mut steps: HashMap<_, _> =
-            self.moves.drain(..).map(|step| ((step.stream, step.from), step.to)).collect();
-        let ids: BTreeSet<_> = steps.keys().map(|(stream, _)| *stream).collect();
-        let mut moved = 0;
-        for id in ids {
-            let Some(stream) = streams::stream_by_id(&self.seed.view(), id)? else { continue };
-            let mut offset = stream.offset;
-            while let Some(to) = steps.remove(&(id, offset)) {
-                offset = to;
-            }
-            if offset != stream.offset {
-                let step = StreamMove { stream: id, from: stream.offset, to: offset };
-                self.seed.write(&restore::move_stream(&self.seed.view(), self.now_ms, &step)?)?;
-                moved += 1;
-            }
-        }
-        Ok(moved)
+        let added = added.ok_or_else(|| Error::internal("a table that was added is not there"))?;
+        Ok((added, format!("{}.{}", new.database, new.name), note))
     }
 }

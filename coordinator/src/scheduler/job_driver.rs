@@ -19,7 +19,7 @@ use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{CancelSlice, coordinator_message};
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::event::Event;
-use stevedore_state::jobs::{self, Job, JobKind, JobPhase, SliceState};
+use stevedore_state::jobs::{self, FileReport, Job, JobKind, JobPhase, SliceState};
 use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
 use tokio::sync::{Notify, broadcast};
@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::decide::{Assignment, JobView, assign};
 use super::housekeeping::Housekeeping;
+use super::outages::{Outages, Verdict};
 use super::phases;
 use super::waits::Waits;
 use crate::context::Context;
@@ -38,6 +39,7 @@ use crate::planner::plan::JobPlan;
 use crate::planner::spec;
 use crate::supervisor::{Supervisor, propagate_panic};
 use crate::upkeep::Keeper;
+use crate::warehouse_health::WarehouseHealth;
 use crate::workers::Workers;
 
 /// The state is looked at this often, whatever events say.
@@ -65,13 +67,21 @@ pub struct Driver {
     plans: Mutex<HashMap<JobId, Arc<JobPlan>>>,
     /// The feature levels that jobs were found to need of their workers.
     levels: Mutex<HashMap<JobId, u32>>,
+    /// Attempts that have failed, while it is being decided whether that counts.
+    failing: Mutex<HashSet<AttemptKey>>,
+    outages: Outages,
     waits: Waits,
     supervisor: Supervisor,
 }
 
 impl Driver {
-    /// A driver over what the phases of jobs need, and the workers of this node.
+    /// A driver over what the phases of jobs need, and the workers of this node. Its jobs do not wait for the warehouse.
     pub fn new(context: Context, workers: Arc<Workers>) -> Arc<Self> {
+        let health = Arc::new(WarehouseHealth::new(context.stores.warehouse().store().clone()));
+        Self::with_outages(context, workers, Outages::new(health, Duration::ZERO))
+    }
+
+    pub(crate) fn with_outages(context: Context, workers: Arc<Workers>, outages: Outages) -> Arc<Self> {
         Arc::new(Self {
             context,
             workers,
@@ -80,6 +90,8 @@ impl Driver {
             leased: Mutex::default(),
             plans: Mutex::default(),
             levels: Mutex::default(),
+            failing: Mutex::default(),
+            outages,
             waits: Waits::default(),
             supervisor: Supervisor::default(),
         })
@@ -185,7 +197,9 @@ impl Driver {
         }
         let mut running = Vec::new();
         let mut known = std::mem::take(small);
-        for id in jobs::live_jobs(view)? {
+        let live = jobs::live_jobs(view)?;
+        self.outages.retain(|job| live.contains(job));
+        for id in live {
             small.extend(known.remove_entry(&id));
             // With many writers most jobs are in somebody's hands: their records are not even read.
             if driven.contains(&id) || (small.get(&id) == Some(&true) && self.is_leased(id)) {
@@ -210,6 +224,9 @@ impl Driver {
         let mut views = Vec::new();
         for job in &running {
             let leased = self.leased(view, job, settled)?;
+            if self.outages.is_paused(job.id) {
+                continue;
+            }
             let leasing = self.leasing.lock();
             let pending = jobs::pending_slices(view, job.id, None, LOOK_AHEAD)?
                 .into_iter()
@@ -254,7 +271,9 @@ impl Driver {
                 let key = SliceKey { job: job.id, slice: index };
                 let attempt = AttemptKey { slice: key, attempt: slice.attempt };
                 let SliceState::Leased { worker, incarnation, .. } = &slice.state else { continue };
-                let is_held = self.workers.holds(attempt) || self.leasing.lock().contains(&key);
+                let is_held = self.workers.holds(attempt)
+                    || self.failing.lock().contains(&attempt)
+                    || self.leasing.lock().contains(&key);
                 if is_held || !(settled || self.workers.has_dropped(attempt, worker, incarnation)) {
                     count += 1;
                 } else {
@@ -340,17 +359,66 @@ impl Driver {
         };
         self.workers.ended(attempt);
         let command = match failure {
-            // The plan cannot be carried out: not the worker's fault, and no other one could.
-            Some(error) if !error.is_retryable() => {
-                Command::EndJob { job: slice.job, end: JobEnding::Aborted(error) }
-            }
-            Some(error) => Command::ReleaseSlice { attempt, reason: error.to_string(), failure: true },
+            Some(error) => match self.command_for_outage(attempt, &error).await {
+                Some(command) => command,
+                None if error.is_retryable() => {
+                    Command::ReleaseSlice { attempt, reason: error.to_string(), failure: true }
+                }
+                // The plan cannot be carried out: not the worker's fault, and no other one could.
+                None => Command::EndJob { job: slice.job, end: JobEnding::Aborted(error) },
+            },
             None => {
                 let reason = "its worker went away, or is of an older version".into();
                 Command::ReleaseSlice { attempt, reason, failure: false }
             }
         };
         replica.propose(command).await.map(|_| ())
+    }
+
+    /// Records the failure that a worker reports.
+    pub(crate) async fn fail_slice(
+        &self,
+        attempt: AttemptKey,
+        error: Error,
+        permanent: bool,
+        file: Option<FileReport>,
+    ) {
+        self.failing.lock().insert(attempt);
+        // What another attempt may get past is this worker's: its disk, its way to the store.
+        let error = match self.workers.failed(attempt) {
+            Some(worker) if !permanent => error.context(format!("worker '{worker}'")),
+            _ => error,
+        };
+        // The rows of a bulk ingestion arrive only once. Without the plan, which a new leader may lack, that is unknown.
+        let is_repeatable = !permanent
+            || (error.kind() == ErrorKind::PermissionDenied
+                && self
+                    .plans
+                    .lock()
+                    .get(&attempt.slice.job)
+                    .is_some_and(|plan| !matches!(**plan, JobPlan::Ingest(_))));
+        let for_outage = if is_repeatable { self.command_for_outage(attempt, &error).await } else { None };
+        let command = for_outage.unwrap_or(Command::FailSlice { attempt, error, permanent, file });
+        if let Err(error) = self.context.replica.propose(command).await {
+            // A refusal: another attempt is current, or the job ended. Else the lease runs out.
+            tracing::debug!(%attempt, %error, "a failure was not recorded");
+        }
+        self.failing.lock().remove(&attempt);
+        self.wake();
+    }
+
+    /// The command that ends a failed attempt, if the warehouse caused the failure.
+    async fn command_for_outage(&self, attempt: AttemptKey, error: &Error) -> Option<Command> {
+        let job = jobs::job(&*self.context.replica.local(), attempt.slice.job).ok()??;
+        match self.outages.judge(&job, error).await {
+            Verdict::Unrelated => None,
+            Verdict::Retry(_) => {
+                Some(Command::ReleaseSlice { attempt, reason: error.to_string(), failure: false })
+            }
+            Verdict::GiveUp(error) => {
+                Some(Command::FailSlice { attempt, error, permanent: true, file: None })
+            }
+        }
     }
 
     /// The workers that may read for the holder of a slice: all others of the job's group, where the job has no slice
@@ -406,16 +474,25 @@ impl Driver {
                 Ok(()) => return,
                 Err(error) => error,
             };
-            tries += 1;
-            let phase = jobs::job(&*self.context.replica.local(), id).ok().flatten().map(|job| job.phase);
-            let ended = phase.is_none_or(JobPhase::is_ended);
-            if ended {
-                return;
+            let job = jobs::job(&*self.context.replica.local(), id).ok().flatten();
+            let Some(job) = job.filter(|job| !job.phase.is_ended()) else { return };
+            let phase = job.phase;
+            if phase != JobPhase::Purging {
+                match self.outages.judge(&job, &error).await {
+                    Verdict::Unrelated => {}
+                    Verdict::Retry(pause) => {
+                        tracing::info!(job = %id, %error, "a job waits for the warehouse");
+                        tokio::time::sleep(pause).await;
+                        continue;
+                    }
+                    Verdict::GiveUp(error) => return self.abort(id, error).await,
+                }
             }
+            tries += 1;
             let transient = error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown;
-            let most = if phase == Some(JobPhase::Claiming) { MOST_TRIES_OF_LISTING } else { MOST_TRIES };
+            let most = if phase == JobPhase::Claiming { MOST_TRIES_OF_LISTING } else { MOST_TRIES };
             // A committed job is never given up: the last try of its purge leaves what cannot be deleted.
-            if phase == Some(JobPhase::Purging) || (transient && tries < most) {
+            if phase == JobPhase::Purging || (transient && tries < most) {
                 tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");
                 tokio::time::sleep(Duration::from_millis(100 << tries.min(7))).await;
                 continue;

@@ -6,19 +6,19 @@
 //! wrote may be in a table. Must never lose a `loaded_by` that the backup has, except where the table was truncated since.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Result;
 use stevedore_common::clock::UnixMillis;
 use stevedore_common::file_identity::{FileVersion, StoreIdentity};
-use stevedore_common::ids::{FileIndex, JobId, TableId};
+use stevedore_common::ids::{DatabaseId, FileIndex, JobId, TableId};
+use stevedore_common::{Error, Result};
 
 use crate::accounts;
-use crate::apply::{Counters, Outcome, Stop, WriteSet, next};
+use crate::apply::{Counters, Outcome, Stop, WriteSet, next, refuse};
 use crate::catalog::{self, Table, objects, tables, views};
 use crate::command::{NewTable, TableContents};
 use crate::jobs::{self, trim};
 use crate::keys;
 use crate::ledger::{LedgerEntry, LoadedBy};
-use crate::streams::{self, StreamMove};
+use crate::streams::{self, Stream, StreamMove};
 use crate::tasks::{self, command::RunEnd};
 use crate::transactions;
 use crate::view::{ReadView, WriteBatch};
@@ -215,6 +215,67 @@ pub fn drop_table(view: &dyn ReadView, now_ms: UnixMillis, table: TableId) -> Re
     })
 }
 
+/// Undrops a table that was undropped since, under the name that it has now.
+///
+/// # Errors
+/// Not found; already exists, if another table has the name; storage.
+pub fn undrop_table(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    table: TableId,
+    database: &str,
+    name: &str,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        let mut record = require(writes.view(), table)?;
+        writes.delete(keys::dropped_tables(record.database, &record.name).descending(table.0));
+        record.database = make_room(writes, database, name)?;
+        name.clone_into(&mut record.name);
+        record.dropped_on_ms = None;
+        writes.put(keys::table_name(record.database, name), &table)?;
+        tables::put(writes, &record)
+    })
+}
+
+/// Removes a stream. Its privileges stay, for [`put_stream`].
+///
+/// # Errors
+/// Storage.
+pub fn remove_stream(view: &dyn ReadView, now_ms: UnixMillis, stream: &Stream) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        streams::define::remove(writes, stream);
+        Ok(())
+    })
+}
+
+/// Adds a stream to a database under its original id, which the load records of tables refer to.
+///
+/// # Errors
+/// Already exists, if a table has its name; storage.
+pub fn put_stream(
+    view: &dyn ReadView,
+    now_ms: UnixMillis,
+    database: &str,
+    stream: &Stream,
+) -> Result<WriteBatch> {
+    written(view, now_ms, |writes| {
+        let stream = Stream { database: make_room(writes, database, &stream.name)?, ..stream.clone() };
+        writes.count(|counters| counters.streams = counters.streams.max(stream.id.0))?;
+        writes.put(keys::stream_name(stream.database, &stream.name), &stream.id)?;
+        streams::define::put(writes, &stream)
+    })
+}
+
+/// Creates the database if necessary, and makes sure that no view or table has the name.
+fn make_room(writes: &mut WriteSet<'_>, database: &str, name: &str) -> Outcome<DatabaseId> {
+    objects::create_database(writes, database, true, false, "")?;
+    drop_former_view(writes, database, name)?;
+    if catalog::table(writes.view(), database, name)?.is_some() {
+        return refuse(Error::already_exists(format!("table '{database}.{name}' exists already")));
+    }
+    Ok(tables::require_database(writes, database)?.id)
+}
+
 /// Lets all files be loaded again, as TRUNCATE does.
 ///
 /// # Errors
@@ -280,8 +341,6 @@ fn drop_former_view(writes: &mut WriteSet<'_>, database: &str, name: &str) -> Ou
 fn require(view: &dyn ReadView, table: TableId) -> Outcome<Table> {
     match catalog::table_by_id(view, table)? {
         Some(table) => Ok(table),
-        None => {
-            crate::apply::refuse(stevedore_common::Error::not_found(format!("there is no table {table}")))
-        }
+        None => refuse(Error::not_found(format!("there is no table {table}"))),
     }
 }

@@ -68,6 +68,23 @@ fn is_locked(opened: &Opened) -> bool {
     matches!(opened, Ok(Err(sled::Error::Io(e))) if e.to_string().contains("could not acquire lock"))
 }
 
+/// Deletes the snapshots that sled began and did not finish, as on a full disk: it takes such a file for the newest
+/// snapshot. They hold nothing that `db` lacks. Returns whether there were any.
+fn remove_unfinished_snapshots(folder: &Path) -> Result<bool> {
+    let remove = || {
+        let mut found = false;
+        for entry in std::fs::read_dir(folder)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == "generating") {
+                std::fs::remove_file(path)?;
+                found = true;
+            }
+        }
+        Ok::<_, Error>(found)
+    };
+    remove().context(|| format!("deleting unfinished snapshots in '{}'", folder.display()))
+}
+
 /// Opens (or creates) a database. Blocks while another one holds it, for a while. A damaged one is an error that names the folder and the way back.
 pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
     let fresh = !folder.join("db").exists();
@@ -83,12 +100,19 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
         .cache_capacity(cache_bytes)
         .flush_every_ms(None);
     // sled asserts on some kinds of damage instead of returning an error.
-    let open = || catch_unwind(AssertUnwindSafe(|| config.open()));
+    let try_open = || catch_unwind(AssertUnwindSafe(|| config.open()));
+    let open = || {
+        let mut opened = try_open();
+        // Threads of sled's own let go of a store a moment after its last user in this process did.
+        let given_up = Instant::now() + LOCKED_FOR;
+        while is_locked(&opened) && Instant::now() < given_up {
+            std::thread::sleep(LOCKED_FOR / 20);
+            opened = try_open();
+        }
+        opened
+    };
     let mut opened = open();
-    // Threads of sled's own let go of a store a moment after its last user in this process did.
-    let given_up = Instant::now() + LOCKED_FOR;
-    while is_locked(&opened) && Instant::now() < given_up {
-        std::thread::sleep(LOCKED_FOR / 20);
+    if !matches!(opened, Ok(Ok(_))) && !is_locked(&opened) && remove_unfinished_snapshots(folder)? {
         opened = open();
     }
     let db = match opened {
@@ -155,6 +179,20 @@ mod tests {
 
         assert!(error.to_string().contains(&path.display().to_string()), "{error}");
         assert!(error.hint_text().unwrap().contains("join the cluster again as a new member"));
+    }
+
+    #[test]
+    fn a_snapshot_that_a_full_disk_cut_short_does_not_damage_the_store() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = open_sled(folder.path(), 1 << 20).unwrap();
+        store.db.insert("key", "value").unwrap();
+        store.sync().unwrap();
+        drop(store);
+        for length in [0, 100] {
+            std::fs::write(folder.path().join("snap.00000000FFFFFFFF.generating"), vec![7; length]).unwrap();
+            let store = open_sled(folder.path(), 1 << 20).unwrap();
+            assert_eq!(store.db.get("key").unwrap().unwrap(), "value");
+        }
     }
 
     #[test]

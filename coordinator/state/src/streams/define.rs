@@ -12,13 +12,13 @@ use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
 
-fn put(writes: &mut WriteSet<'_>, stream: &Stream) -> Outcome<()> {
+pub(crate) fn put(writes: &mut WriteSet<'_>, stream: &Stream) -> Outcome<()> {
     writes.put(keys::stream(stream.id), stream)?;
     writes.event(Event::CatalogChanged);
     Ok(())
 }
 
-fn remove(writes: &mut WriteSet<'_>, stream: &Stream) {
+pub(crate) fn remove(writes: &mut WriteSet<'_>, stream: &Stream) {
     writes.delete(keys::stream(stream.id));
     writes.delete(keys::stream_name(stream.database, &stream.name));
     writes.event(Event::CatalogChanged);
