@@ -1,12 +1,14 @@
 """deploy/dashboards: Prometheus scrapes a coordinator and a worker that load a file, and runs every query.
 
-Grafana is not run, and the only trouble that is caused for the alerts is a lost coordinator.
+Grafana is not run, and the only trouble that is caused for the alerts is a lost coordinator. promtool tests the rules
+on synthetic series.
 """
 
 import base64
 import json
 import os
 import re
+import shutil
 import subprocess
 import threading
 import time
@@ -163,10 +165,21 @@ def test_every_panel_and_alert_has_data(cluster):
 
     # A quiet alert gives nothing, and so does one with a misspelt label. With `bool` only the second gives nothing.
     for query in ALERTS.values():
-        for condition in query.removeprefix("absent").split(" or "):
+        for condition in re.split(" or | unless ", query.removeprefix("absent")):
             cluster.wait_for(re.sub(r" (==|<|>) ", r" \1 bool ", condition))
     assert {name for name, query in ALERTS.items() if cluster.series(query)} <= ALERTS_OF_THE_MACHINE
+
+    # A gauge that is set only once disappears after 15 samples.
+    cluster.wait_for("count_over_time(stevedore_last_backup_timestamp_seconds[5m]) > 20")
 
     cluster.kill("coordinator")
     cluster.wait_for(ALERTS["StevedoreAway"])
     cluster.wait_for(ALERTS["StevedoreWorkerWithoutCoordinator"])
+
+
+def test_alerts_fire_for_the_cluster_in_trouble_only() -> None:
+    promtool = os.environ.get("STEVEDORE_PROMTOOL", "promtool")
+    assert shutil.which(promtool), "install promtool, or set STEVEDORE_PROMTOOL"
+    command = [promtool, "test", "rules", "alerts_test.yaml"]
+    result = subprocess.run(command, cwd=DASHBOARDS, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
