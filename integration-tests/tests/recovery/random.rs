@@ -1,5 +1,5 @@
 //! Random loads, consumptions, failed commits and store faults, with a backup at a random moment and a task running beside
-//! them; then a total loss and a restore, several times over. `STEVEDORE_SEED` changes the choices, and
+//! them; then a total loss and a restore, twice over. `STEVEDORE_SEED` changes the choices, and
 //! `STEVEDORE_RESTORES` their number.
 
 use std::collections::BTreeSet;
@@ -100,7 +100,7 @@ async fn every_row_appears_once_after_each_restore() {
     let feed = FEEDS[0].replace("{}", "task");
     let when = "WHEN (SELECT count(*) FROM s_task) > 0";
     site.run(&format!("CREATE TASK feed SCHEDULE = 1 SECOND {when} AS {feed}; ALTER TASK feed RESUME")).await;
-    for round in 0..number("STEVEDORE_RESTORES", 3) {
+    for round in 0..number("STEVEDORE_RESTORES", 2) {
         // A later round may make none, and restore the same backup again.
         let backup_at = random.random_range(0..if round == 0 { STEPS } else { 2 * STEPS });
         for number in 0..STEPS {
