@@ -122,6 +122,9 @@ fn queries() -> Vec<(String, String)> {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
+        if name.ends_with("_test.yaml") {
+            continue;
+        }
         let text = std::fs::read_to_string(&path).unwrap();
         let expressions = text
             .lines()
