@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -39,14 +40,12 @@ impl Interrupt {
 }
 
 async fn listen(asked: CancellationToken, job: Arc<OnceLock<String>>) {
-    if tokio::signal::ctrl_c().await.is_err() {
-        return;
-    }
+    // One subscription serves both signals: a signal that arrives between two subscriptions is lost.
+    let Ok(mut interrupts) = signal(SignalKind::interrupt()) else { return };
+    interrupts.recv().await;
     asked.cancel();
     tell("interrupted: cancelling the load; Ctrl-C again leaves at once");
-    if tokio::signal::ctrl_c().await.is_err() {
-        return;
-    }
+    interrupts.recv().await;
     match job.get() {
         Some(job) => tell(&format!("left: job {job} may still load; the server knows how it ends")),
         None => tell("left before the load began"),
