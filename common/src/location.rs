@@ -11,6 +11,7 @@ pub mod aliases;
 pub mod folders;
 mod glob;
 mod hidden;
+pub mod signatures;
 mod table_directory;
 #[cfg(test)]
 mod tests;

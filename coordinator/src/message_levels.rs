@@ -6,6 +6,7 @@
 
 use stevedore_common::file_format::FileFormat;
 use stevedore_common::location::folders::folder_values;
+use stevedore_common::location::signatures;
 use stevedore_common::scan_optimizations;
 use stevedore_proto::v1::relation::Relation as Target;
 use stevedore_proto::v1::slice_spec::Source;
@@ -45,14 +46,16 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
                 query,
                 storage: _,
                 folder: _,
-                file_format: _,
+                file_format,
                 single: _,
                 max_file_bytes: _,
                 partitioned: _,
                 query_id: _,
                 raw_name: _,
             } = unload;
-            highest(query.iter().map(of_query))
+            let format =
+                serde_json::from_str(file_format).map_or(0, |format: FileFormat| format.unload_level());
+            format.max(highest(query.iter().map(of_query)))
         }
         Some(Source::Mutation(mutation)) => {
             let MutationSource { changes, target: _, rewritten } = mutation;
@@ -129,7 +132,7 @@ fn of_relation(relation: &Relation) -> u32 {
 }
 
 fn of_scan(scan: &StageScan) -> u32 {
-    let StageScan { storage: _, file_format, files, case_sensitive: _, folders_from } = scan;
+    let StageScan { storage, file_format, files, case_sensitive: _, folders_from } = scan;
     // An empty one is to be found out, which only newer workers do.
     let format = serde_json::from_str(file_format).map_or(1, |format: FileFormat| format.level());
     let has_columns = |file: &FileTask| {
@@ -137,7 +140,9 @@ fn of_scan(scan: &StageScan) -> u32 {
         let folders = from.and_then(|from| file.path.get(from..));
         folders.is_some_and(|folders| !folder_values(folders).is_empty())
     };
-    format.max(u32::from(files.iter().any(has_columns)))
+    let mut secrets = storage.iter().flat_map(|storage| storage.secrets.keys());
+    let of_url = if secrets.any(|key| signatures::is_placeholder(key)) { signatures::LEVEL } else { 0 };
+    format.max(of_url).max(u32::from(files.iter().any(has_columns)))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use stevedore_common::file_identity::{FileEntry, StoreIdentity};
 use stevedore_common::ids::StageId;
 use stevedore_common::location::aliases::ENDPOINT_ALIASES;
+use stevedore_common::location::signatures::{self, Signatures};
 use stevedore_common::location::{Location, internal_identity};
 use stevedore_common::secret::{Sealed, Secret};
 use stevedore_common::storage::egress::EgressPolicy;
@@ -25,6 +26,7 @@ use stevedore_sql::ast::{ConnectionRef, LocationRef};
 use stevedore_sql::connection::{ConnectionOptions, StorageType};
 use stevedore_state::accounts;
 use stevedore_state::catalog::{self, Stage, StageKind, StageSource};
+use stevedore_state::level::feature_level;
 use stevedore_state::sealing::{connection_owner, stage_owner};
 use stevedore_state::view::ReadView;
 
@@ -396,24 +398,24 @@ impl Stores {
         url: &str,
         connection: Option<&ConnectionRef>,
     ) -> Result<PlacePlan> {
-        Ok(match connection {
+        let (url, mut secrets) = extract_signatures(view, url)?;
+        let mut params = BTreeMap::new();
+        match connection {
             Some(ConnectionRef::Named { name, storage_type }) => {
                 self.require_connection(view, name, *storage_type)?;
-                PlacePlan::Connection { url: url.to_owned(), connection: name.clone() }
+                // A connection to a web server has no options, so a signed URL loses nothing without it.
+                if secrets.is_empty() {
+                    return Ok(PlacePlan::Connection { url, connection: name.clone() });
+                }
             }
-            Some(ConnectionRef::Inline(options)) => PlacePlan::Inline {
-                url: url.to_owned(),
-                owner: "statement".to_owned(),
-                params: options.params.clone(),
-                secrets: self.seal_all("statement", &options.secrets)?,
-            },
-            None => PlacePlan::Inline {
-                url: url.to_owned(),
-                owner: "statement".to_owned(),
-                params: BTreeMap::new(),
-                secrets: BTreeMap::new(),
-            },
-        })
+            Some(ConnectionRef::Inline(options)) => {
+                params.clone_from(&options.params);
+                secrets.extend(options.secrets.clone());
+            }
+            None => {}
+        }
+        let owner = "statement".to_owned();
+        Ok(PlacePlan::Inline { url, params, secrets: self.seal_all(&owner, &secrets)?, owner })
     }
 
     /// Refuses a stage that could never be read.
@@ -440,7 +442,7 @@ impl Stores {
     /// # Errors
     /// Not found, when the connection is gone; denied by the policy; invalid paths.
     pub fn resolve(&self, view: &dyn ReadView, plan: &SourcePlan) -> Result<ResolvedSource> {
-        let (url, mut params, secrets) = match &plan.place {
+        let (url, mut params, mut secrets) = match &plan.place {
             PlacePlan::Internal(stage) => return self.resolve_internal(stage, plan),
             PlacePlan::User(user) => return self.resolve_internal(user_folder(user, None), plan),
             PlacePlan::LaterUser { user, stage } => {
@@ -455,7 +457,10 @@ impl Stores {
                 (url, params.clone(), self.open_all(owner, secrets)?)
             }
         };
-        let base = Location::parse(url)?;
+        // A stage of an earlier version has its signature in its URL.
+        let (url, signatures) = extract_signatures(view, url)?;
+        secrets.extend(signatures);
+        let base = Location::parse(&url)?;
         let full = if plan.path.is_empty() { base.clone() } else { base.join(&plan.path)? };
         let identity = base.identity(&params);
         let declared = params.remove(ENDPOINT_ALIASES).unwrap_or_default();
@@ -530,6 +535,13 @@ impl Stores {
         }
         Ok(())
     }
+}
+
+/// The URL to store, and the secrets that were taken out of it; none while the cluster may have members that do not know them.
+pub(crate) fn extract_signatures(view: &dyn ReadView, url: &str) -> Result<(String, Signatures)> {
+    let (public, signatures) = signatures::extract(url);
+    let is_sealed = !signatures.is_empty() && feature_level(view)? >= signatures::LEVEL;
+    Ok(if is_sealed { (public, signatures) } else { (url.to_owned(), Signatures::new()) })
 }
 
 /// The folder of a user's own stage. Stages have numbers, so the names never meet.

@@ -57,7 +57,8 @@ fn option(u: &mut Unstructured<'_>, name: &str) -> Result<OptionValue> {
 pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> {
     // What the bytes of a file are read with.
     let names = FileFormat::allowed_options(kind).iter();
-    let names = names.filter(|name| !["COMPRESSION", "OUTPUT_HEADER", "QUOTE_STYLE"].contains(*name));
+    let names = names
+        .filter(|name| !["COMPRESSION", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS"].contains(*name));
     let set: u32 = u.arbitrary()?;
     let mut options = vec![("TYPE".to_owned(), OptionValue::Word(kind.as_str().to_owned()))];
     for (place, name) in names.enumerate() {

@@ -17,6 +17,7 @@ use stevedore_common::ErrorKind;
 use stevedore_common::feature_level::KNOWN_LEVEL;
 use stevedore_common::secret::Secret;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
+use stevedore_integration_tests::web::WebServer;
 use stevedore_integration_tests::{files, show};
 use stevedore_proto::v1;
 use stevedore_proto::v1::JobPhase;
@@ -286,4 +287,31 @@ async fn workers_first_and_the_leader_last() {
     cluster.raised().await;
     work.goes_on().await;
     end(&cluster, work).await;
+}
+
+/// The release records a file under its URL with the signature, which this version keeps out of the ledger.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
+async fn a_signed_url_is_not_loaded_again() {
+    let config =
+        ClusterConfig { binary: Some(released()), coordinators: 1, workers: 1, ..ClusterConfig::default() };
+    let mut cluster = Cluster::start(config).await;
+    files::write(&cluster.files().join("a.csv"), "1\n");
+    let web = WebServer::start(cluster.files().to_owned()).await;
+    let url = format!("'{}/a.csv?sig=hush'", web.url());
+    let client = cluster.client(0).await;
+    run(&client, &format!("CREATE STAGE signed URL = {url} FILE_FORMAT = (TYPE = CSV)")).await;
+    for sql in ["CREATE TABLE t (a INT)", "CREATE TABLE u (a INT)", "COPY INTO t FROM @signed"] {
+        run(&client, sql).await;
+    }
+    cluster.change_worker(0, None).await;
+    cluster.change_coordinator(0, None).await;
+    cluster.raised().await;
+    let client = cluster.client(0).await;
+    for table in ["t", "u"] {
+        run(&client, &format!("COPY INTO {table} FROM {url} FILE_FORMAT = (TYPE = CSV)")).await;
+        run(&client, &format!("COPY INTO {table} FROM @signed")).await;
+        assert_eq!(run(&client, &format!("SELECT count(*) FROM {table}")).await, [["1"]]);
+    }
+    assert!(!format!("{:?}", run(&client, "SHOW STAGES").await).contains("hush"));
 }

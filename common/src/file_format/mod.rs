@@ -87,6 +87,9 @@ pub struct FileFormat {
     /// ERROR_ON_UNKNOWN_FIELD (NDJSON, JSON): a record with a field that matches no column of the table is rejected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub error_on_unknown_field: bool,
+    /// ESCAPE_FORMULAS (CSV, TSV; unload only): a text that a spreadsheet would run gets a leading `'`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub escape_formulas: bool,
     /// The options that were set, in the statement's order, canonical; the others are defaults.
     pub explicit: Vec<String>,
 }
@@ -128,9 +131,10 @@ impl FileFormat {
             date_order,
             epoch_unit,
             error_on_unknown_field,
+            escape_formulas,
             explicit: _,
         } = self;
-        if *epoch_unit != EpochUnit::Auto || *error_on_unknown_field {
+        if *epoch_unit != EpochUnit::Auto || *error_on_unknown_field || *escape_formulas {
             return 2;
         }
         let is_new_for_text =
@@ -140,6 +144,11 @@ impl FileFormat {
             || *decimal_separator != DecimalSeparator::Point
             || *date_order != DateOrder::Ymd;
         u32::from(is_new || (kind.is_delimited() && is_new_for_text)).max(kind.traits().level)
+    }
+
+    /// The feature level that a member must know to write files as this format says.
+    pub fn unload_level(&self) -> u32 {
+        if self.escape_formulas { 2 } else { 0 }
     }
 
     /// The defaults of a type.
@@ -164,6 +173,7 @@ impl FileFormat {
             encoding: "UTF-8".into(),
             encoding_error_mode: EncodingErrorMode::Strict,
             output_header: false,
+            escape_formulas: false,
             quote_style: QuoteStyle::Necessary,
             null_field_as: NullFieldAs::Null,
             missing_field_as: MissingFieldAs::Error,
@@ -272,6 +282,7 @@ impl FileFormat {
                 self.encoding_error_mode = EncodingErrorMode::parse(option, value.as_text(option)?)?;
             }
             "OUTPUT_HEADER" => self.output_header = value.as_bool(option)?,
+            "ESCAPE_FORMULAS" => self.escape_formulas = value.as_bool(option)?,
             "QUOTE_STYLE" => self.quote_style = QuoteStyle::parse(option, value.as_text(option)?)?,
             "NULL_FIELD_AS" => self.null_field_as = NullFieldAs::parse(option, value.as_text(option)?)?,
             "MISSING_FIELD_AS" => {
@@ -324,6 +335,7 @@ impl FileFormat {
             "ENCODING" => quoted(&self.encoding),
             "ENCODING_ERROR_MODE" => self.encoding_error_mode.to_string(),
             "OUTPUT_HEADER" => self.output_header.to_string(),
+            "ESCAPE_FORMULAS" => self.escape_formulas.to_string(),
             "QUOTE_STYLE" => self.quote_style.to_string(),
             "NULL_FIELD_AS" => self.null_field_as.to_string(),
             "MISSING_FIELD_AS" => self.missing_field_as.to_string(),

@@ -78,6 +78,7 @@ const CSV: FormatTraits = FormatTraits {
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "OUTPUT_HEADER",
+        "ESCAPE_FORMULAS",
         "QUOTE_STYLE",
         "EPOCH_UNIT",
     ],
@@ -105,6 +106,7 @@ const TSV: FormatTraits = FormatTraits {
         "ENCODING",
         "ENCODING_ERROR_MODE",
         "OUTPUT_HEADER",
+        "ESCAPE_FORMULAS",
         "EPOCH_UNIT",
     ],
     ..CSV

@@ -20,6 +20,7 @@ use url::Url;
 use crate::error::{Error, Result};
 use crate::file_identity::{FileEntry, FileVersion};
 use crate::location::Location;
+use crate::location::signatures::{self, Signatures};
 
 use super::backend::{Backend, BackendFile};
 use super::egress::EgressPolicy;
@@ -42,18 +43,23 @@ enum Told {
 pub(crate) struct HttpBackend {
     root: Location,
     web: WebClient,
+    signatures: Arc<Signatures>,
 }
 
 impl HttpBackend {
-    pub(crate) fn new(root: &Location, policy: EgressPolicy) -> Result<Self> {
+    pub(crate) fn new(root: &Location, signatures: Signatures, policy: EgressPolicy) -> Result<Self> {
         let root = root.store_root();
         let label = StoreLabel { place: format!("'{root}'"), keys: "" };
         let web = WebClient::new(&url_of(&root, "")?, label, policy)?;
-        Ok(Self { root, web })
+        Ok(Self { root, web, signatures: Arc::new(signatures) })
+    }
+
+    fn url(&self, path: &str) -> Result<Url> {
+        url_of(&self.root, &signatures::restore(path, &self.signatures))
     }
 
     async fn send(&self, method: Method, path: &str, headers: HeaderMap) -> Result<Response> {
-        let request = WebRequest { headers, ..WebRequest::new(method, url_of(&self.root, path)?) };
+        let request = WebRequest { headers, ..WebRequest::new(method, self.url(path)?) };
         self.web.send(&request, shown(path)).await
     }
 
@@ -216,7 +222,7 @@ struct HttpFile {
 impl HttpFile {
     /// A request for this version of the file.
     fn request(&self, ranged: bool) -> Result<WebRequest> {
-        let mut request = WebRequest::new(Method::GET, url_of(&self.backend.root, &self.path)?);
+        let mut request = WebRequest::new(Method::GET, self.backend.url(&self.path)?);
         if let Some(etag) = &self.version.etag {
             let etag = header(&format!("\"{etag}\""))?;
             if ranged {

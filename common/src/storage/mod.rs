@@ -267,7 +267,7 @@ impl Store {
                 Ok(Self { backend: Arc::new(backend), object: None, root })
             }
             StorageType::Http | StorageType::Https => {
-                let backend = HttpBackend::new(&spec.root, spec.policy.egress())?;
+                let backend = HttpBackend::new(&spec.root, spec.secrets.clone(), spec.policy.egress())?;
                 Ok(Self { backend: Arc::new(backend), object: None, root })
             }
             StorageType::Memory => Err(Error::not_supported("stores in memory outside of tests")),

@@ -89,6 +89,10 @@ impl ConnectionOptions {
                 continue;
             }
             let text = value.expose();
+            if has_user_part(&canonical, text) {
+                return Err(Error::invalid(format!("option {upper} has a user name or password in its URL"))
+                    .hint("write https://host[:port], and give the credentials in their own options"));
+            }
             let text = match key.value {
                 KeyValue::Text => text.clone(),
                 KeyValue::Bool => {
@@ -173,13 +177,27 @@ impl ConnectionOptions {
     }
 }
 
+/// Whether the value of an option is an endpoint with `user:password@`. No store accepts one, and endpoints are not sealed.
+fn has_user_part(key: &str, value: &str) -> bool {
+    (key.contains("endpoint") || key == "custom_domain") && value.contains('@')
+}
+
+/// The value of an option that is not a secret, as listings show it. Earlier versions stored endpoints with a password.
+pub fn shown_value(key: &str, value: &str) -> String {
+    match value.rsplit_once('@').filter(|_| has_user_part(key, value)) {
+        Some((_, host)) => format!("{}{MASK}@{host}", value.find("://").map_or("", |end| &value[..end + 3])),
+        None => value.to_owned(),
+    }
+}
+
 /// `key = 'value'` of all parameters in order of the keys, with masks for the secret ones.
 pub fn masked_params<'a>(
     params: &BTreeMap<String, String>,
     secret_keys: impl IntoIterator<Item = &'a String>,
 ) -> String {
-    let mut shown: BTreeMap<&str, &str> = params.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-    shown.extend(secret_keys.into_iter().map(|key| (key.as_str(), MASK)));
+    let mut shown: BTreeMap<&str, String> =
+        params.iter().map(|(k, v)| (k.as_str(), shown_value(k, v))).collect();
+    shown.extend(secret_keys.into_iter().map(|key| (key.as_str(), MASK.to_owned())));
     let parts: Vec<String> =
         shown.iter().map(|(key, value)| format!("{key} = '{}'", value.replace('\'', "''"))).collect();
     parts.join(" ")
@@ -195,6 +213,16 @@ mod tests {
             ty,
             pairs.iter().map(|(k, v)| ((*k).to_owned(), Secret::new((*v).to_owned()))),
         )
+    }
+
+    #[test]
+    fn a_password_in_an_endpoint_is_refused_and_masked_where_it_was_stored() {
+        for endpoint in ["https://me:HUSH@host:9000", "me:HUSH@host:9000"] {
+            let error = of(StorageType::S3, &[("endpoint_url", endpoint)]).unwrap_err().to_string();
+            assert!(error.contains("ENDPOINT_URL has a user name") && !error.contains("HUSH"), "{error}");
+        }
+        let stored = [("endpoint_url".to_owned(), "https://me:HUSH@host:9000".to_owned())].into();
+        assert_eq!(masked_params(&stored, []), "endpoint_url = 'https://******@host:9000'");
     }
 
     #[test]

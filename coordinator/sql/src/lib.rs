@@ -23,7 +23,7 @@ pub mod variables;
 pub mod view;
 
 pub use ast::Statement;
-pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets};
+pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets, mask_signatures};
 pub use query::ScanFilter;
 
 use session::Session;
@@ -32,6 +32,14 @@ use variables::Variables;
 
 /// The longest statement, in bytes.
 pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
+
+/// Refuses a statement that is longer than [`MAX_STATEMENT_BYTES`], for callers that use its text before they parse it.
+///
+/// # Errors
+/// Resource exhausted.
+pub fn check_length(sql: &str) -> Result<()> {
+    script::check_length(sql.len(), 1, 1)
+}
 
 /// Parses one statement; a trailing `;` is allowed.
 ///

@@ -2,11 +2,13 @@
 //!
 //! Works in one pass on any text, also on one that is not a statement: what cannot be read to its end is cut.
 
+use stevedore_common::location::signatures;
 use stevedore_common::secret::MASK;
 
 use crate::MAX_STATEMENT_BYTES;
 use crate::connection::is_secret_option;
 use crate::lexer::{Tok, Token, tokenize};
+use crate::variables::text_literal;
 
 /// What a masked text is for. Each purpose hides what the one before it does, apart from the values of columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +41,20 @@ pub fn mask_for_job(sql: &str) -> String {
 /// For logs and the audit log: also without any comments, and without the strings of SET VARIABLE.
 pub fn mask_for_record(sql: &str) -> String {
     mask(sql, Purpose::Record)
+}
+
+/// For the text of a task, which is shown as it was written: only without the signatures of web addresses.
+pub fn mask_signatures(sql: &str) -> String {
+    let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);
+    for token in tokenize(sql).unwrap_or_else(|failed| failed.tokens) {
+        let (Tok::Str(url) | Tok::Uri(url)) = &token.tok else { continue };
+        let shown = signatures::masked(url);
+        if shown != *url {
+            masked.extend([sql.get(copied..token.start).unwrap_or(""), &text_literal(&shown)]);
+            copied = token.end;
+        }
+    }
+    masked + sql.get(copied..).unwrap_or("")
 }
 
 fn mask(whole: &str, purpose: Purpose) -> String {

@@ -188,7 +188,7 @@ pub(crate) fn with_stack<T>(parse: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, parse)
 }
 
-fn check_length(bytes: usize, line: u32, column: u32) -> Result<()> {
+pub(crate) fn check_length(bytes: usize, line: u32, column: u32) -> Result<()> {
     if bytes > MAX_STATEMENT_BYTES {
         return Err(Error::exhausted(format!(
             "the statement has {bytes} bytes; at most {MAX_STATEMENT_BYTES} are allowed"

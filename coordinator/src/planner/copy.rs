@@ -110,7 +110,7 @@ impl Unsent {
     }
 }
 
-/// Loads of uploads on their way into the ledger under the paths of the local files, so that each is looked up once.
+/// Loads under other names on their way into the ledger under the listed paths, so that each is looked up once.
 #[derive(Default)]
 struct Adopted {
     files: Vec<(String, LoadedBy)>,
@@ -200,8 +200,8 @@ async fn claim(
                     .hint("narrow the path, or set MAX_FILES and repeat the statement"));
             }
             let name = source.name_of(&file.path);
-            let Screened { skip, upload, .. } = screening.screen(&file, taken).await?;
-            if let Some(loaded) = upload {
+            let Screened { skip, earlier_load, .. } = screening.screen(&file, taken).await?;
+            if let Some(loaded) = earlier_load {
                 adopted.add(&file.path, loaded);
                 if adopted.bytes >= CHUNK_BYTES {
                     adopted.propose(replica, job).await?;

@@ -18,7 +18,7 @@ fn of_options(plan: &JobPlan) -> u32 {
             of_source(source).max(format.level()).max(u32::from(*lossless))
         }
         JobPlan::Query(plan) => of_query(plan),
-        JobPlan::Unload(plan) => of_query(&plan.query),
+        JobPlan::Unload(plan) => of_query(&plan.query).max(plan.format.unload_level()),
         JobPlan::Mutation(plan) => {
             let MutationPlan { query, rewritten, .. } = &**plan;
             of_query(query).max(u32::from(!rewritten.is_empty()))

@@ -6,6 +6,7 @@
 use sha2::{Digest, Sha256};
 use stevedore_common::file_identity::{FileEntry, StoreIdentity};
 use stevedore_common::location::aliases::{is_same_store, kinds_like};
+use stevedore_common::location::signatures;
 use stevedore_common::schema::TableSchema;
 use stevedore_common::storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
 use stevedore_common::storage_type::StorageType;
@@ -56,8 +57,8 @@ pub(crate) struct Screened {
     pub(crate) outcome: ClaimOutcome,
     /// Why the file is skipped; `None`: it is to be loaded.
     pub(crate) skip: Option<SkipReason>,
-    /// Its load as an upload, which the ledger does not have under its path yet.
-    pub(crate) upload: Option<LoadedBy>,
+    /// Its load under another name, which the ledger does not have under its path yet.
+    pub(crate) earlier_load: Option<LoadedBy>,
 }
 
 /// Screens the files of one listing.
@@ -151,16 +152,19 @@ impl<'a> Screening<'a> {
     /// The verdict on a file, for a COPY that has taken `taken` files.
     ///
     /// # Errors
-    /// Storage; a retryable conflict while a job is loading an upload of the file.
+    /// Storage; a retryable conflict while a job is loading the file under another name.
     pub(crate) async fn screen(&mut self, file: &FileEntry, taken: u32) -> Result<Screened> {
         let mut entry = match &self.ledger {
             Some(ledger) => ledger.entry(&*self.replica.local(), &file.path)?,
             None => LedgerEntry::default(),
         };
-        let mut upload = None;
-        if let Some(uploads) = self.uploads.as_mut().filter(|_| entry.is_empty() && file.version.size > 0) {
-            upload = uploads.load_of(self.replica, &self.source.store, file).await?;
-            entry.loaded_by.clone_from(&upload);
+        let mut earlier_load = None;
+        if entry.is_empty() && file.version.size > 0 {
+            earlier_load = match &mut self.uploads {
+                Some(uploads) => uploads.load_of(self.replica, &self.source.store, file).await?,
+                None => self.load_of_signed_url(file)?,
+            };
+            entry.loaded_by.clone_from(&earlier_load);
         }
         let outcome = self.rule.outcome(&entry, &file.version, taken);
         let skip = match outcome {
@@ -179,7 +183,24 @@ impl<'a> Screening<'a> {
         if outcome == ClaimOutcome::Changed && !file.path.starts_with(UPLOAD_FOLDER) {
             self.changed.add(&file.path);
         }
-        Ok(Screened { outcome, skip, upload })
+        Ok(Screened { outcome, skip, earlier_load })
+    }
+
+    /// Below feature level 2, the ledger got the URL of a file with its signature.
+    fn load_of_signed_url(&self, file: &FileEntry) -> Result<Option<LoadedBy>> {
+        let Some(ledger) = self.ledger.as_ref().filter(|_| file.path.contains('?')) else { return Ok(None) };
+        let signed = signatures::restore(&file.path, &self.source.spec.secrets);
+        let entry = ledger.entry(&*self.replica.local(), &signed)?;
+        match entry.claims.first() {
+            Some(claim) if entry.loaded_by.is_none() && signed != file.path => Err(Error::conflict(format!(
+                "job {} is loading '{}'",
+                claim.job,
+                self.source.name_of(&file.path)
+            ))
+            .hint("run the statement again when that job has ended")
+            .retryable(true)),
+            _ => Ok(entry.loaded_by),
+        }
     }
 
     fn screen_new(&mut self, file: &FileEntry) -> Result<Option<SkipReason>> {

@@ -4,6 +4,8 @@
 //! NULL_DISPLAY, the empty text, whatever holds a delimiter or a quote. In TSV it is escaped. What the options
 //! give no way to write fails: [`delimited`] knows.
 
+use std::borrow::Cow;
+
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, Float32Array, Float64Array, RecordBatch, StringArray,
 };
@@ -31,6 +33,9 @@ pub(super) struct TextEncoder {
     at_start: bool,
     line: Vec<u8>,
 }
+
+/// What a formula may begin with, full-width forms included.
+const FORMULA_STARTS: [char; 11] = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
 
 /// The byte order mark.
 const BOM: &[u8] = "\u{feff}".as_bytes();
@@ -71,7 +76,7 @@ impl TextEncoder {
             if index > 0 {
                 line.extend_from_slice(self.format.field_delimiter.as_bytes());
             }
-            self.delimited.name(&mut line, field.name())?;
+            self.delimited.name(&mut line, &self.without_formula(field.name()))?;
         }
         line.extend_from_slice(self.format.record_delimiter.as_bytes());
         self.lines(&line)?;
@@ -225,8 +230,19 @@ impl TextEncoder {
             Cells::Binary(_) => (None, Value::Other),
         };
         match text {
+            Some(text) if matches!(value, Value::String) => {
+                self.delimited.value(line, &self.without_formula(text), value, name)
+            }
             Some(text) => self.delimited.value(line, text, value, name),
             None => self.delimited.null(line, name),
+        }
+    }
+
+    /// With ESCAPE_FORMULAS, a `'` makes spreadsheets show the text instead of running it.
+    fn without_formula<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        match self.format.escape_formulas && text.trim_start_matches(' ').starts_with(FORMULA_STARTS) {
+            true => Cow::Owned(format!("'{text}")),
+            false => Cow::Borrowed(text),
         }
     }
 

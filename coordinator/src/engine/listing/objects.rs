@@ -1,7 +1,8 @@
 //! Connections, stages, file formats, settings and variables as rows.
 
 use stevedore_common::Result;
-use stevedore_sql::connection::masked_params;
+use stevedore_common::location::signatures;
+use stevedore_sql::connection::{masked_params, shown_value};
 use stevedore_state::accounts::whole;
 use stevedore_state::catalog::{
     self, Connection, NamedFileFormat, Stage, StageFormat, StageKind, StageSource,
@@ -65,14 +66,16 @@ pub(crate) fn stage_row(view: &dyn ReadView, stage: &Stage) -> Result<Vec<Value>
                     (storage_type.clone(), params.clone(), secrets.clone())
                 }
             };
-            endpoint = params.get("endpoint_url").cloned();
+            endpoint = params.get("endpoint_url").map(|url| shown_value("endpoint_url", url));
             encryption = secrets.contains_key("master_key");
             credentials = !secrets.is_empty();
             shown = match source {
                 StageSource::Named(name) => format!("connection_name = '{name}'"),
-                StageSource::Inline { .. } => masked_params(&params, secrets.keys()),
+                StageSource::Inline { .. } => {
+                    masked_params(&params, secrets.keys().filter(|key| !signatures::is_placeholder(key)))
+                }
             };
-            ("External", Value::from(storage_type), Value::from(url.as_str()))
+            ("External", Value::from(storage_type), Value::from(signatures::masked(url)))
         }
     };
     let format = match &stage.file_format {

@@ -9,6 +9,7 @@ use stevedore_common::ids::TaskId;
 use stevedore_common::secret::MASK;
 use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{FunctionArg, GivenName, TableFunction};
+use stevedore_sql::mask_signatures;
 use stevedore_state::tasks::{self, NotificationIntegration, Run, RunState, Task};
 use stevedore_state::view::ReadView;
 
@@ -45,8 +46,8 @@ pub(crate) fn task_row(task: &Task, awaited: &Awaited) -> Vec<Value> {
         definition.warehouse.as_str().into(),
         definition.schedule.as_ref().map(ToString::to_string).into(),
         if task.started { "Started" } else { "Suspended" }.into(),
-        definition.body.as_str().into(),
-        definition.condition.clone().into(),
+        mask_signatures(&definition.body).into(),
+        definition.condition.as_deref().map(mask_signatures).into(),
         definition.after.join(", ").into(),
         definition.suspend_after.map(i64::from).into(),
         definition.error_integration.clone().into(),
@@ -73,8 +74,8 @@ fn run_row(run: &Run, not_loaded: Option<NotLoaded>, awaited: &Awaited) -> Vec<V
         definition.schedule.as_ref().map(ToString::to_string).into(),
         definition.warehouse.as_str().into(),
         run.state.as_str().into(),
-        definition.body.as_str().into(),
-        definition.condition.clone().into(),
+        mask_signatures(&definition.body).into(),
+        definition.condition.as_deref().map(mask_signatures).into(),
         run.id.to_string().into(),
         run.query.map(|query| query.to_string()).into(),
         run.error.as_ref().map(|error| error.kind().as_str()).into(),

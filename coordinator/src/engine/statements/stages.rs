@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::location::Location;
+use stevedore_common::location::{Location, signatures};
 use stevedore_common::privilege::Privilege;
 use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{
@@ -16,11 +16,16 @@ use stevedore_state::sealing::stage_owner;
 use stevedore_state::view::ReadView;
 
 use crate::audit::Entry;
-use crate::engine::access::{Need, Needs};
+use crate::engine::access::Needs;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::formats::option_pairs;
 use crate::engine::names::mode_flags;
 use crate::engine::session::handle::StatementHandle;
+use crate::stores::extract_signatures;
+
+fn holds_signatures(source: &StageSource) -> bool {
+    matches!(source, StageSource::Inline { secrets, .. } if secrets.keys().any(|key| signatures::is_placeholder(key)))
+}
 
 impl Engine {
     fn stage_source(
@@ -54,6 +59,14 @@ impl Engine {
         })
     }
 
+    /// The URL that a stage stores and, if it was signed, the source that holds its secrets.
+    fn seal_url(&self, view: &dyn ReadView, stage: &str, url: &str) -> Result<(String, Option<StageSource>)> {
+        let (url, secrets) = extract_signatures(view, url)?;
+        let options =
+            ConnectionOptions { storage_type: StorageType::Https, params: BTreeMap::new(), secrets };
+        Ok((url, (!options.is_empty()).then(|| self.inline_source(stage, &options)).transpose()?))
+    }
+
     fn stage_format(&self, view: &dyn ReadView, format: &FileFormatRef) -> Result<StageFormat> {
         match format {
             FileFormatRef::Named(name) => {
@@ -73,19 +86,15 @@ impl Engine {
         let (if_not_exists, or_replace) = mode_flags(create.mode);
         let kind = match &create.location {
             None => StageKind::Internal,
-            Some(LocationRef::Uri { url, connection }) => StageKind::External {
-                url: url.clone(),
-                source: self.stage_source(&*view, &create.name, url, connection.as_ref())?,
-            },
-            Some(other) => return Err(Error::invalid(format!("a stage's URL cannot be {other}"))),
-        };
-        let kind = match kind {
-            StageKind::External { url, source } => {
+            Some(LocationRef::Uri { url, connection }) => {
+                let source = self.stage_source(&*view, &create.name, url, connection.as_ref())?;
+                let (url, signed) = self.seal_url(&*view, &create.name, url)?;
+                let source = signed.unwrap_or(source);
                 // A stage that could never be read is refused now rather than at its first use.
                 self.stores.check_source(&*view, &create.name, &url, &source)?;
                 StageKind::External { url, source }
             }
-            internal => internal,
+            Some(other) => return Err(Error::invalid(format!("a stage's URL cannot be {other}"))),
         };
         let file_format =
             create.file_format.as_ref().map(|format| self.stage_format(&*view, format)).transpose()?;
@@ -121,18 +130,25 @@ impl Engine {
                 alter.name
             )));
         }
-        let url = alter.url.clone().or(current_url);
-        if let Some(new_url) = &alter.url {
-            Location::parse(new_url)?.require_folder()?;
-            changes.push(StageChange::SetUrl(new_url.clone()));
-        }
         let mut source = stage.as_ref().and_then(|stage| match &stage.kind {
             StageKind::External { source, .. } => Some(source.clone()),
             StageKind::Internal => None,
         });
+        let mut signed = source.clone().filter(holds_signatures);
+        let (mut url, mut new_source) = (current_url, None);
+        if let Some(new_url) = &alter.url {
+            Location::parse(new_url)?.require_folder()?;
+            if signed.is_some() {
+                new_source = Some(self.stage_source(&*view, &alter.name, new_url, None)?);
+            }
+            let stored;
+            (stored, signed) = self.seal_url(&*view, &alter.name, new_url)?;
+            changes.push(StageChange::SetUrl(stored.clone()));
+            url = Some(stored);
+        }
         if let (Some(connection), Some(url)) = (&alter.connection, &url) {
             let storage_type = StorageType::of_uri(url)?;
-            let new_source = match connection {
+            new_source = Some(match connection {
                 ConnectionSpec::Named(name) => {
                     self.stores.require_connection(&*view, name, storage_type)?;
                     StageSource::Named(name.clone())
@@ -140,13 +156,18 @@ impl Engine {
                 ConnectionSpec::Inline(pairs) => {
                     let options = ConnectionOptions::from_pairs(storage_type, pairs.iter().cloned())?;
                     // Without keys, the stage may be read with the identity of the machine.
-                    let has_keys = options.secrets.contains_key("secret_access_key");
-                    let need = |privilege| Need::Operators { url: url.clone(), has_keys, privilege };
-                    let needs = Needs([Privilege::Read, Privilege::Write].map(need).into());
+                    let connection = Some(ConnectionRef::Inline(options.clone()));
+                    let location = LocationRef::Uri { url: url.clone(), connection };
+                    let mut needs = Needs::default();
+                    needs.files(&location, Privilege::Read);
+                    needs.files(&location, Privilege::Write);
                     self.require(handle, &needs, &mut Entry::default()).await?;
                     self.inline_source(&alter.name, &options)?
                 }
-            };
+            });
+        }
+        // A connection to a web server has no options, and must not replace the secrets of the URL.
+        if let Some(new_source) = signed.or(new_source) {
             changes.push(StageChange::SetSource(new_source.clone()));
             source = Some(new_source);
         }
