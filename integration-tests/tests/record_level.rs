@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
 use stevedore_common::feature_level::RELEASED_LEVEL;
+use stevedore_common::secret::Secret;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::{files, show, wait};
@@ -128,6 +129,7 @@ DROP TABLE evolving
 ? CREATE VIEW passing AS SELECT 1 AS a
 ? DROP VIEW passing
 CREATE FILE FORMAT millis TYPE = NDJSON EPOCH_UNIT = MILLISECONDS ERROR_ON_UNKNOWN_FIELD = TRUE
+CREATE FILE FORMAT for_sheets TYPE = CSV ESCAPE_FORMULAS = TRUE
 COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
 COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
 ";
@@ -266,6 +268,13 @@ async fn record() {
     cluster.kill_worker(1);
     wait::until("the warehouse is dropped", || async { client.query("DROP WAREHOUSE etl").await.is_ok() })
         .await;
+    // Another user rewrites a task.
+    client
+        .query("CREATE USER ada IDENTIFIED BY 'a password' WITH DEFAULT_ROLE = 'account_admin'")
+        .await
+        .unwrap();
+    let ada = client.sign_in("ada", &Secret::new("a password".to_owned())).await.unwrap();
+    ada.query("ALTER TASK quick MODIFY AS SELECT 1").await.unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.stop_coordinator(0).await;
 

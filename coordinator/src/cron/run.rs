@@ -198,8 +198,14 @@ impl<'a> Attempt<'a> {
         let run = tasks::task_run(&*view, self.number).map_err(without_query)?;
         let Some(run) = run.filter(|run| !run.state.is_ended()) else { return Ok(()) };
         let owner = accounts::owner(&*view, &Object::Task(run.task)).map_err(without_query)?;
+        let mut session = session_of(&run, owner);
+        if let Some(task) = tasks::task(&*view, &run.name).map_err(without_query)?
+            && tasks::owner_is_replaced(&*view, &task).map_err(without_query)?
+        {
+            // It must not reach the `@~` of the new user of that name.
+            session.user = format!("{} (dropped)", run.owner);
+        }
         drop(view);
-        let session = session_of(&run, owner);
         if run.state == RunState::Scheduled {
             if let Some(condition) = &run.definition.condition {
                 match panic_as_error(self.holds(&session, condition)).await {

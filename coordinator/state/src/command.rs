@@ -85,7 +85,8 @@ impl Envelope {
                 "command {} has {} bytes, the limit is {MAX_COMMAND_BYTES}",
                 self.command.name(),
                 bytes.len()
-            )));
+            ))
+            .hint("shorten the names, comments, options or text of the statement"));
         }
         Ok(bytes)
     }

@@ -264,6 +264,10 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
             one(Object::Warehouse(WorkerGroup::parse(name).map_err(|error| error.about(name))?), name)
         }
         On::Task(name) => one(Object::Task(tasks::require_task(view, name)?.id), name),
+        On::Predecessor(given) => {
+            let name = given.resolve(|text| tasks::task(view, text).map(|task| task.is_some()))?;
+            find(view, handle, &On::Task(name))
+        }
     }
 }
 

@@ -4,8 +4,8 @@
 use stevedore_common::privilege::Privilege;
 use stevedore_sql::ast::{
     AlterTaskAction, AnalyzedQuery, Change, ConnectionRef, ConnectionSpec, CopyInto, CreateMode, FunctionArg,
-    Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef, RelationRef, RelationTarget,
-    Statement, StreamStart, TableFunction, TaskOptions,
+    GivenName, Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef, RelationRef,
+    RelationTarget, Statement, StreamStart, TableFunction, TaskOptions,
 };
 use stevedore_sql::connection::StorageType;
 use stevedore_state::accounts::Grantee;
@@ -29,6 +29,8 @@ pub(crate) enum On {
     ConnectionOf(String),
     Warehouse(String),
     Task(String),
+    /// A task that AFTER names.
+    Predecessor(GivenName),
 }
 
 /// What a statement needs.
@@ -204,12 +206,15 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.on(P::CreateTask, On::Everything);
             needs.replacing(create.mode, P::Ownership, || On::Task(create.name.clone()));
             needs.task_options(&create.options);
+            needs.predecessors(&create.after);
         }
         // Its statements run with what its owner may do.
         Statement::AlterTask(alter) => {
             needs.existing(P::Ownership, On::Task(alter.name.clone()), alter.if_exists);
-            if let AlterTaskAction::Set(options) = &alter.action {
-                needs.task_options(options);
+            match &alter.action {
+                AlterTaskAction::Set(options) => needs.task_options(options),
+                AlterTaskAction::AddAfter(after) => needs.predecessors(after),
+                _ => {}
             }
         }
         Statement::DropTask { name, if_exists } => {
@@ -362,6 +367,11 @@ impl Needs {
 
     fn task_options(&mut self, options: &TaskOptions) {
         options.warehouse.iter().for_each(|name| self.warehouse(name));
+    }
+
+    /// A task holds up the schedule of its predecessors and keeps them from being dropped, so they must be the user's own.
+    fn predecessors(&mut self, after: &[GivenName]) {
+        after.iter().for_each(|name| self.on(Privilege::Ownership, On::Predecessor(name.clone())));
     }
 
     fn query(&mut self, query: &AnalyzedQuery) {

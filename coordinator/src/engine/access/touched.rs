@@ -83,6 +83,8 @@ fn object<'a>(
         On::Connection(name) => ("connection", name.clone()),
         // The stage itself is named beside it.
         On::ConnectionOf(_) => return None,
+        // The task that is created or altered is named beside it.
+        On::Predecessor(_) => return None,
         On::Warehouse(name) => ("warehouse", name.clone()),
         On::Task(name) => ("task", name.clone()),
     })

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use stevedore_common::clock::UnixMillis;
-use stevedore_common::privilege::Privilege;
 use stevedore_common::worker_group::WorkerGroup;
 use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{
@@ -17,8 +16,6 @@ use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::require_worker_group;
 
-use crate::audit::Entry;
-use crate::engine::access::{Needs, On};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::listing::warehouses::awaits;
 use crate::engine::names::mode_flags;
@@ -250,24 +247,11 @@ impl Engine {
         self.expect_workers(&group).await
     }
 
-    /// A task holds up the schedule of its predecessors and keeps them from being dropped, so they must be the user's own.
-    async fn require_predecessors(&self, handle: &StatementHandle, after: &[GivenName]) -> Result<()> {
-        if after.is_empty() {
-            return Ok(());
-        }
-        let mut needs = Needs::default();
-        for name in tasks_named(&*self.replica.read().await?, after)? {
-            needs.on(Privilege::Ownership, On::Task(name));
-        }
-        self.require(handle, &needs, &mut Entry::default()).await.map(drop)
-    }
-
     pub(crate) async fn create_task(
         &self,
         handle: &StatementHandle,
         create: &CreateTask,
     ) -> Result<Execution> {
-        self.require_predecessors(handle, &create.after).await?;
         self.expect_workers_of(&create.options).await?;
         let view = self.replica.read().await?;
         check_body(&create.body)?;
@@ -310,10 +294,8 @@ impl Engine {
     }
 
     pub(crate) async fn alter_task(&self, handle: &StatementHandle, alter: &AlterTask) -> Result<Execution> {
-        match &alter.action {
-            AlterTaskAction::Set(options) => self.expect_workers_of(options).await?,
-            AlterTaskAction::AddAfter(after) => self.require_predecessors(handle, after).await?,
-            _ => {}
+        if let AlterTaskAction::Set(options) = &alter.action {
+            self.expect_workers_of(options).await?;
         }
         self.read_and_propose(handle, |view| {
             let task = match tasks::require_task(view, &alter.name) {
@@ -322,8 +304,17 @@ impl Engine {
             };
             let (definition, started) = altered(view, &task, &alter.action)?;
             let next_tick_ms = next_tick(&task, &definition, started, self.replica.now_ms())?;
-            let (name, version) = (task.name, task.version);
-            Ok(Some(TaskCommand::Alter { name, version, definition, started, next_tick_ms }))
+            // Statements reach the `@~` and the tokens of the user that they run as, so nobody writes them for another user.
+            let is_rewritten = (&definition.body, &definition.condition)
+                != (&task.definition.body, &task.definition.condition);
+            let takes_over = task.owner != handle.user
+                && handle.asked_by.is_some()
+                && (is_rewritten || tasks::owner_is_replaced(view, &task)?);
+            let (owner, name, version) = (handle.user.clone(), task.name, task.version);
+            Ok(Some(match takes_over {
+                true => TaskCommand::AlterAs { owner, name, version, definition, started, next_tick_ms },
+                false => TaskCommand::Alter { name, version, definition, started, next_tick_ms },
+            }))
         })
         .await
     }

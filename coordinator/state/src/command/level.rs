@@ -357,6 +357,9 @@ fn of_task_command(command: &TaskCommand) -> u32 {
         | TaskCommand::Alter { name: _, version: _, definition, started: _, next_tick_ms: _ } => {
             of_task(definition)
         }
+        TaskCommand::AlterAs { owner: _, name: _, version: _, definition, started: _, next_tick_ms: _ } => {
+            of_task(definition).max(2)
+        }
         TaskCommand::TakeTick(tick) => {
             let Tick { name: _, task: _, version: _, first_ms: _, last_ms: _, due: _, next_ms: _, run: _ } =
                 tick;

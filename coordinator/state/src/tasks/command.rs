@@ -40,6 +40,21 @@ pub enum TaskCommand {
         /// The next tick, if it is resumed and has a schedule.
         next_tick_ms: Option<UnixMillis>,
     },
+    /// As `Alter`, by a user who becomes the one that the task runs as.
+    AlterAs {
+        /// The user.
+        owner: String,
+        /// The name.
+        name: String,
+        /// The version that this rests on.
+        version: u64,
+        /// What it does afterwards.
+        definition: TaskDefinition,
+        /// Whether it is resumed afterwards.
+        started: bool,
+        /// The next tick, if it is resumed and has a schedule.
+        next_tick_ms: Option<UnixMillis>,
+    },
     /// DROP TASK; refused while another one waits for it.
     Drop {
         /// The name.
@@ -169,6 +184,7 @@ impl TaskCommand {
         match self {
             Self::Create { .. } => "create_task",
             Self::Alter { .. } => "alter_task",
+            Self::AlterAs { .. } => "alter_task_as",
             Self::Drop { .. } => "drop_task",
             Self::Execute { .. } => "execute_task",
             Self::TakeTick(_) => "take_tick",
@@ -190,7 +206,10 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &TaskCommand) -> Outcome<C
             define::create(writes, name, owner, definition, *if_not_exists, *or_replace)
         }
         TaskCommand::Alter { name, version, definition, started, next_tick_ms } => {
-            define::alter(writes, name, *version, definition, *started, *next_tick_ms)
+            define::alter(writes, name, None, *version, definition, *started, *next_tick_ms)
+        }
+        TaskCommand::AlterAs { owner, name, version, definition, started, next_tick_ms } => {
+            define::alter(writes, name, Some(owner), *version, definition, *started, *next_tick_ms)
         }
         TaskCommand::Drop { name, if_exists } => define::drop(writes, name, *if_exists),
         TaskCommand::Execute { name, run } => runs::execute(writes, name, *run),

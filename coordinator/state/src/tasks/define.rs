@@ -69,6 +69,7 @@ pub(crate) fn create(
 pub(crate) fn alter(
     writes: &mut WriteSet<'_>,
     name: &str,
+    owner: Option<&str>,
     version: u64,
     definition: &TaskDefinition,
     started: bool,
@@ -88,6 +89,7 @@ pub(crate) fn alter(
     if !started && task.started {
         task.last_suspended_on_ms = Some(writes.now_ms);
     }
+    task.owner = owner.map_or(task.owner, str::to_owned);
     task.definition = definition.clone();
     task.version += 1;
     task.started = started;

@@ -91,7 +91,7 @@ pub struct Task {
     pub id: TaskId,
     /// Its name.
     pub name: String,
-    /// Who created it; it runs as them.
+    /// The user who last wrote its statements or its condition; it runs as them.
     pub owner: String,
     /// What it does.
     pub definition: TaskDefinition,
@@ -253,6 +253,15 @@ pub struct Notification {
 /// Not found.
 pub fn require_task(view: &dyn crate::view::ReadView, name: &str) -> Result<Task> {
     task(view, name)?.ok_or_else(|| missing_task(name))
+}
+
+/// Whether the user that a task runs as was dropped, and another user has the name now.
+///
+/// # Errors
+/// Storage.
+pub fn owner_is_replaced(view: &dyn crate::view::ReadView, task: &Task) -> Result<bool> {
+    let user = crate::accounts::user(view, &task.owner)?;
+    Ok(user.is_some_and(|user| user.stage.is_some() && user.created_on_ms > task.last_committed_on_ms))
 }
 
 pub(crate) fn missing_task(name: &str) -> Error {
