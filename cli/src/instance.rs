@@ -19,6 +19,7 @@ use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::config::{
     AuditConfig, CoordinatorConfig, IssuerConfig, Limits, Peer, Scheduling, Stopping,
 };
+use stevedore_coordinator::node::StartOptions;
 use stevedore_worker::read::ReadLimits;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio::task::JoinHandle;
@@ -129,7 +130,11 @@ impl Instance {
                     .map_err(|e| Error::from(e).context(format!("allowed folder '{}'", root.display())))
             })
             .collect::<Result<Vec<_>>>()?;
-        let coordinator = Coordinator::start(
+        // Other accounts of the machine can reach loopback too, and a worker gets credentials.
+        let token = Secret::new(uuid::Uuid::new_v4().simple().to_string());
+        let mut options = StartOptions::default();
+        options.cluster_token = Some(token.clone());
+        let coordinator = Coordinator::start_with_options(
             CoordinatorConfig {
                 node_id,
                 cluster_id: "local".to_owned(),
@@ -167,6 +172,7 @@ impl Instance {
                 backups: None,
                 audit: config.audit,
             },
+            options,
             metrics,
             shutdown.clone(),
         )
@@ -187,7 +193,8 @@ impl Instance {
             // What it runs goes on with the next start.
             stop_grace: Duration::ZERO,
         })
-        .await?;
+        .await?
+        .with_cluster_token(&token)?;
         let (client_address, http_address) = (coordinator.client_address, coordinator.http_address);
         let worker = tokio::spawn(worker.serve(shutdown.clone()));
         // Whatever keeps it away is told when it ends.

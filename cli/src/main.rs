@@ -6,6 +6,10 @@ use std::process::ExitCode;
 use clap::Parser;
 use stevedore::commands::Cli;
 use stevedore_common::printable::printable;
+use stevedore_worker::query::QueryAllocator;
+
+#[global_allocator]
+static ALLOCATOR: QueryAllocator = QueryAllocator;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();

@@ -19,9 +19,22 @@ pub struct ContainerMemory {
 /// The memory of the container with the least; `None` where nothing limits the process but its machine.
 pub fn memory() -> Option<ContainerMemory> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-    let machine = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let total = number_behind(&machine, "MemTotal:")?.saturating_mul(1024);
-    memory_of(Path::new(MOUNTED_AT), &groups, total)
+    memory_of(Path::new(MOUNTED_AT), &groups, bytes_in("/proc/meminfo", "MemTotal:")?)
+}
+
+/// The limit of the container, or else the memory of the machine; `None` where the system does not say.
+pub fn total_memory() -> Option<u64> {
+    memory().map(|container| container.limit).or_else(|| bytes_in("/proc/meminfo", "MemTotal:"))
+}
+
+/// The resident memory of this process, without mapped files; `None` where the system does not say.
+pub fn resident_memory() -> Option<u64> {
+    bytes_in("/proc/self/status", "RssAnon:")
+}
+
+/// A size that a file of the kernel gives in KiB.
+fn bytes_in(file: &str, name: &str) -> Option<u64> {
+    Some(number_behind(&std::fs::read_to_string(file).ok()?, name)?.saturating_mul(1024))
 }
 
 /// The number behind a name, each pair on a line.

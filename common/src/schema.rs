@@ -20,6 +20,19 @@ use crate::types::SqlType;
 /// The key of an Arrow field's Iceberg (and Parquet) field id.
 pub const FIELD_ID: &str = "PARQUET:field_id";
 
+/// The most columns of a new table or a query.
+pub const MAX_COLUMNS: usize = 32_768;
+
+/// # Errors
+/// Resource exhausted if a table or query has more than [`MAX_COLUMNS`].
+pub fn check_column_count(what: &str, count: usize) -> Result<()> {
+    if count <= MAX_COLUMNS {
+        return Ok(());
+    }
+    Err(Error::exhausted(format!("the {what} has {count} columns; at most {MAX_COLUMNS} are allowed"))
+        .hint("keep related values in one ARRAY, MAP or VARIANT column"))
+}
+
 /// A column.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
@@ -143,8 +156,9 @@ impl TableSchema {
     /// after them, and the properties that go with it.
     ///
     /// # Errors
-    /// Invalid input for names that stand twice.
+    /// Invalid input for names that stand twice; resource exhausted for more than [`MAX_COLUMNS`].
     pub fn to_new_iceberg(&self) -> Result<(IcebergSchema, BTreeMap<String, String>)> {
+        check_column_count("table", self.columns.len())?;
         let mut next_id = self.columns.len() as i32;
         let mut properties = BTreeMap::new();
         let mut fields = Vec::with_capacity(self.columns.len());

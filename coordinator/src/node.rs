@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use stevedore_common::clock::{Clock, SystemClock};
 use stevedore_common::http_port::{self, Metrics};
+use stevedore_common::secret::Secret;
 use stevedore_common::storage::StoragePolicy;
 use stevedore_common::tls::{self, ClusterTls};
 use stevedore_common::{Error, ErrorKind, Result};
@@ -72,14 +73,16 @@ use crate::workers::Workers;
 /// How long shutdown waits for another node to take leadership over.
 const HANDOVER: Duration = Duration::from_secs(10);
 
-/// Timing options beside [`CoordinatorConfig`]; `None` selects the default.
-#[derive(Debug, Clone, Copy, Default)]
+/// Options beside [`CoordinatorConfig`]; `None` selects the default.
+#[derive(Debug, Clone, Default)]
 #[non_exhaustive]
-pub struct Timing {
+pub struct StartOptions {
     /// The Raft tick (100 ms). Heartbeats and elections scale with it, so all coordinators need the same value.
     pub raft_tick: Option<Duration>,
     /// How long a job waits for an unavailable warehouse (five minutes).
     pub warehouse_wait: Option<Duration>,
+    /// What each call to the cluster port must show. Only for a single coordinator, since coordinators do not show it.
+    pub cluster_token: Option<Secret<String>>,
 }
 
 /// A running coordinator.
@@ -122,26 +125,26 @@ impl Coordinator {
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
-        Self::start_with_timing(config, Timing::default(), metrics, asked)
+        Self::start_with_options(config, StartOptions::default(), metrics, asked)
     }
 
-    /// [`Coordinator::start`] with other timing than the default.
+    /// [`Coordinator::start`] with other options than the default.
     ///
     /// # Errors
     /// As for [`Coordinator::start`].
-    pub fn start_with_timing(
+    pub fn start_with_options(
         config: CoordinatorConfig,
-        timing: Timing,
+        options: StartOptions,
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
         // Else all that it starts would be compiled in the caller's crate, which waits for all others.
-        Box::pin(Self::started(config, timing, metrics, asked))
+        Box::pin(Self::started(config, options, metrics, asked))
     }
 
     async fn started(
         mut config: CoordinatorConfig,
-        timing: Timing,
+        options: StartOptions,
         metrics: Metrics,
         asked: CancellationToken,
     ) -> Result<Self> {
@@ -185,7 +188,7 @@ impl Coordinator {
             peers.heard(other.id, &other.cluster_address);
         }
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
-        let replica = Self::start_raft(&config, timing.raft_tick, &place, &peers, clock.clone()).await?;
+        let replica = Self::start_raft(&config, options.raft_tick, &place, &peers, clock.clone()).await?;
         crate::data_folder::restrict_state(&config.data_dir);
         members::founding::is_founded(&config.data_dir)?;
         if config.join.is_some() {
@@ -223,7 +226,7 @@ impl Coordinator {
         let engine = Arc::new(Engine::new(context.clone(), live, audit.clone()));
         let cron = CronDriver::new(engine.clone(), stores.clone(), config.scheduling.task_history_days);
         let outages =
-            Outages::new(vitals.warehouse.clone(), timing.warehouse_wait.unwrap_or(outages::DEFAULT_WAIT));
+            Outages::new(vitals.warehouse.clone(), options.warehouse_wait.unwrap_or(outages::DEFAULT_WAIT));
         let driver = Driver::with_outages(context.clone(), workers.clone(), outages);
 
         let mut tasks = JoinSet::new();
@@ -310,7 +313,7 @@ impl Coordinator {
                     closing.clone(),
                 ))
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
-                only(tls::Role::Coordinator, cluster_tls),
+                only(tls::Role::Coordinator, cluster_tls).with_token(options.cluster_token.clone()),
             ))
             .add_service(InterceptedService::new(
                 WorkerServiceServer::new(WorkerSessions::new(
@@ -324,7 +327,7 @@ impl Coordinator {
                 ))
                 .max_encoding_message_size(MAX_MESSAGE_BYTES)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
-                only(tls::Role::Worker, cluster_tls),
+                only(tls::Role::Worker, cluster_tls).with_token(options.cluster_token.clone()),
             ))
             .serve_with_incoming_shutdown(
                 Incoming::new(cluster_listener, secured.as_ref())?,

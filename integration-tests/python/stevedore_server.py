@@ -94,6 +94,16 @@ class Server:
                 self.process.wait()
         return self.process.returncode
 
+    def is_idle(self):
+        """Whether the server uses less than a fifth of a core."""
+
+        def ticks():
+            return sum(map(int, Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]))
+
+        before = ticks()
+        time.sleep(0.5)
+        return ticks() - before < os.sysconf("SC_CLK_TCK") / 10
+
     def log_text(self):
         return self.log.read_text(errors="replace")[-8000:]
 

@@ -1,19 +1,19 @@
 """One user cannot stop, read or undo the work of another."""
 
 import json
-import os
+import re
 import stat
+import subprocess
 import threading
-import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from pyarrow import flight
 
 from databend_clients import Http, wait_until
-from stevedore_server import Server
+from stevedore_server import Server, binary
 
 PASSWORD = "a long password"
 
@@ -22,7 +22,7 @@ PASSWORD = "a long password"
 def shop(tmp_path_factory):
     """A server whose administrator is ada. It may read the folder that has its data folder."""
     folder = tmp_path_factory.mktemp("isolation").resolve()
-    with Server(folder / "data", allow_fs=[folder]) as server:
+    with Server(folder / "data", allow_fs=[folder], allow_private_network=True) as server:
         Http(server).data(f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
         yield server
 
@@ -91,6 +91,44 @@ def test_a_task_runs_only_after_own_tasks(ada, new_user):
     planner.data("CREATE TASK second AFTER first AS SELECT 1")
     for sql in ("CREATE TASK third AFTER payroll AS SELECT 1", "ALTER TASK second ADD AFTER payroll"):
         assert "'payroll' does not exist" in error(planner, sql)
+
+
+def run_task(client, name):
+    def runs():
+        return client.data(f"SELECT count(completed_time) FROM task_history('{name}')")
+
+    before = runs()
+    client.data(f"EXECUTE TASK {name}")
+    wait_until(lambda: runs() != before)
+
+
+def test_a_task_reads_the_own_stage_of_the_user_who_wrote_it(ada, new_user):
+    for sql in ("CREATE ROLE team", "GRANT CREATE TASK ON *.* TO ROLE team", "CREATE TABLE seen (a VARCHAR)"):
+        ada.data(sql)
+    ada.data("GRANT INSERT, DELETE ON default.seen TO ROLE team")
+
+    def member(name, secret):
+        client = new_user(name, "ROLE team")
+        ada.data(f"ALTER USER {name} WITH DEFAULT_ROLE = 'team'")
+        client.data(f"COPY INTO @~/own/ FROM (SELECT '{secret}' AS a)")
+        return client
+
+    def seen_after_a_run():
+        ada.data("TRUNCATE TABLE seen")
+        run_task(ada, "nightly")
+        return ada.data("SELECT a FROM seen")
+
+    author, colleague = member("author", "of the author"), member("colleague", "of the colleague")
+    author.data("CREATE TASK nightly AS INSERT INTO seen SELECT a FROM @~/own/")
+    colleague.data("ALTER TASK nightly SET COMMENT = 'reviewed'")
+    assert seen_after_a_run() == [["of the author"]]
+    colleague.data("ALTER TASK nightly MODIFY AS INSERT INTO seen SELECT upper(a) FROM @~/own/")
+    assert seen_after_a_run() == [["OF THE COLLEAGUE"]]
+    ada.data("DROP USER colleague")
+    member("colleague", "of the next user of the name")
+    assert seen_after_a_run() == []
+    author.data("ALTER TASK nightly SUSPEND")
+    assert seen_after_a_run() == [["OF THE AUTHOR"]]
 
 
 def test_a_task_may_name_columns_like_secrets_and_the_current_user(ada):
@@ -175,6 +213,60 @@ def test_secrets_and_control_characters_reach_neither_the_log_nor_the_terminal(s
     assert "does not exist" in shown and "\x1b" not in shown
 
 
+@pytest.fixture
+def signed_url():
+    """The URL of a file, without its signature, which must be `hush-1` or `hush-2`."""
+
+    class Files(BaseHTTPRequestHandler):
+        def do_HEAD(self):
+            self.send_response(200 if re.fullmatch(r"/a.csv\?v=1&X-Amz-Signature=hush-[12]", self.path) else 403)
+            self.send_header("content-length", "2")
+            self.end_headers()
+
+        def do_GET(self):
+            self.do_HEAD()
+            self.wfile.write(b"1\n")
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Files) as server:
+        threading.Thread(target=server.serve_forever).start()
+        yield f"http://127.0.0.1:{server.server_port}/a.csv?v=1&X-Amz-Signature="
+        server.shutdown()
+
+
+def test_the_signature_of_a_url_is_neither_stored_nor_shown(shop, ada, signed_url):
+    csv = "FILE_FORMAT = (TYPE = CSV)"
+    ada.data("CREATE TABLE signed (a INT)")
+    ada.data("CREATE CONNECTION web STORAGE_TYPE = 'https'")
+    ada.data(f"CREATE STAGE signed URL = '{signed_url}hush-0' {csv}")
+    assert "hush" not in error(ada, "COPY INTO signed FROM @signed")
+    ada.data(f"ALTER STAGE signed SET URL = '{signed_url}hush-1'")
+    ada.data("ALTER STAGE signed SET CONNECTION = (CONNECTION_NAME = 'web')")
+    for source in ("@signed", f"'{signed_url}hush-1' {csv}", "@signed"):
+        ada.data(f"COPY INTO signed FROM {source}")
+        assert ada.data("SELECT count(*) FROM signed") == [["1"]]
+    assert ada.data(f"SELECT $1 FROM '{signed_url}hush-2' (FILE_FORMAT => 'csv')") == [["1"]]
+    assert "password" in error(ada, "CREATE CONNECTION c STORAGE_TYPE = 's3' ENDPOINT_URL = 'http://me:hush@127.0.0.1'")
+    stored = [file for file in shop.data_dir.rglob("*") if file.is_file() and b"hush-" in file.read_bytes()]
+    assert stored == [] and "hush-" not in shop.log.read_text()
+    ada.data(f"CREATE TASK signed AS COPY INTO signed FROM '{signed_url}hush-1' {csv}")
+    for listing in ("DESC STAGE signed", "DESC TASK signed"):
+        assert "v=1&X-Amz-Signature=******" in str(ada.data(listing))
+    for listing in ("SHOW STAGES", "SHOW TASKS", "SHOW JOBS", "LIST @signed", "SELECT * FROM system.load_history"):
+        assert "hush-" not in str(ada.data(listing))
+
+
+def test_no_other_worker_joins_a_local_server(shop, ada, tmp_path):
+    address, log = re.search(r"cluster_address=(\S+)", shop.log.read_text())[1], tmp_path / "log"
+    command = [binary(), "worker", "--id", "other", "--coordinator", address, "--data-dir", tmp_path]
+    command += ["--flight-listen", "127.0.0.1:0"]
+    with open(log, "wb") as output, subprocess.Popen(command, stdout=output, stderr=output) as worker:
+        try:
+            wait_until(lambda: "serves only the worker in the same process" in log.read_text())
+        finally:
+            worker.kill()
+    assert ada.data("SELECT id FROM system.workers") == [["local"]]
+
+
 def test_one_user_gets_half_of_the_transactions(tmp_path):
     with Server(tmp_path / "data") as server:
         Http(server).data(f"CREATE USER ada IDENTIFIED BY '{PASSWORD}' WITH DEFAULT_ROLE = 'account_admin'")
@@ -194,31 +286,20 @@ ENDLESS_JOINS = [
 ]
 
 
-def is_idle(server):
-    """Whether the server uses less than a fifth of a core."""
-
-    def ticks():
-        return sum(map(int, Path(f"/proc/{server.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]))
-
-    before = ticks()
-    time.sleep(0.5)
-    return ticks() - before < os.sysconf("SC_CLK_TCK") / 10
-
-
 @pytest.mark.parametrize("join", ENDLESS_JOINS)
 def test_a_long_join_lets_other_queries_run_and_stops_when_it_is_killed(shop, ada, join):
     running = [ada.start(join, pagination={"wait_time_secs": 1}) for _ in range(2)]
     assert ada.data("SELECT 1") == [["1"]]
     for page in running:
         assert page["next_uri"] and ada.send("GET", page["kill_uri"]).ok
-    wait_until(lambda: is_idle(shop))
+    wait_until(shop.is_idle)
 
 
 @pytest.mark.parametrize("start", ["", "CREATE TABLE never AS "])
 def test_the_statement_timeout_ends_queries_and_jobs(shop, ada, start):
     sql = f"SETTINGS (statement_timeout = 1) {start}{ENDLESS_JOINS[0]}"
     assert "cancelled after 1 s, its statement_timeout" in error(ada, sql)
-    wait_until(lambda: is_idle(shop))
+    wait_until(shop.is_idle)
     assert "never" not in str(ada.data("SHOW TABLES"))
 
 

@@ -920,3 +920,12 @@ async fn queries_unloads_and_inserts_say_how_much_they_have_read() {
     let (rows, ()) = timeout(PATIENCE, futures::future::join(client.run(&query), following)).await.unwrap();
     assert_eq!(show::rows(&[rows.unwrap().batches.next().await.unwrap().unwrap()]), [["80000"]]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_statement_is_refused_by_its_length() {
+    let instance = TestInstance::start().await;
+    let sql = format!("INSERT INTO t VALUES (1{})", "+1".repeat(1 << 20));
+    let request = v1::SubmitJobRequest { sql, idempotency_key: "long".into(), ..Default::default() };
+    let refused = instance.client().await.jobs().submit_job(request).await.unwrap_err();
+    assert!(refused.message().contains("at most 1048576 are allowed"), "{refused}");
+}

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use stevedore_common::secret::Secret;
 use stevedore_common::{Error, Result};
-use stevedore_status::{ShownToken, shown_token, status_of};
+use stevedore_status::{ShownToken, shows_token, status_of};
+use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
@@ -41,13 +42,8 @@ impl FlightToken {
         ShownToken::new(self.0.read().as_ref().ok_or_else(not_registered)?)
     }
 
-    fn admits(&self, shown: Option<&str>) -> Result<()> {
-        let token = self.0.read();
-        let token = token.as_ref().ok_or_else(not_registered)?.expose().as_bytes();
-        let shown = shown.unwrap_or_default().as_bytes();
-        // In the same time for every token that is wrong.
-        let differs = shown.iter().zip(token).fold(0, |differs, (a, b)| differs | (a ^ b));
-        if shown.len() == token.len() && differs == 0 {
+    fn admits(&self, call: &MetadataMap) -> Result<()> {
+        if shows_token(call, self.0.read().as_ref().ok_or_else(not_registered)?) {
             return Ok(());
         }
         Err(Error::denied("a worker takes calls from the coordinators and workers of its cluster only")
@@ -67,7 +63,7 @@ pub struct Guard(FlightToken);
 
 impl Interceptor for Guard {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        self.0.admits(shown_token(request.metadata())).map_err(status_of)?;
+        self.0.admits(request.metadata()).map_err(status_of)?;
         Ok(request)
     }
 }

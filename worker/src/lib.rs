@@ -24,3 +24,7 @@ pub mod worker;
 pub mod write;
 
 pub use spare_memory::set_up_allocator;
+
+/// The stack for each thread of a worker, those of its runtime included. Expressions are evaluated recursively, and may be 1,000
+/// operators deep. Only the part that is used takes memory.
+pub const THREAD_STACK_BYTES: usize = 32 << 20;

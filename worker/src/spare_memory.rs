@@ -63,10 +63,15 @@ pub(crate) async fn give_back(memory: MemoryBudget) -> ! {
                 break;
             }
         }
-        // It walks through all that was allocated.
-        let _ = tokio::task::spawn_blocking(trim).await;
+        release().await;
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// Returns free memory to the system now.
+pub(crate) async fn release() {
+    // It walks through all that was allocated.
+    let _ = tokio::task::spawn_blocking(trim).await;
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

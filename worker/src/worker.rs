@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use stevedore_common::feature_level::KNOWN_LEVEL;
 use stevedore_common::http_port::Probes;
+use stevedore_common::secret::Secret;
 use stevedore_common::storage::Stores;
 use stevedore_common::tls::{ClusterTls, ServerTls};
 use stevedore_common::worker_group::WorkerGroup;
 use stevedore_common::{Error, Result};
 use stevedore_proto::v1::Register;
-use stevedore_status::Dialer;
 use stevedore_status::port::{Incoming, door};
+use stevedore_status::{Dialer, ShownToken};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -151,6 +152,15 @@ impl Worker {
             standing: Arc::default(),
         };
         Ok(Self { listener, engine, runner, session, tls })
+    }
+
+    /// The same worker, which shows this token when it registers.
+    ///
+    /// # Errors
+    /// Internal, for a token that no header can hold.
+    pub fn with_cluster_token(mut self, token: &Secret<String>) -> Result<Self> {
+        self.session.dialer = self.session.dialer.with_token(ShownToken::new(token)?);
+        Ok(self)
     }
 
     /// The URL of its Flight service as others are told.

@@ -11,7 +11,7 @@ use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::config::{
     BackupSchedule, CoordinatorConfig, Joining, Limits, Peer, Scheduling, Stopping,
 };
-use stevedore_coordinator::node::Timing;
+use stevedore_coordinator::node::StartOptions;
 use tokio_util::sync::CancellationToken;
 
 use super::account::password_in;
@@ -252,9 +252,9 @@ fn host_name() -> Result<String> {
 }
 
 pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
-    let mut timing = Timing::default();
-    timing.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
-    timing.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
+    let mut options = StartOptions::default();
+    options.raft_tick = args.raft_tick_ms.map(Duration::from_millis);
+    options.warehouse_wait = args.warehouse_wait_seconds.map(seconds);
     let config = assemble(args).await?;
     let scheme = scheme(config.tls.as_ref());
     let shutdown = CancellationToken::new();
@@ -265,7 +265,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
     });
     // One that waits to join a cluster has nothing to hand over yet.
     let coordinator = tokio::select! {
-        started = Coordinator::start_with_timing(config, timing, metrics()?, shutdown.clone()) => started?,
+        started = Coordinator::start_with_options(config, options, metrics()?, shutdown.clone()) => started?,
         () = shutdown.cancelled() => return Ok(()),
     };
     println!("Stevedore coordinator: {scheme}://{}", coordinator.client_address);

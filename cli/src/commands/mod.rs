@@ -177,6 +177,7 @@ impl Cli {
 
 fn runtime() -> Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
+        .thread_stack_size(stevedore_worker::THREAD_STACK_BYTES)
         .enable_all()
         .build()
         .map_err(|e| Error::internal(format!("starting the runtime: {e}")))

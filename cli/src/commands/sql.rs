@@ -8,6 +8,7 @@ use stevedore_common::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::client::Client;
+use crate::shell::Escaping;
 use crate::shell::{self, Format, Options, OutputFile};
 
 #[derive(Debug, Args)]
@@ -77,7 +78,13 @@ async fn run_script(args: &SqlArgs, client: &Client, text: &str, options: &Optio
         if options.format == Format::Parquet && std::io::stdout().is_terminal() {
             return Err(Error::invalid("Parquet is nothing for a terminal").hint("name a file with --output"));
         }
-        return shell::run_script(client, text, options, &mut std::io::stdout()).await;
+        return shell::run_script(
+            client,
+            text,
+            options,
+            &mut Escaping::new(std::io::stdout(), options.format),
+        )
+        .await;
     };
     let mut file = OutputFile::create(path)?;
     shell::run_script(client, text, options, &mut file).await?;

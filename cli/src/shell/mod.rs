@@ -21,6 +21,7 @@ use std::io::{IsTerminal, Write};
 pub(crate) use output::cells;
 pub use output::file::OutputFile;
 pub use output::screen::Screen;
+pub(crate) use output::terminal::Escaping;
 pub use output::{Format, render};
 pub(crate) use progress::follow;
 pub use prompt::prompt;

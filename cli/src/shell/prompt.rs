@@ -16,6 +16,7 @@ use super::commands::{self, Command};
 use super::completion::Completion;
 use super::editor::{Input, Reader};
 use super::output::screen::Screen;
+use super::output::terminal::Escaping;
 use super::pager::Pager;
 use super::{Options, mistakes, run, tell};
 use crate::client::{Client, Statement};
@@ -175,7 +176,7 @@ impl Shell<'_> {
         let options = self.options();
         let started = Instant::now();
         if let Some(transfer) = transfer::of_statement(sql) {
-            let mut out = std::io::stdout();
+            let mut out = Escaping::new(std::io::stdout(), options.format);
             return tokio::select! {
                 moved = run::run_transfer(self.client, &transfer, started, &options, &mut out) => moved,
                 _ = tokio::signal::ctrl_c() => Err(cancelled()),
@@ -186,10 +187,19 @@ impl Shell<'_> {
             _ = tokio::signal::ctrl_c() => return Err(cancelled()),
         };
         if !self.pager || statement.schema()?.fields().is_empty() {
-            return self.run_accepted(&statement, started, &options, &mut std::io::stdout()).await;
+            return self
+                .run_accepted(
+                    &statement,
+                    started,
+                    &options,
+                    &mut Escaping::new(std::io::stdout(), options.format),
+                )
+                .await;
         }
         let mut pager = Pager::new();
-        let ran = self.run_accepted(&statement, started, &options, &mut pager).await;
+        let ran = self
+            .run_accepted(&statement, started, &options, &mut Escaping::new(&mut pager, options.format))
+            .await;
         // Who leaves the pager before the last row has seen enough.
         if pager.wait()? { Ok(()) } else { ran }
     }

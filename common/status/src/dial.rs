@@ -12,6 +12,8 @@ use stevedore_common::{Error, ErrorKind, Result};
 use tonic::transport::{Channel, Endpoint};
 use tower::{Service, service_fn};
 
+use crate::ShownToken;
+
 /// Connects to `endpoint` at once, secured by `tls`.
 ///
 /// # Errors
@@ -32,6 +34,7 @@ pub struct Dialer {
     workers: Option<ClientTls>,
     /// Why the last connection to an address could not be secured.
     said: Arc<Mutex<HashMap<String, String>>>,
+    token: Option<ShownToken>,
 }
 
 impl Dialer {
@@ -44,7 +47,21 @@ impl Dialer {
             coordinators: tls.map(|tls| tls.client(Role::Coordinator)).transpose()?,
             workers: tls.map(|tls| tls.client(Role::Worker)).transpose()?,
             said: Arc::default(),
+            token: None,
         })
+    }
+
+    /// The same, with a token for the cluster port.
+    #[must_use]
+    pub fn with_token(self, token: ShownToken) -> Self {
+        Self { token: Some(token), ..self }
+    }
+
+    /// A request to the cluster port, with the token if there is one.
+    pub fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        self.token.iter().for_each(|token| token.add_to(request.metadata_mut()));
+        request
     }
 
     /// Whether it uses TLS.

@@ -9,7 +9,7 @@ pub mod progress;
 mod token;
 
 pub use dial::{Dialer, dial};
-pub use token::{ShownToken, shown_token};
+pub use token::{ShownToken, shown_token, shows_token};
 
 use prost::Message;
 use stevedore_common::{Error, ErrorKind};

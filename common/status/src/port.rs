@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use stevedore_common::secret::Secret;
 use stevedore_common::tls::{ClusterTls, Connection, HTTP_2, Role, SecuredListener, ServerTls};
 use stevedore_common::{Error, Result};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -14,7 +15,7 @@ use tonic::service::{Interceptor, InterceptorLayer};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::{Request, Status};
 
-use crate::status_of;
+use crate::{shows_token, status_of};
 
 /// The connections of a port.
 pub struct Incoming(SecuredListener);
@@ -125,17 +126,32 @@ impl Interceptor for Door {
 
 /// What calls to one service of the cluster port pass: only processes of this role are let in.
 pub fn only(role: Role, tls: Option<&ClusterTls>) -> Only {
-    Only { membership: tls.map(|tls| (tls.cluster().to_owned(), role)) }
+    Only { membership: tls.map(|tls| (tls.cluster().to_owned(), role)), token: None }
 }
 
 /// See [`only`].
 #[derive(Debug, Clone)]
 pub struct Only {
     membership: Option<(String, Role)>,
+    token: Option<Secret<String>>,
+}
+
+impl Only {
+    /// Calls must also show this token, if there is one.
+    #[must_use]
+    pub fn with_token(self, token: Option<Secret<String>>) -> Self {
+        Self { token, ..self }
+    }
 }
 
 impl Interceptor for Only {
     fn call(&mut self, request: Request<()>) -> std::result::Result<Request<()>, Status> {
+        if self.token.as_ref().is_some_and(|token| !shows_token(request.metadata(), token)) {
+            return Err(status_of(
+                Error::denied("this port serves only the worker in the same process")
+                    .hint("for more workers, run `stevedore coordinator` instead of `stevedore local`"),
+            ));
+        }
         let Some(membership) = &self.membership else { return Ok(request) };
         match request.extensions().get::<CallerInfo>() {
             Some(caller) if caller.is_secured && !caller.memberships.contains(membership) => {

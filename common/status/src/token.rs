@@ -24,11 +24,15 @@ impl ShownToken {
         header.set_sensitive(true);
         Ok(Self(header))
     }
+
+    pub(crate) fn add_to(&self, metadata: &mut MetadataMap) {
+        metadata.insert(HEADER, self.0.clone());
+    }
 }
 
 impl Interceptor for ShownToken {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        request.metadata_mut().insert(HEADER, self.0.clone());
+        self.add_to(request.metadata_mut());
         Ok(request)
     }
 }
@@ -36,6 +40,13 @@ impl Interceptor for ShownToken {
 /// The token that a call shows.
 pub fn shown_token(metadata: &MetadataMap) -> Option<&str> {
     metadata.get(HEADER)?.to_str().ok()?.strip_prefix(SCHEME)
+}
+
+/// Whether a call shows this token. Every wrong token takes the same time.
+pub fn shows_token(metadata: &MetadataMap, token: &Secret<String>) -> bool {
+    let (shown, token) = (shown_token(metadata).unwrap_or_default().as_bytes(), token.expose().as_bytes());
+    let differs = shown.iter().zip(token).fold(0, |differs, (a, b)| differs | (a ^ b));
+    shown.len() == token.len() && differs == 0
 }
 
 #[cfg(test)]

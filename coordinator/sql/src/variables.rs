@@ -14,6 +14,9 @@ use crate::lexer::{Tok, Token, tokenize};
 /// Values by name in lower case, each as an expression that reads nothing: `'text'`, `-3`, `to_date('2024-01-01')`.
 pub type Variables = BTreeMap<String, String>;
 
+/// What the values of all variables in one statement may add up to.
+const MAX_EXPANDED_BYTES: usize = 4 << 20;
+
 /// A text as a literal of the dialect.
 pub fn text_literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
@@ -31,6 +34,7 @@ pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Tok
     let stored =
         ["task", "view"].into_iter().find(|word| defines && kind.is_some_and(|kind| kind.is_word(word)));
     let mut resolved = Vec::with_capacity(tokens.len());
+    let mut expanded_bytes = 0;
     for token in tokens {
         let Tok::Variable(name) = &token.tok else {
             resolved.push(token.clone());
@@ -46,6 +50,14 @@ pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Tok
                 .hint(format!("SET VARIABLE {name} = …; SHOW VARIABLES lists those that are"));
             return Err(at(error, token));
         };
+        expanded_bytes += value.len();
+        if expanded_bytes > MAX_EXPANDED_BYTES {
+            let error = Error::exhausted(format!(
+                "the variables of the statement expand to more than {} MiB",
+                MAX_EXPANDED_BYTES >> 20
+            ));
+            return Err(at(error.hint("name a large value once: WITH v AS (SELECT $x AS x) …"), token));
+        }
         let value = tokenize(value).map_err(|_| {
             at(Error::internal(format!("the value of variable '{name}' cannot be read")), token)
         })?;
@@ -116,6 +128,14 @@ mod tests {
             resolved("FROM IDENTIFIER($t) x").unwrap(),
             [word("FROM"), word("db"), Tok::Sym("."), word("T"), word("x")]
         );
+    }
+
+    #[test]
+    fn expansion_is_limited() {
+        let variables = [("x".to_owned(), text_literal(&"x".repeat((64 << 10) - 2)))].into();
+        let expand = |uses| resolve(&tokenize(&"$x ".repeat(uses)).unwrap(), &variables);
+        assert_eq!(expand(64).unwrap().len(), 64);
+        assert!(expand(65).unwrap_err().to_string().contains("more than 4 MiB"));
     }
 
     #[test]

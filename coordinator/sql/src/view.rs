@@ -24,6 +24,8 @@ const GENERATED: &str = "__in_view_";
 const MOST_LEVELS: usize = 32;
 /// How often a statement may read views. A worker plans a view anew for each place that names it.
 const MOST_READS: usize = 1000;
+/// The text of a statement with its views.
+const MAX_EXPANDED_BYTES: usize = 8 << 20;
 
 /// The query of a view.
 #[derive(Debug, Clone)]
@@ -272,6 +274,12 @@ fn replaced(sql: &str, replacements: &HashMap<String, Replacement>, reads: &mut 
         }
         out.push_str(before);
         out.push_str(replacement.map_or(quoted, |replacement| &replacement.sql));
+        if out.len() > MAX_EXPANDED_BYTES {
+            return Err(too_many(format!(
+                "the views of the statement expand to more than {} MiB",
+                MAX_EXPANDED_BYTES >> 20
+            )));
+        }
         rest = after;
     }
     out.push_str(rest);
@@ -343,6 +351,14 @@ mod tests {
             let error = expanded(sql).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
         }
+    }
+
+    #[test]
+    fn the_expanded_text_is_limited() {
+        let replacements = [("r".to_owned(), Replacement { sql: "v".repeat(60 << 10), reads: 1 })].into();
+        let expand = |reads| replaced(&"\"r\",".repeat(reads), &replacements, &mut 0);
+        assert!(expand(100).is_ok());
+        assert!(expand(200).unwrap_err().to_string().contains("more than 8 MiB"));
     }
 
     #[test]

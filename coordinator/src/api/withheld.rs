@@ -15,7 +15,7 @@ pub(super) fn without_values(replica: &Replica, job: JobId, error: Error) -> Err
     }
     Error::new(
         error.kind(),
-        "the statement failed on a row; the details may contain values of the table and are withheld",
+        "the statement failed; the details may contain values of the table and are withheld",
     )
     .hint("with SELECT on the table, the error shows them")
 }

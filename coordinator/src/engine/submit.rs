@@ -67,6 +67,7 @@ impl Engine {
         key: Option<String>,
         entry: &mut Entry,
     ) -> Result<SubmittedJob> {
+        stevedore_sql::check_length(&handle.sql)?;
         let rights = self.rights(&handle.who).await?;
         let view = rights.view().clone();
         let request = digest(handle);

@@ -17,6 +17,9 @@ use stevedore_decode::spec::DecodeSpec;
 
 use super::stage_scan::StageExec;
 
+/// The rows of a batch, unless they are wide.
+pub(super) const DEFAULT_ROWS: usize = 8192;
+
 /// Makes a plan gather no more rows than fit [`DecodeSpec::BATCH_BYTES`], and no more than `most`. Its context must
 /// be given the same number.
 ///
@@ -44,14 +47,13 @@ pub(super) async fn fit(
         widest = stage.row_bytes().await;
     }
     let rows = (DecodeSpec::BATCH_BYTES / widest.max(1)).clamp(1, most);
-    if rows == most {
-        return Ok((plan, most));
-    }
     let plan = plan.transform_up(|node| {
         Ok(match node.as_any().downcast_ref::<FilterExec>() {
             // All others ask their context.
-            Some(filter) => Transformed::yes(Arc::new(filter.with_batch_size(rows)?) as _),
-            None => Transformed::no(node),
+            Some(filter) if rows < DEFAULT_ROWS => {
+                Transformed::yes(Arc::new(filter.with_batch_size(rows)?) as _)
+            }
+            _ => Transformed::no(node),
         })
     });
     Ok((plan.data()?, rows))

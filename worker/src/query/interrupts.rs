@@ -1,65 +1,61 @@
-//! Lets a query stop, and other queries run, while an operator computes for long without reading its input.
+//! Lets a query stop, and other queries run, while its operators compute.
 //!
-//! DataFusion yields only where it reads. Joins, UNNEST and recursion make many rows of few, so they get a yield point. A join with
-//! a filter that matches nothing does not even return batches: it runs on a thread of its own, and its filter checks the token.
+//! Each operator checks for cancellation around each batch, counts its memory for the query, and yields its thread now and then. A
+//! join with a filter that matches nothing does not even return batches: it runs on a thread of its own, and its filter checks too.
 
 use std::any::Any;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::{Duration, Instant};
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Schema};
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{exec_err, internal_err};
+use datafusion::common::internal_err;
 use datafusion::error::Result as DfResult;
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_plan::coop::make_cooperative;
 use datafusion::physical_plan::joins::utils::JoinFilter;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::StreamExt;
-use tokio_util::sync::CancellationToken;
 
-type Plan = Arc<dyn ExecutionPlan>;
+use super::control::Control;
+use super::wrapped_exec::{Plan, wrap};
 
-/// The same plan, which fails soon after `stop` is cancelled. It must run on a runtime with several threads.
-pub(super) fn interruptible(plan: Plan, stop: &CancellationToken) -> DfResult<Plan> {
-    if !plan.exists(|node| Ok(multiplies_rows(node)))? {
-        return Ok(plan);
-    }
-    let wrapped = plan.transform_up(|node| {
-        // Nothing yields on a thread of its own, so the leaves below check the token too.
-        if !multiplies_rows(&node) && !node.children().is_empty() {
-            return Ok(Transformed::no(node));
-        }
-        let filtered = with_checked_filter(&node, stop)?;
-        let blocks = filtered.is_some();
-        let exec = InterruptExec { input: filtered.unwrap_or(node), stop: stop.clone(), blocks };
-        Ok(Transformed::yes(Arc::new(exec) as Plan))
-    });
-    wrapped.data()
+/// For so long an operator may produce batches without yielding.
+const TIME_SLICE: Duration = Duration::from_millis(20);
+
+/// The same operator, which fails soon after the query is stopped. It must run on a runtime with several threads.
+pub(super) fn interruptible(operator: Plan, control: &Arc<Control>) -> DfResult<Plan> {
+    let filtered = with_checked_filter(&operator, control)?;
+    let (blocks, control) = (filtered.is_some(), Arc::clone(control));
+    Ok(wrap(filtered.unwrap_or(operator), move |operator, partition, context| {
+        let (mut input, control) = (operator.execute(partition, context)?, Arc::clone(&control));
+        let mut running_since = None;
+        let batches = futures::stream::poll_fn(move |context| {
+            control.check()?;
+            let polled = if running_since.get_or_insert_with(Instant::now).elapsed() > TIME_SLICE {
+                context.waker().wake_by_ref();
+                Poll::Pending
+            } else {
+                let mut poll = || control.usage.count_large(|| input.poll_next_unpin(context));
+                if blocks { tokio::task::block_in_place(poll) } else { poll() }
+            };
+            running_since.take_if(|_| polled.is_pending());
+            // The operators above must not work on the batch either.
+            control.check()?;
+            polled
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(operator.schema(), batches)))
+    }))
 }
 
-fn multiplies_rows(node: &Plan) -> bool {
-    let node = node.as_any();
-    node.is::<NestedLoopJoinExec>()
-        || node.is::<HashJoinExec>()
-        || node.is::<CrossJoinExec>()
-        || node.is::<UnnestExec>()
-        || node.is::<RecursiveQueryExec>()
-}
-
-/// If the node is a join with a filter, the same join whose filter checks the token.
-fn with_checked_filter(node: &Plan, stop: &CancellationToken) -> DfResult<Option<Plan>> {
+/// If the node is a join with a filter, the same join whose filter checks for cancellation.
+fn with_checked_filter(node: &Plan, control: &Arc<Control>) -> DfResult<Option<Plan>> {
     let checked = |filter: &JoinFilter| {
-        let condition = Checked { condition: Arc::clone(filter.expression()), stop: stop.clone() };
+        let condition = Checked { condition: Arc::clone(filter.expression()), control: Arc::clone(control) };
         JoinFilter::new(Arc::new(condition), filter.column_indices().to_vec(), Arc::clone(filter.schema()))
     };
     if let Some(join) = node.as_any().downcast_ref::<NestedLoopJoinExec>()
@@ -80,63 +76,11 @@ fn with_checked_filter(node: &Plan, stop: &CancellationToken) -> DfResult<Option
         .transpose()
 }
 
-fn check(stop: &CancellationToken) -> DfResult<()> {
-    if stop.is_cancelled() { exec_err!("the query was cancelled") } else { Ok(()) }
-}
-
-#[derive(Debug)]
-struct InterruptExec {
-    input: Plan,
-    stop: CancellationToken,
-    /// Whether one batch of the input can take any time.
-    blocks: bool,
-}
-
-impl DisplayAs for InterruptExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl ExecutionPlan for InterruptExec {
-    fn name(&self) -> &str {
-        "InterruptExec"
-    }
-
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
-    }
-
-    fn children(&self) -> Vec<&Plan> {
-        vec![&self.input]
-    }
-
-    fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> DfResult<Plan> {
-        let Some(input) = children.pop() else { return internal_err!("InterruptExec has one input") };
-        Ok(Arc::new(Self { input, stop: self.stop.clone(), blocks: self.blocks }))
-    }
-
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let mut input = self.input.execute(partition, context)?;
-        let (schema, stop, blocks) = (input.schema(), self.stop.clone(), self.blocks);
-        let batches = futures::stream::poll_fn(move |context| match check(&stop) {
-            Err(error) => Poll::Ready(Some(Err(error))),
-            Ok(()) if blocks => tokio::task::block_in_place(|| input.poll_next_unpin(context)),
-            Ok(()) => input.poll_next_unpin(context),
-        });
-        Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(schema, batches))))
-    }
-}
-
 /// The condition of a join, which fails once the query is stopped.
 #[derive(Debug)]
 struct Checked {
     condition: Arc<dyn PhysicalExpr>,
-    stop: CancellationToken,
+    control: Arc<Control>,
 }
 
 impl PartialEq for Checked {
@@ -173,7 +117,7 @@ impl PhysicalExpr for Checked {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> DfResult<ColumnarValue> {
-        check(&self.stop)?;
+        self.control.check()?;
         self.condition.evaluate(batch)
     }
 
@@ -186,7 +130,7 @@ impl PhysicalExpr for Checked {
         mut children: Vec<Arc<dyn PhysicalExpr>>,
     ) -> DfResult<Arc<dyn PhysicalExpr>> {
         let Some(condition) = children.pop() else { return internal_err!("a join has one condition") };
-        Ok(Arc::new(Self { condition, stop: self.stop.clone() }))
+        Ok(Arc::new(Self { condition, control: Arc::clone(&self.control) }))
     }
 
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -30,21 +30,26 @@ pub mod table_scan;
 pub(crate) mod text_coercion;
 mod variant_coercion;
 
+mod allocator;
 mod batch_rows;
 mod compared_scan;
+mod control;
 mod deletes;
 mod extremes;
 mod field_ids;
 mod float_order;
 mod group_by_all;
 mod interrupts;
+mod limits;
 mod literals;
 mod manifests;
+mod memory_guard;
 pub(crate) mod normalize;
 mod not_in;
 pub(crate) mod optimizer;
 mod pruning;
 mod recursive_cte;
+mod repeated_values;
 mod rewriting;
 pub(crate) mod row_filter;
 mod row_parameters;
@@ -57,7 +62,10 @@ mod single_value;
 pub(crate) mod test_history;
 #[cfg(test)]
 pub(crate) mod test_support;
+mod window_partitions;
+mod wrapped_exec;
 
+pub use allocator::QueryAllocator;
 pub use error::{from_datafusion, to_datafusion};
 pub use progress::ScanProgress;
 pub use session::{EngineConfig, PlannedQuery, QueryEngine, ResultStream, function_names};

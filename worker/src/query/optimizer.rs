@@ -21,6 +21,8 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use stevedore_common::scan_optimizations;
 
+use super::control::check_planning;
+
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
@@ -67,6 +69,7 @@ pub(super) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
         }
         _ => rule,
     });
+    let logical = logical.map(|rule| Arc::new(Cancellable(rule)) as LogicalRule);
     let physical = PhysicalOptimizer::new().rules.into_iter().filter_map(|rule| match rule.name() {
         STATIC_FILTERS => None,
         name if !optimizes_scans && SCAN_RULES.contains(&name) => None,
@@ -76,7 +79,46 @@ pub(super) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool)
         FROM_STATISTICS => Some(Arc::new(InSafeSubtrees { rule, is_safe: has_no_limit }) as PhysicalRule),
         _ => Some(rule),
     });
+    let physical = physical.map(|rule| Arc::new(Cancellable(rule)) as PhysicalRule);
     session.with_optimizer_rules(logical.collect()).with_physical_optimizer_rules(physical.collect())
+}
+
+/// A rule that fails if the query was stopped.
+#[derive(Debug)]
+struct Cancellable<R>(R);
+
+impl OptimizerRule for Cancellable<LogicalRule> {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
+        check_planning()?;
+        self.0.rewrite(plan, config)
+    }
+}
+
+impl PhysicalOptimizerRule for Cancellable<PhysicalRule> {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        check_planning()?;
+        self.0.optimize(plan, config)
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        self.0.schema_check()
+    }
 }
 
 /// Keeps a rule that moves join keys away from joins on IS NOT DISTINCT FROM. A join has one treatment of NULL for all its keys,

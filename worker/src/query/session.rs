@@ -21,7 +21,7 @@ use datafusion::catalog::{
     MemorySchemaProvider, SchemaProvider,
 };
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryPool, MemoryReservation};
@@ -49,17 +49,19 @@ use stevedore_decode::parse::datetime::Zone;
 use stevedore_proto::v1::{QuerySpec, TableScan};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::batch_rows;
+use super::control::{Control, StopOnDrop};
 use super::error::{from_datafusion, of_spilling};
 use super::extremes;
 use super::float_order::FloatOrder;
 use super::functions;
 use super::group_by_all;
 use super::interrupts::interruptible;
+use super::limits;
 use super::manifests::MetadataReader;
+use super::memory_guard::MemoryGuard;
 use super::names::{self, Relations};
 use super::normalize::{natural_batch, natural_schema};
 use super::not_in::NotIn;
@@ -70,14 +72,16 @@ use super::progress::ScanProgress;
 use super::readers::{Reader, Readers};
 use super::recursive_cte;
 use super::relations::{Mentions, Sources, read_ipc};
+use super::repeated_values;
 use super::row_parameters;
-use super::runtime::CpuRuntime;
+use super::runtime::{CpuRuntime, CpuThreads};
 use super::scalar_subqueries::ScalarSubqueries;
 use super::simplifier_guards::SimplifierGuards;
 use super::spelling::Spelling;
 use super::stage_scan::StageReader;
 use super::table_scan::{IcebergTable, STORE_URL};
 use super::variant_coercion::VariantCoercion;
+use super::window_partitions;
 
 /// Batches that may wait between the computing threads and whoever takes the results.
 const RESULT_BATCHES: usize = 2;
@@ -115,8 +119,10 @@ pub struct QueryEngine {
     /// has one goes to another thread, which takes it seconds each time; it does not look into a closure behind `dyn`.
     sessions: Box<Sessions>,
     memory: Arc<dyn MemoryPool>,
-    cpu: Arc<CpuRuntime>,
-    io: Handle,
+    memory_bytes: usize,
+    guard: Arc<MemoryGuard>,
+    _watching: AbortOnDropHandle<()>,
+    cpu: CpuThreads,
     sources: Arc<Sources>,
     spill_dir: Arc<Path>,
     readers: Arc<Readers>,
@@ -129,6 +135,7 @@ pub struct PlannedQuery {
     state: SessionState,
     origins: Arc<Origins>,
     reader: Reader,
+    stop: StopOnDrop,
 }
 
 impl PlannedQuery {
@@ -208,7 +215,7 @@ impl QueryEngine {
         options.sql_parser.enable_ident_normalization = false;
         options.sql_parser.map_string_types_to_utf8view = false;
         options.sql_parser.parse_float_as_decimal = false;
-        options.execution.batch_size = 8192;
+        options.execution.batch_size = batch_rows::DEFAULT_ROWS;
         // To share a build side of this size costs less than to deal out both sides by their keys.
         options.optimizer.hash_join_single_partition_threshold = 16 << 20;
         // What each sort sets aside for merging what it spilled: not all that there is.
@@ -226,12 +233,15 @@ impl QueryEngine {
             stages: config.stages,
             io: io.clone(),
         };
-        let cpu = Arc::new(CpuRuntime::new(cores)?);
+        // Queries reserve from half of the worker's budget.
+        let guard = Arc::new(MemoryGuard::new((config.memory_bytes as u64).saturating_mul(2)));
         Ok(Self {
             sessions: sessions(base),
             memory,
-            cpu,
-            io,
+            memory_bytes: config.memory_bytes,
+            _watching: AbortOnDropHandle::new(io.spawn(Arc::clone(&guard).watch())),
+            guard,
+            cpu: CpuThreads::new(cores)?,
             sources: Arc::new(sources),
             spill_dir: config.spill_dir.into(),
             readers: Arc::default(),
@@ -270,71 +280,22 @@ impl QueryEngine {
     }
 
     async fn planned(&self, spec: &QuerySpec) -> Result<PlannedQuery> {
-        let reader = self.readers.begin();
-        let mut state = self.session(&spec.settings)?;
-        let start = started_on(spec);
-        state.execution_props_mut().query_execution_start_time = Some(start);
-        state.register_udf(Arc::new(functions::now_at(start))).map_err(|e| from_datafusion(&e))?;
-        let mut statement = parse(&spec.sql)?;
-        let mentions = Mentions { names: names::mentioned(&statement), star: names::has_star(&statement) };
-        let mut relations = Relations::new();
-        let mut spelling = Spelling::default();
-        let schema = MemorySchemaProvider::new();
+        let (reader, stop) = (self.readers.begin(), StopOnDrop(self.guard.begin()));
         let origins = Arc::<Origins>::default();
-        let mut is_small = !spec.relations.is_empty();
-        for relation in &spec.relations {
-            let provided = self.provide(relation.clone(), &mentions, &spec.settings, &origins).await?;
-            is_small &= provided.is_small;
-            spelling.add(&provided.name, provided.spelling);
-            relations.insert(provided.name.clone(), provided.columns);
-            schema.register_table(provided.name, provided.provider).map_err(|e| from_datafusion(&e))?;
-        }
-        let mut state = with_tables(state, schema)?;
-        names::resolve(&mut statement, &relations)?;
-        spelling.aliases(&statement);
-        group_by_all::expand(&mut statement, &|name| state.aggregate_functions().contains_key(name));
-        recursive_cte::name_columns(&mut statement)?;
-        let rows = parameters(&spec.parameters)?;
-        let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
-        self.cpu
-            .run(async move {
-                let plan = logical_plan(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;
-                SQLOptions::new()
-                    .with_allow_ddl(false)
-                    .with_allow_dml(false)
-                    .with_allow_statements(false)
-                    .verify_plan(&plan)
-                    .map_err(|e| from_datafusion(&e))?;
-                if is_batch || is_small && reads_once(&plan) {
-                    // Rows then come in their order, and one thread does it as fast.
-                    state.config_mut().options_mut().execution.target_partitions = 1;
-                }
-                if extremes::are_wanted(&plan) && reads_once(&plan) {
-                    state.config_mut().set_extension(Arc::new(extremes::Wanted));
-                }
-                let schema = natural_schema(&spelling.output(plan.schema()));
-                Ok(PlannedQuery { schema, plan, state, origins, reader })
-            })
-            .await
+        let step = analyze(
+            self.session(&spec.settings)?,
+            spec.clone(),
+            Arc::clone(&self.sources),
+            Arc::clone(&origins),
+        );
+        let (state, plan, schema) = self.cpu.current().plan(&stop.0, step.boxed()).await?;
+        Ok(PlannedQuery { schema, plan, state, origins, reader, stop })
     }
 
-    async fn provide(
-        &self,
-        relation: stevedore_proto::v1::Relation,
-        mentions: &Mentions,
-        settings: &HashMap<String, String>,
-        origins: &Arc<Origins>,
-    ) -> Result<super::relations::Provided> {
-        // The caller may be on any runtime; stores belong to the I/O one.
-        let sources = Arc::clone(&self.sources);
-        let mentions = Mentions { names: mentions.names.clone(), star: mentions.star };
-        let (settings, origins) = (settings.clone(), Arc::clone(origins));
-        let task =
-            self.io.spawn(async move { sources.provide(relation, &mentions, &settings, &origins).await });
-        match AbortOnDropHandle::new(task).await {
-            Ok(result) => result,
-            Err(e) => Err(Error::internal(format!("reading a relation failed: {e}"))),
-        }
+    /// Runs a step that plans expressions on a thread for planning. It stops when the returned future is dropped.
+    pub(crate) async fn planning<T: Send + 'static>(&self, step: BoxFuture<'static, Result<T>>) -> Result<T> {
+        let stop = StopOnDrop(self.guard.begin());
+        self.cpu.current().plan(&stop.0, step).await
     }
 
     /// The table that a scan reads.
@@ -343,7 +304,7 @@ impl QueryEngine {
     /// Where the table's metadata cannot be read.
     pub(crate) async fn table(&self, scan: &TableScan) -> Result<IcebergTable> {
         let (sources, scan) = (Arc::clone(&self.sources), scan.clone());
-        let task = self.io.spawn(async move { sources.table(&scan).await });
+        let task = self.sources.io.spawn(async move { sources.table(&scan).await });
         match AbortOnDropHandle::new(task).await {
             Ok(table) => table,
             Err(e) => Err(Error::internal(format!("opening a table failed: {e}"))),
@@ -359,29 +320,43 @@ impl QueryEngine {
     }
 
     async fn started(&self, planned: PlannedQuery) -> Result<ResultStream> {
-        let PlannedQuery { schema, plan, state, reader, .. } = planned;
+        let PlannedQuery { schema, plan, state, reader, stop, .. } = planned;
         let (sender, receiver) = mpsc::channel(RESULT_BATCHES);
         let target = Arc::clone(&schema);
         let folder = Arc::clone(&self.spill_dir);
-        let stop = CancellationToken::new();
-        let _stops = stop.clone().drop_guard();
-        let mut stream = self
-            .cpu
-            .run(async move { run(&state, &plan, &stop).await.map_err(|e| from_datafusion(&e)) })
-            .await?;
-        let task = self.cpu.spawn(async move {
-            while let Some(batch) = stream.next().await {
-                let batch = batch
-                    .map_err(|e| of_spilling(&e, &folder).unwrap_or_else(|| from_datafusion(&e)))
-                    .and_then(|batch| natural_batch(&batch, &target));
-                let failed = batch.is_err();
-                if sender.send(batch).await.is_err() || failed {
-                    break;
+        let cpu = self.cpu.responsive().await?;
+        let (control, memory_bytes) = (Arc::clone(&stop.0), self.memory_bytes);
+        let step =
+            async move { run(&state, &plan, &control, memory_bytes).await.map_err(|e| from_datafusion(&e)) };
+        let mut stream = cpu.plan(&stop.0, step.boxed()).await?;
+        let control = Arc::clone(&stop.0);
+        let task = cpu.spawn(async move {
+            let sending = async {
+                while let Some(batch) = stream.next().await {
+                    let batch =
+                        batch.map_err(|e| of_spilling(&e, &folder).unwrap_or_else(|| from_datafusion(&e)))?;
+                    if sender.send(Ok(natural_batch(&batch, &target)?)).await.is_err() {
+                        break;
+                    }
                 }
+                Ok(())
+            };
+            let sent = control.unless_stopped(sending).await;
+            // The memory is freed even if nobody fetches the error.
+            drop(stream);
+            if let Err(error) = sent {
+                let _ = sender.send(Err(error)).await;
             }
         });
-        let _cpu = Arc::clone(&self.cpu);
-        Ok(ResultStream { schema, receiver, task: Some(task), done: false, _stops, _cpu, _reader: reader })
+        Ok(ResultStream {
+            schema,
+            receiver,
+            task: Some(task),
+            done: false,
+            _stop: stop,
+            _cpu: cpu,
+            _reader: reader,
+        })
     }
 
     /// Plans and runs.
@@ -391,6 +366,64 @@ impl QueryEngine {
     pub async fn query(&self, spec: &QuerySpec) -> Result<ResultStream> {
         self.execute(self.plan(spec).await?).await
     }
+}
+
+/// The logical plan of a query, the session that has its relations, and its result schema.
+async fn analyze(
+    mut state: SessionState,
+    spec: QuerySpec,
+    sources: Arc<Sources>,
+    origins: Arc<Origins>,
+) -> Result<(SessionState, LogicalPlan, SchemaRef)> {
+    let start = started_on(&spec);
+    state.execution_props_mut().query_execution_start_time = Some(start);
+    state.register_udf(Arc::new(functions::now_at(start))).map_err(|e| from_datafusion(&e))?;
+    let mut statement = parse(&spec.sql)?;
+    let mentions =
+        Arc::new(Mentions { names: names::mentioned(&statement), star: names::has_star(&statement) });
+    let mut relations = Relations::new();
+    let mut spelling = Spelling::default();
+    let schema = MemorySchemaProvider::new();
+    let mut is_small = !spec.relations.is_empty();
+    for relation in spec.relations {
+        // Stores belong to the I/O runtime.
+        let (shared, settings) =
+            ((Arc::clone(&sources), Arc::clone(&mentions), Arc::clone(&origins)), spec.settings.clone());
+        let task = sources.io.spawn(async move {
+            let (sources, mentions, origins) = shared;
+            sources.provide(relation, &mentions, &settings, &origins).await
+        });
+        let provided = AbortOnDropHandle::new(task)
+            .await
+            .map_err(|e| Error::internal(format!("reading a relation failed: {e}")))??;
+        is_small &= provided.is_small;
+        spelling.add(&provided.name, provided.spelling);
+        relations.insert(provided.name.clone(), provided.columns);
+        schema.register_table(provided.name, provided.provider).map_err(|e| from_datafusion(&e))?;
+    }
+    let mut state = with_tables(state, schema)?;
+    names::resolve(&mut statement, &relations)?;
+    spelling.aliases(&statement);
+    group_by_all::expand(&mut statement, &|name| state.aggregate_functions().contains_key(name));
+    recursive_cte::name_columns(&mut statement)?;
+    let rows = parameters(&spec.parameters)?;
+    let is_batch = rows.as_ref().is_some_and(|rows| rows.num_rows() > 1);
+    let plan = logical_plan(&state, statement, rows).await.map_err(|e| from_datafusion(&e))?;
+    SQLOptions::new()
+        .with_allow_ddl(false)
+        .with_allow_dml(false)
+        .with_allow_statements(false)
+        .verify_plan(&plan)
+        .map_err(|e| from_datafusion(&e))?;
+    if is_batch || is_small && reads_once(&plan) {
+        // Rows then come in their order, and one thread does it as fast.
+        state.config_mut().options_mut().execution.target_partitions = 1;
+    }
+    if extremes::are_wanted(&plan) && reads_once(&plan) {
+        state.config_mut().set_extension(Arc::new(extremes::Wanted));
+    }
+    let schema = natural_schema(&spelling.output(plan.schema()));
+    Ok((state, plan, schema))
 }
 
 /// Whether a plan makes its rows of those of one relation, so that there are no more to compute than it has.
@@ -407,19 +440,30 @@ fn reads_once(plan: &LogicalPlan) -> bool {
     visited.is_ok() && scans == 1
 }
 
+/// Starts a logical plan. No operator may hold more than `memory_bytes`.
 async fn run(
     state: &SessionState,
     plan: &LogicalPlan,
-    stop: &CancellationToken,
+    control: &Arc<Control>,
+    memory_bytes: usize,
 ) -> DfResult<SendableRecordBatchStream> {
-    let physical = state.create_physical_plan(plan).await?;
-    let (physical, rows) = batch_rows::fit(physical, state.config().batch_size()).await?;
+    let plan = state.optimize(plan)?;
+    let most = repeated_values::rows_beside_constants(&plan)?.min(batch_rows::DEFAULT_ROWS);
+    let physical = state.query_planner().create_physical_plan(&plan, state).await?;
+    let (physical, rows) = batch_rows::fit(physical, most).await?;
+    let physical = physical.transform_up(|operator| {
+        let operator = match operator.children().is_empty() && most < batch_rows::DEFAULT_ROWS {
+            true => repeated_values::with_batch_rows(operator, most),
+            false => repeated_values::with_split_inputs(operator, memory_bytes)?,
+        };
+        interruptible(window_partitions::by_partition(operator, memory_bytes), control).map(Transformed::yes)
+    })?;
     let config = state.config().clone().with_batch_size(rows);
     // Without the session's functions, which would be copied: a physical plan has those that it calls.
     let (scalars, aggregates, windows) = Default::default();
     let (id, runtime) = (state.session_id().to_owned(), Arc::clone(state.runtime_env()));
     execute_stream(
-        interruptible(physical, stop)?,
+        physical.data,
         Arc::new(TaskContext::new(None, id, config, scalars, aggregates, windows, runtime)),
     )
 }
@@ -512,8 +556,8 @@ pub(crate) fn simplified(
         .with_config_options(Arc::clone(state.config_options()))
         .with_query_execution_start_time(Some(now));
     let simplifier = ExprSimplifier::new(context);
-    simplifier
-        .coerce(expr, schema)
+    functions::flatten(expr)
+        .and_then(|expr| simplifier.coerce(expr.data, schema))
         .and_then(|expr| simplifier.simplify(expr))
         .map_err(|e| from_datafusion(&e))
 }
@@ -531,8 +575,14 @@ pub(crate) fn with_tables(mut state: SessionState, schema: MemorySchemaProvider)
 /// Parses one SELECT, or EXPLAIN of one.
 ///
 /// # Errors
-/// Invalid input; not supported for every other statement.
+/// Invalid input; not supported for every other statement; resource exhausted beyond the [`limits`].
 pub(crate) fn parse(sql: &str) -> Result<Statement> {
+    let statement = parse_query(sql)?;
+    limits::check(&statement)?;
+    Ok(statement)
+}
+
+fn parse_query(sql: &str) -> Result<Statement> {
     let error = |e| from_datafusion(&e);
     let mut statements =
         DFParserBuilder::new(sql).build().map_err(error)?.parse_statements().map_err(error)?;
@@ -600,7 +650,7 @@ pub struct ResultStream {
     task: Option<AbortOnDropHandle<()>>,
     done: bool,
     /// Stops the operators that an aborted task would leave running.
-    _stops: DropGuard,
+    _stop: StopOnDrop,
     /// The threads live as long as what they compute is wanted. After the task, which must stop first.
     _cpu: Arc<CpuRuntime>,
     _reader: Reader,

@@ -12,10 +12,10 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::ExprSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF, lit};
+use datafusion::logical_expr::{Expr, Operator, ScalarUDF, lit};
 use stevedore_common::types::SqlType;
 
-use super::functions::{CAST, NUMBER};
+use super::functions::{CAST, NUMBER, is_variant, type_of};
 
 /// Marks the columns that hold fields of text files.
 const OF_TEXT_FILE: &str = "stevedore.of_text_file";
@@ -173,15 +173,12 @@ enum TextType {
 impl TextType {
     /// `None`: not known yet.
     fn of(expr: &Expr, schema: &dyn ExprSchema) -> Option<Self> {
-        let (_, field) = expr.to_field(schema).ok()?;
-        if SqlType::from_arrow_field(&field).is_ok_and(|ty| ty == SqlType::Variant) {
-            return Some(Self::Other);
-        }
-        Some(match field.data_type() {
+        Some(match type_of(expr, schema).ok()? {
+            _ if is_variant(expr, schema) => Self::Other,
             DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => {
                 Self::Text { of_file: is_field(expr, schema) }
             }
-            ty if ty.is_numeric() => Self::Number(ty.clone()),
+            ty if ty.is_numeric() => Self::Number(ty),
             DataType::Date32 | DataType::Date64 => Self::Date,
             DataType::Timestamp(..) => Self::Timestamp,
             DataType::Interval(_) | DataType::Duration(_) => Self::Interval,

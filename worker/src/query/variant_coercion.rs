@@ -28,9 +28,11 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 use stevedore_common::Error;
 use stevedore_common::types::SqlType;
 
+use super::control::check_planning;
 use super::error::to_datafusion;
 use super::functions::{
     Arithmetic, DIV, DIVIDE, LOCAL_TIME, MAP, TRY_CAST, VARIANT_GET, VARIANT_TEXT, divides_as_double,
+    flatten, is_variant, type_of,
 };
 use super::normalize::natural_field;
 use super::text_coercion::TextCoercion;
@@ -140,8 +142,8 @@ impl VariantCoercion {
 
     /// Arithmetic of integers and decimals as a function that checks it; anything else as it came.
     fn checked(&self, op: Operator, left: Expr, right: Expr, schema: &dyn ExprSchema) -> Transformed<Expr> {
-        let types = [left.get_type(schema), right.get_type(schema)];
-        if let (Some(operation), [Ok(l), Ok(r)]) = (Arithmetic::of(op), types)
+        if let Some(operation) = Arithmetic::of(op)
+            && let (Ok(l), Ok(r)) = (type_of(&left, schema), type_of(&right, schema))
             && operation.result(&[l.clone(), r.clone()]).is_some()
             && let Some(function) = self.checked.get(&operation)
         {
@@ -151,6 +153,7 @@ impl VariantCoercion {
     }
 
     fn rewrite(&self, expr: Expr, schema: &dyn ExprSchema) -> DfResult<Transformed<Expr>> {
+        check_planning()?;
         Ok(match expr {
             Expr::BinaryExpr(BinaryExpr { left, op, right })
                 if is_variant(&left, schema) || is_variant(&right, schema) =>
@@ -262,7 +265,8 @@ impl VariantCoercion {
         let names = NamePreserver::new(&plan);
         plan.map_expressions(|expr| {
             let name = names.save(&expr);
-            let rewritten = expr.transform_up(|expr| self.rewrite(expr, &schema))?;
+            let rewritten = flatten(expr)?
+                .transform_data(|expr| expr.transform_up(|expr| self.rewrite(expr, &schema)))?;
             Ok(if rewritten.transformed {
                 rewritten.update_data(|expr| name.restore(expr))
             } else {
@@ -325,6 +329,7 @@ impl ExprPlanner for VariantCoercion {
         mut expr: RawBinaryExpr,
         schema: &DFSchema,
     ) -> DfResult<PlannerResult<RawBinaryExpr>> {
+        check_planning()?;
         let arithmetic = matches!(
             expr.op,
             BinaryOperator::Plus
@@ -345,7 +350,7 @@ impl ExprPlanner for VariantCoercion {
             (expr.left, expr.right, _) = self.plain.sides(op, left, right, schema);
         }
         if matches!(expr.op, BinaryOperator::Divide)
-            && let (Ok(left), Ok(right)) = (expr.left.get_type(schema), expr.right.get_type(schema))
+            && let (Ok(left), Ok(right)) = (type_of(&expr.left, schema), type_of(&expr.right, schema))
             && divides_as_double(&left, &right)
         {
             return Ok(PlannerResult::Planned(Expr::ScalarFunction(ScalarFunction {
@@ -411,13 +416,6 @@ fn of_unsigned(expr: Expr, other: &DataType) -> Expr {
         }
         expr => expr,
     }
-}
-
-fn is_variant(expr: &Expr, schema: &dyn ExprSchema) -> bool {
-    expr.to_field(schema)
-        .ok()
-        .and_then(|(_, field)| SqlType::from_arrow_field(&field).ok())
-        .is_some_and(|ty| ty == SqlType::Variant)
 }
 
 /// Whether `date_part` is asked for something that depends on the zone.

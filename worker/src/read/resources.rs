@@ -79,6 +79,7 @@ impl CpuPool {
             let queue = Arc::clone(&queue);
             std::thread::Builder::new()
                 .name(format!("decode-{n}"))
+                .stack_size(crate::THREAD_STACK_BYTES)
                 .spawn(move || work(&queue))
                 .map_err(|e| Error::exhausted(format!("cannot start a thread for decoding: {e}")))?;
         }

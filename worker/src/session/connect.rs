@@ -123,7 +123,8 @@ async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<Ans
             Code::Cancelled if dialer.has_tls() => Error::cancelled(status.message()),
             _ => error_of_status(&status),
         };
-        let mut incoming = client.session(ReceiverStream::new(messages)).await.map_err(failed)?.into_inner();
+        let mut incoming =
+            client.session(dialer.request(ReceiverStream::new(messages))).await.map_err(failed)?.into_inner();
         let first = incoming.message().await.map_err(|e| error_of_status(&e))?;
         Ok::<_, Error>((incoming, first.and_then(|first| first.message)))
     };

@@ -83,10 +83,15 @@ struct Transforms {
 
 impl Transforms {
     /// The transform of files with these columns.
-    async fn of(&self, columns: &Columns) -> Result<Arc<Transform>> {
+    async fn of(self: &Arc<Self>, columns: &Columns) -> Result<Arc<Transform>> {
         if let Some(transform) = self.compiled.lock().get(columns) {
             return Ok(Arc::clone(transform));
         }
+        let (this, columns) = (Arc::clone(self), columns.clone());
+        self.engine.planning(Box::pin(async move { this.compile(&columns).await })).await
+    }
+
+    async fn compile(&self, columns: &Columns) -> Result<Arc<Transform>> {
         let request = TransformRequest {
             format: &self.format,
             case_sensitive: self.case_sensitive,
@@ -112,7 +117,7 @@ impl Transforms {
     }
 
     /// The transform of a file that failed, where its columns are others than those it was read for.
-    async fn of_failed(&self, task: &FileTask, input: &Input) -> Result<Option<Arc<Transform>>> {
+    async fn of_failed(self: &Arc<Self>, task: &FileTask, input: &Input) -> Result<Option<Arc<Transform>>> {
         let columns = columns_in_sql(task, &input.store, &self.format, &input.resources).await?;
         if input.transform.spec().expected.as_deref() == Some(&ExpectedColumns::Same(columns.clone())) {
             return Ok(None);
@@ -396,6 +401,7 @@ impl SliceRunner {
             folders,
             compiled: Mutex::default(),
         };
+        let transforms = Arc::new(transforms);
         let transform = match self.first_transform(&transforms, scan, &store).await? {
             Ok(transform) => transform,
             Err(unreadable) => return Ok(Prepared::Unreadable(unreadable)),
@@ -404,7 +410,7 @@ impl SliceRunner {
         if !source.takes_all {
             input.leave_out_unwanted();
         }
-        Ok(Prepared::Input(Box::new(Input { transforms: Some(Arc::new(transforms)), ..input })))
+        Ok(Prepared::Input(Box::new(Input { transforms: Some(transforms), ..input })))
     }
 
     pub(super) fn input(&self, scan: &StageScan, store: Store, transform: Arc<Transform>) -> Input {
@@ -446,7 +452,7 @@ impl SliceRunner {
     /// for each that has bytes.
     async fn first_transform(
         &self,
-        transforms: &Transforms,
+        transforms: &Arc<Transforms>,
         scan: &StageScan,
         store: &Store,
     ) -> Result<Result<Arc<Transform>, Vec<(usize, Error)>>, SliceFailure> {

@@ -1,5 +1,7 @@
 //! Tables: CREATE, ALTER, RENAME, OPTIMIZE.
 
+use std::collections::HashSet;
+
 use stevedore_common::schema::{Column, ColumnChange};
 use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
@@ -146,7 +148,7 @@ impl<'a> Parser<'a> {
     /// `(col TYPE …, …)`. Gives what is not supported yet, if something is.
     fn column_definitions(&mut self, create: &mut CreateTable) -> Result<Option<String>> {
         self.expect_sym("(")?;
-        let mut unsupported = None;
+        let (mut unsupported, mut names) = (None, HashSet::new());
         loop {
             if let Some(what) = self.index_definition() {
                 unsupported = Some(what);
@@ -155,7 +157,7 @@ impl<'a> Parser<'a> {
                 let token = self.peek();
                 let (column, missing) = self.column_definition()?;
                 unsupported = unsupported.or(missing);
-                if create.columns.iter().any(|other| other.name.eq_ignore_ascii_case(&column.name)) {
+                if !names.insert(column.name.to_ascii_lowercase()) {
                     let error = Error::invalid(format!("column '{}' stands twice", column.name));
                     return Err(self.at_token(error, token));
                 }

@@ -37,10 +37,7 @@ pub(crate) struct ListedJob {
 
 /// A job, if it is one's own, or one looks after the cluster.
 pub(crate) fn seen_job(rights: &Rights, id: JobId) -> Result<Option<Job>> {
-    let view = &**rights.view();
-    let Some(job) = jobs::job(view, id)? else { return Ok(None) };
-    let asked_by = jobs::job_spec(view, id)?.and_then(|spec| spec.asked_by);
-    Ok(rights.may_see_work_of(asked_by.as_ref(), job.created_on_ms)?.then_some(job))
+    if rights.may_see_job(id)? { jobs::job(&**rights.view(), id) } else { Ok(None) }
 }
 
 /// NULL without accounts, and for upkeep.

@@ -32,6 +32,9 @@ use crate::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget
 use crate::statement_timeout;
 use crate::stores::PlacePlan;
 
+/// Shorter planning is not listed: a KILL would come too late for it, and too early for the run that follows.
+const LISTED_AFTER: Duration = Duration::from_millis(500);
+
 fn text_of(query: &AnalyzedQuery, explain: Explain) -> String {
     match explain {
         None => query.sql.clone(),
@@ -67,8 +70,7 @@ impl Engine {
             Some(described) => described,
             None => {
                 let spec = self.query_spec(handle, sql, &relations).await?;
-                let described = self.workers.describe_with_parameters(&handle.group()?, &spec).await;
-                let described = described.map_err(|e| about_empty(e, &spec, &relations))?;
+                let described = self.describe_on_worker(handle, &spec, &relations).await?;
                 if let Some(key) = key {
                     self.result_columns.keep(key, described.clone());
                 }
@@ -121,22 +123,44 @@ impl Engine {
         Ok(execution)
     }
 
+    /// The columns and parameters of a query. If planning takes long, it can be seen and cancelled like a running query.
+    async fn describe_on_worker(
+        &self,
+        handle: &StatementHandle,
+        spec: &v1::QuerySpec,
+        relations: &[RelationPlan],
+    ) -> Result<(SchemaRef, Vec<DataType>)> {
+        let (group, query) = (handle.group()?, new_query(handle));
+        let stopped = stopped(query.token.clone(), statement_timeout::of(&handle.settings));
+        let listed = async {
+            tokio::time::sleep(LISTED_AFTER).await;
+            let _running = self.list_query(query);
+            std::future::pending().await
+        };
+        tokio::select! {
+            described = self.workers.describe_with_parameters(&group, spec) => {
+                described.map_err(|e| about_empty(e, spec, relations))
+            }
+            error = stopped => Err(error),
+            never = listed => never,
+        }
+    }
+
+    /// Adds a query to SHOW PROCESSLIST.
+    fn list_query(&self, query: RunningQuery) -> Running {
+        let running = Running { queries: self.running.clone(), key: Uuid::now_v7() };
+        self.running.insert(running.key, query);
+        running
+    }
+
     /// Runs a query on a worker, until the handle is cancelled.
     pub(super) async fn relay(&self, handle: &StatementHandle, spec: &v1::QuerySpec) -> Result<Execution> {
         let group = handle.group()?;
-        let token = CancellationToken::new();
-        let running = Running { queries: self.running.clone(), key: Uuid::now_v7() };
-        let started = std::time::Instant::now();
-        let progress = Arc::default();
-        let query = RunningQuery {
-            handle: Arc::new(handle.clone()),
-            started,
-            token: token.clone(),
-            progress: Arc::clone(&progress),
-        };
+        let query = new_query(handle);
+        let progress = Arc::clone(&query.progress);
+        let mut stopped = stopped(query.token.clone(), statement_timeout::of(&handle.settings)).boxed();
         // Before the worker is asked: an aggregate does nearly all its work before its first batch.
-        self.running.insert(running.key, query);
-        let mut stopped = stopped(token, statement_timeout::of(&handle.settings)).boxed();
+        let running = self.list_query(query);
         let (schema, batches) = tokio::select! {
             error = &mut stopped => return Err(error),
             answer = self.workers.run_noting(&group, spec, &progress) => answer?,
@@ -177,11 +201,7 @@ impl Engine {
         check_parameters(handle, query.parameters)?;
         let relations = self.plan_relations(handle, query).await?;
         let spec = self.query_spec(handle, query.sql.clone(), &relations).await?;
-        let schema = self
-            .workers
-            .describe(&handle.group()?, &spec)
-            .await
-            .map_err(|e| about_empty(e, &spec, &relations))?;
+        let (schema, _) = self.describe_on_worker(handle, &spec, &relations).await?;
         let pins = Self::pins_of(&relations);
         Ok((schema, relations, pins))
     }
@@ -211,6 +231,15 @@ fn about_empty(error: Error, spec: &v1::QuerySpec, relations: &[RelationPlan]) -
             error.context(format!("no file matches '{url}{}'", source.path))
         }
         None => error,
+    }
+}
+
+fn new_query(handle: &StatementHandle) -> RunningQuery {
+    RunningQuery {
+        handle: Arc::new(handle.clone()),
+        started: std::time::Instant::now(),
+        token: CancellationToken::new(),
+        progress: Arc::default(),
     }
 }
 

@@ -22,9 +22,11 @@ use datafusion::logical_expr::{
     ColumnarValue, Documentation, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature,
 };
+use regex::Regex;
 use stevedore_common::Error;
 use stevedore_decode::spec::DecodeSpec;
 
+use super::text::cached;
 use crate::query::error::to_datafusion;
 
 /// What the results of a function may take for a batch of rows.
@@ -42,6 +44,7 @@ pub(crate) fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
         "repeat" => repeated_text,
         "lpad" | "rpad" | "space" => padded,
         "replace" => replaced,
+        "regexp_replace" => replaced_matches,
         "array_repeat" => repeated_value,
         "array_resize" => resized,
         "array_replace_all" => replaced_elements,
@@ -70,13 +73,50 @@ fn replaced(arguments: &Arguments<'_>) -> DfResult<usize> {
         return Ok(0);
     }
     let (texts, parts) = (arguments.texts(0)?, arguments.texts(1)?);
-    let (texts, parts) = (texts.as_string::<i64>(), parts.as_string::<i64>());
-    let found = |row: usize| {
-        let (text, part) = (texts.value(row.min(texts.len() - 1)), parts.value(row.min(parts.len() - 1)));
-        text.matches(part).count()
-    };
+    let found = |row: usize| text_at(&texts, row).matches(text_at(&parts, row)).count();
     let counts: Vec<usize> = (0..arguments.rows()).map(found).collect();
     Ok(total(&counts, &new))
+}
+
+fn replaced_matches(arguments: &Arguments<'_>) -> DfResult<usize> {
+    let replacements = arguments.texts(2)?;
+    // A reference to a group stands for at most the whole match.
+    let references = |text: Option<&str>| text.map_or(0, |text| text.matches(['\\', '$']).count());
+    let references: Vec<usize> = replacements.as_string::<i64>().iter().map(references).collect();
+    let (sizes, new) = (arguments.sizes(0)?, arguments.sizes(2)?);
+    let positions: Vec<usize> = (0..arguments.rows()).map(|row| at(&sizes, row) + 1).collect();
+    if total(&positions, &new).saturating_add(total(&positions, &references)) <= RESULT_BYTES {
+        return Ok(0);
+    }
+    let (texts, patterns) = (arguments.texts(0)?, arguments.texts(1)?);
+    let flags = (arguments.count() > 3).then(|| arguments.texts(3)).transpose()?;
+    let mut known = None;
+    let (mut counts, mut matched) = (vec![0; arguments.rows()], vec![0; arguments.rows()]);
+    for row in 0..arguments.rows() {
+        let flags = flags.as_ref().map_or("", |flags| text_at(flags, row));
+        let pattern = match flags.replace('g', "") {
+            others if others.is_empty() => text_at(&patterns, row).to_owned(),
+            others => format!("(?{others}){}", text_at(&patterns, row)),
+        };
+        // The function itself reports a wrong pattern.
+        let Some(regex) =
+            cached(&mut known, &pattern, |pattern| Ok(Regex::new(pattern).ok())).map_err(to_datafusion)?
+        else {
+            continue;
+        };
+        for found in
+            regex.find_iter(text_at(&texts, row)).take(if flags.contains('g') { usize::MAX } else { 1 })
+        {
+            counts[row] += 1;
+            matched[row] += found.len();
+        }
+    }
+    Ok(total(&counts, &new).saturating_add(total(&matched, &references)))
+}
+
+/// The text of a row, of a column from [`Arguments::texts`].
+fn text_at(texts: &ArrayRef, row: usize) -> &str {
+    texts.as_string::<i64>().value(row.min(texts.len() - 1))
 }
 
 fn repeated_value(arguments: &Arguments<'_>) -> DfResult<usize> {

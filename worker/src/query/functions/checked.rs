@@ -28,6 +28,7 @@ use stevedore_common::types::SqlType;
 use stevedore_common::{Error, Result};
 
 use super::kernel::scalar_of;
+use crate::query::control::check_planning;
 use crate::query::error::{division_by_zero, to_datafusion};
 
 /// An operation that is checked.
@@ -67,7 +68,7 @@ impl Arithmetic {
         }
     }
 
-    fn symbol(self) -> &'static str {
+    pub(super) fn symbol(self) -> &'static str {
         match self {
             Self::Add => "+",
             Self::Subtract | Self::Negate => "-",
@@ -118,14 +119,7 @@ impl Arithmetic {
 }
 
 pub(super) fn functions() -> Vec<ScalarUDF> {
-    Arithmetic::ALL
-        .map(|operation| {
-            ScalarUDF::new_from_impl(Checked {
-                operation,
-                signature: Signature::user_defined(Volatility::Immutable),
-            })
-        })
-        .into()
+    Arithmetic::ALL.map(|operation| ScalarUDF::new_from_impl(Checked::new(operation))).into()
 }
 
 fn is_decimal(ty: &DataType) -> bool {
@@ -183,12 +177,38 @@ impl Operand {
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Checked {
+pub(super) struct Checked {
     operation: Arithmetic,
     signature: Signature,
 }
 
 impl Checked {
+    pub(super) fn new(operation: Arithmetic) -> Self {
+        Self { operation, signature: Signature::user_defined(Volatility::Immutable) }
+    }
+
+    /// The result, which has this type.
+    pub(super) fn invoke(&self, args: &[ColumnarValue], ty: &DataType) -> DfResult<ColumnarValue> {
+        let constant = args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
+        let operands = args
+            .iter()
+            .map(|arg| {
+                Ok(match arg {
+                    ColumnarValue::Array(array) => Operand { array: Arc::clone(array), constant: false },
+                    ColumnarValue::Scalar(value) => Operand { array: value.to_array()?, constant: !constant },
+                })
+            })
+            .collect::<DfResult<Vec<_>>>()?;
+        let values = self.evaluate(&operands, ty).map_err(to_datafusion)?;
+        if values.data_type() != ty {
+            return internal_err!("{} gave {}, not {ty}", self.name(), values.data_type());
+        }
+        if constant && values.len() == 1 {
+            return Ok(ColumnarValue::Scalar(scalar_of(&values)?));
+        }
+        Ok(ColumnarValue::Array(values))
+    }
+
     fn evaluate(&self, operands: &[Operand], ty: &DataType) -> Result<ArrayRef> {
         let error = match self.compute(operands, ty) {
             Ok(values) => return Ok(values),
@@ -384,6 +404,7 @@ impl ScalarUDFImpl for Checked {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
+        check_planning()?;
         let types: Vec<DataType> = args.arg_fields.iter().map(|field| field.data_type().clone()).collect();
         let nullable = args.arg_fields.iter().any(|field| field.is_nullable());
         let field = arrow::datatypes::Field::new(self.name(), self.return_type(&types)?, nullable);
@@ -391,25 +412,6 @@ impl ScalarUDFImpl for Checked {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
-        let operands = args
-            .args
-            .iter()
-            .map(|arg| {
-                Ok(match arg {
-                    ColumnarValue::Array(array) => Operand { array: Arc::clone(array), constant: false },
-                    ColumnarValue::Scalar(value) => Operand { array: value.to_array()?, constant: !constant },
-                })
-            })
-            .collect::<DfResult<Vec<_>>>()?;
-        let ty = args.return_field.data_type();
-        let values = self.evaluate(&operands, ty).map_err(to_datafusion)?;
-        if values.data_type() != ty {
-            return internal_err!("{} gave {}, not {ty}", self.name(), values.data_type());
-        }
-        if constant && values.len() == 1 {
-            return Ok(ColumnarValue::Scalar(scalar_of(&values)?));
-        }
-        Ok(ColumnarValue::Array(values))
+        self.invoke(&args.args, args.return_field.data_type())
     }
 }

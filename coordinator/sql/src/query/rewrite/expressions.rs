@@ -63,6 +63,7 @@ impl Rewriter {
         }
         if let Expr::Function(function) = expr {
             functions::check_name(function)?;
+            functions::count_copies(function, &mut self.copied_bytes)?;
             if let Some(WindowType::WindowSpec(spec)) = &mut function.over {
                 spec.order_by.retain(|item| !is_constant_query(&item.expr));
             }

@@ -102,6 +102,30 @@ pub(super) fn check_name(function: &Function) -> Result<()> {
     Err(error.hint("system.functions lists them").at(line, column))
 }
 
+/// Adds the text that the [`replacement`] of a call repeats: `decode` has a copy of its value for each search.
+///
+/// # Errors
+/// Resource exhausted once the statement has grown by its own maximum length.
+pub(super) fn count_copies(function: &Function, bytes: &mut usize) -> Result<()> {
+    let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
+        (function.name.0.as_slice(), &function.args)
+    else {
+        return Ok(());
+    };
+    if let [value, _, _, others @ ..] = list.args.as_slice()
+        && name.value.eq_ignore_ascii_case("decode")
+    {
+        *bytes += value.to_string().len() * (others.len() / 2);
+    }
+    if *bytes <= crate::MAX_STATEMENT_BYTES {
+        return Ok(());
+    }
+    let (line, column) = place_of(name);
+    let error =
+        Error::exhausted("decode repeats its first argument for each search, and the copies exceed 1 MiB");
+    Err(error.hint("compute that value in a subquery").at(line, column))
+}
+
 /// What the engine is to compute instead of a call, whose arguments are as they were written.
 ///
 /// # Errors

@@ -55,6 +55,8 @@ pub(super) struct Rewriter {
     /// Columns read by name, in order of appearance.
     pub(super) columns: Vec<String>,
     is_view: bool,
+    /// How much text the rewritten functions have repeated.
+    copied_bytes: usize,
     error: Option<Error>,
 }
 
@@ -84,6 +86,7 @@ impl Rewriter {
             positions: Vec::new(),
             columns: Vec::new(),
             is_view: prepared.is_view,
+            copied_bytes: 0,
             error: None,
         }
     }
