@@ -39,6 +39,9 @@ pub fn default_memory(share: u64) -> u64 {
     container::memory().map_or(DEFAULT_MEMORY, |container| container.limit / 100 * share)
 }
 
+/// The name of an instance's cluster.
+pub(crate) const LOCAL_CLUSTER: &str = "local";
+
 const READY_WITHIN: Duration = Duration::from_secs(30);
 
 /// What an embedded instance is told.
@@ -137,7 +140,7 @@ impl Instance {
         let coordinator = Coordinator::start_with_options(
             CoordinatorConfig {
                 node_id,
-                cluster_id: "local".to_owned(),
+                cluster_id: LOCAL_CLUSTER.to_owned(),
                 data_dir: config.data_dir.clone(),
                 listen: config.listen,
                 cluster_listen: loopback,

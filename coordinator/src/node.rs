@@ -72,6 +72,8 @@ use crate::workers::Workers;
 
 /// How long shutdown waits for another node to take leadership over.
 const HANDOVER: Duration = Duration::from_secs(10);
+/// How long shutdown waits for the warehouse to take a checkpoint.
+const LAST_CHECKPOINT: Duration = Duration::from_secs(2);
 
 /// Options beside [`CoordinatorConfig`]; `None` selects the default.
 #[derive(Debug, Clone, Default)]
@@ -483,6 +485,10 @@ impl Coordinator {
             tokio::select! {
                 () = tokio::time::sleep(self.stopping.pause) => {}
                 _ = handle.ended() => {}
+            }
+            // Without a successor, nobody else would confirm the last commits for a restore.
+            if self.replica.is_leader() {
+                let _ = tokio::time::timeout(LAST_CHECKPOINT, self.replica.wait_for_checkpoint()).await;
             }
         }
         if self.replica.is_leader() && handle.transfer_leadership(None).await.is_ok() {

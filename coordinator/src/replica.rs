@@ -173,7 +173,8 @@ impl Replica {
         receiver
     }
 
-    async fn wait_for_checkpoint(&self) {
+    /// Has a checkpoint written, and waits a while for it.
+    pub(crate) async fn wait_for_checkpoint(&self) {
         let (request, written) = oneshot::channel();
         if self.inner.checkpoint_requests.get().is_some_and(|requests| requests.send(request).is_ok()) {
             let _ = timeout(CHECKPOINT_TIMEOUT, written).await;

@@ -125,10 +125,12 @@ def test_a_task_reads_the_own_stage_of_the_user_who_wrote_it(ada, new_user):
     colleague.data("ALTER TASK nightly MODIFY AS INSERT INTO seen SELECT upper(a) FROM @~/own/")
     assert seen_after_a_run() == [["OF THE COLLEAGUE"]]
     ada.data("DROP USER colleague")
-    member("colleague", "of the next user of the name")
+    successor = member("colleague", "of the next user of the name")
     assert seen_after_a_run() == []
     author.data("ALTER TASK nightly SUSPEND")
     assert seen_after_a_run() == [["OF THE AUTHOR"]]
+    successor.data("ALTER TASK nightly MODIFY AS INSERT INTO seen SELECT upper(a) FROM @~/own/")
+    assert seen_after_a_run() == [["OF THE NEXT USER OF THE NAME"]]
 
 
 def test_a_task_may_name_columns_like_secrets_and_the_current_user(ada):
@@ -233,7 +235,7 @@ def signed_url():
         server.shutdown()
 
 
-def test_the_signature_of_a_url_is_neither_stored_nor_shown(shop, ada, signed_url):
+def test_the_signature_of_a_url_is_neither_stored_nor_shown(shop, ada, signed_url, monkeypatch):
     csv = "FILE_FORMAT = (TYPE = CSV)"
     ada.data("CREATE TABLE signed (a INT)")
     ada.data("CREATE CONNECTION web STORAGE_TYPE = 'https'")
@@ -245,6 +247,9 @@ def test_the_signature_of_a_url_is_neither_stored_nor_shown(shop, ada, signed_ur
         ada.data(f"COPY INTO signed FROM {source}")
         assert ada.data("SELECT count(*) FROM signed") == [["1"]]
     assert ada.data(f"SELECT $1 FROM '{signed_url}hush-2' (FILE_FORMAT => 'csv')") == [["1"]]
+    monkeypatch.setenv("STEVEDORE_PASSWORD", PASSWORD)
+    renewed = shop.sql_shell("--user", "ada", "-e", f"COPY INTO signed FROM '{signed_url}hush-2' {csv}")
+    assert "loaded before with another signature" in renewed.stderr
     assert "password" in error(ada, "CREATE CONNECTION c STORAGE_TYPE = 's3' ENDPOINT_URL = 'http://me:hush@127.0.0.1'")
     stored = [file for file in shop.data_dir.rglob("*") if file.is_file() and b"hush-" in file.read_bytes()]
     assert stored == [] and "hush-" not in shop.log.read_text()

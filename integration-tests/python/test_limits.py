@@ -1,12 +1,14 @@
 """A statement stays within the limits of docs/guide/limits.md or fails with a clear error, and the server goes on."""
 
 import re
+import signal
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from databend_clients import Http, wait_until
-from stevedore_server import Server, error_of
+from stevedore_server import Server, binary, error_of
 
 BUDGET_MIB = 256
 
@@ -154,3 +156,15 @@ def test_the_statement_timeout_ends_planning(server, client):
     with server.connect() as connection:
         assert "its statement_timeout" in error_of(connection, sql)
     wait_until(server.is_idle)
+
+
+def test_ctrl_c_cancels_the_job_of_a_script_and_its_further_statements(server, client):
+    script = f"CREATE TABLE never AS {ENDLESS['slow function']}; CREATE TABLE nor_this (a INT)"
+    command = [binary(), "sql", "--addr", server.address, "-e", script]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as shell:
+        wait_until(lambda: "never AS" in str(client.data("SELECT statement FROM system.jobs")))
+        shell.send_signal(signal.SIGINT)
+        assert "nothing was loaded" in shell.stderr.read()
+    assert shell.returncode == 1
+    wait_until(server.is_idle)
+    assert not {"never", "nor_this"} & {name for name, *_ in client.data("SHOW TABLES")}

@@ -7,10 +7,11 @@ use chrono::DateTime;
 use clap::Args;
 use stevedore_common::Result;
 use stevedore_coordinator::restore::{
-    Options, Outcome, Progress, Report, RestoredTable, Source, restore_with,
+    Options, Outcome, Progress, Report, RestoredTable, Source, restore_with, store_keys,
 };
 
 use super::coordinator::{CoordinatorArgs, assemble};
+use crate::instance::LOCAL_CLUSTER;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -57,7 +58,18 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
     for warning in warnings {
         println!("Warning: {warning}");
     }
+    if config.cluster_id == LOCAL_CLUSTER && config.join.is_none() {
+        // `stevedore local` takes its key from its data folder only.
+        store_keys(&config)?;
+        println!("Start `stevedore local` with the same --data-dir and --warehouse.");
+        return Ok(());
+    }
     println!("Start the coordinator with the same configuration; others join it.");
+    if report.backup.cluster_id == LOCAL_CLUSTER {
+        println!(
+            "To run `stevedore local` instead, restore into an empty folder with --cluster-id {LOCAL_CLUSTER}."
+        );
+    }
     Ok(())
 }
 

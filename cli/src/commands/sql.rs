@@ -74,20 +74,17 @@ async fn speak(args: &SqlArgs, client: Client) -> Result<()> {
 }
 
 async fn run_script(args: &SqlArgs, client: &Client, text: &str, options: &Options) -> Result<()> {
+    let state = shell::ScriptState::default();
+    let _listening = state.listen(client.clone())?;
     let Some(path) = &args.output else {
         if options.format == Format::Parquet && std::io::stdout().is_terminal() {
             return Err(Error::invalid("Parquet is nothing for a terminal").hint("name a file with --output"));
         }
-        return shell::run_script(
-            client,
-            text,
-            options,
-            &mut Escaping::new(std::io::stdout(), options.format),
-        )
-        .await;
+        let mut out = Escaping::new(std::io::stdout(), options.format);
+        return shell::run_interruptible(client, text, options, &state, &mut out).await;
     };
     let mut file = OutputFile::create(path)?;
-    shell::run_script(client, text, options, &mut file).await?;
+    shell::run_interruptible(client, text, options, &state, &mut file).await?;
     file.flush()?;
     file.finish()
 }

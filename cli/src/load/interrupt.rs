@@ -6,10 +6,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::shell::tell;
-
-/// The exit code of a process that Ctrl-C ended.
-const EXIT_INTERRUPTED: i32 = 130;
+use crate::shell::{EXIT_INTERRUPTED, tell};
 
 /// Listens for Ctrl-C as long as it lives.
 pub(super) struct Interrupt {

@@ -7,6 +7,7 @@
 mod commands;
 mod completion;
 mod editor;
+mod interrupt;
 mod mistakes;
 mod output;
 mod pager;
@@ -18,6 +19,7 @@ mod watched;
 
 use std::io::{IsTerminal, Write};
 
+pub(crate) use interrupt::{EXIT_INTERRUPTED, ScriptState};
 pub(crate) use output::cells;
 pub use output::file::OutputFile;
 pub use output::screen::Screen;
@@ -25,7 +27,7 @@ pub(crate) use output::terminal::Escaping;
 pub use output::{Format, render};
 pub(crate) use progress::follow;
 pub use prompt::prompt;
-pub(crate) use run::told_of_job;
+pub(crate) use run::{run_interruptible, told_of_job};
 pub use run::{run_script, run_statement, start};
 pub(crate) use summary::{duration, footer};
 

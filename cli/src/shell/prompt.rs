@@ -187,19 +187,10 @@ impl Shell<'_> {
             _ = tokio::signal::ctrl_c() => return Err(cancelled()),
         };
         if !self.pager || statement.schema()?.fields().is_empty() {
-            return self
-                .run_accepted(
-                    &statement,
-                    started,
-                    &options,
-                    &mut Escaping::new(std::io::stdout(), options.format),
-                )
-                .await;
+            return self.run_accepted(&statement, started, &options, &mut std::io::stdout()).await;
         }
         let mut pager = Pager::new();
-        let ran = self
-            .run_accepted(&statement, started, &options, &mut Escaping::new(&mut pager, options.format))
-            .await;
+        let ran = self.run_accepted(&statement, started, &options, &mut pager).await;
         // Who leaves the pager before the last row has seen enough.
         if pager.wait()? { Ok(()) } else { ran }
     }
@@ -212,7 +203,8 @@ impl Shell<'_> {
         options: &Options,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
-        let running = run::run_accepted(self.client, statement, started, options, out);
+        let mut out = Escaping::new(out, options.format);
+        let running = run::run_accepted(self.client, statement, started, options, &mut out);
         tokio::pin!(running);
         tokio::select! {
             result = &mut running => return result,

@@ -9,6 +9,7 @@ use stevedore_proto::v1;
 use stevedore_sql::ast::{Statement as Parsed, TransactionControl};
 use stevedore_sql::script::split_script_with_places;
 
+use super::interrupt::ScriptState;
 use super::output::screen::Seen;
 use super::summary::{footer, lost, summary};
 use super::watched::Watched;
@@ -50,17 +51,30 @@ pub async fn run_statement(
     options: &Options,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
-    run_watched(client, sql, options, &mut Watched::new(out)).await
+    run_watched(client, sql, options, &ScriptState::default(), &mut Watched::new(out)).await
 }
 
-async fn run_watched(client: &Client, sql: &str, options: &Options, out: &mut Watched<'_>) -> Result<()> {
+async fn run_watched(
+    client: &Client,
+    sql: &str,
+    options: &Options,
+    state: &ScriptState,
+    out: &mut Watched<'_>,
+) -> Result<()> {
     out.is_closed = false;
-    let ran = run_printed(client, sql, options, out).await;
+    let ran = run_printed(client, sql, options, state, out).await;
     // Nothing is printed before a statement has done what it does, so only rows are lost.
     if out.is_closed { Ok(()) } else { ran }
 }
 
-async fn run_printed(client: &Client, sql: &str, options: &Options, out: &mut Watched<'_>) -> Result<()> {
+async fn run_printed(
+    client: &Client,
+    sql: &str,
+    options: &Options,
+    state: &ScriptState,
+    out: &mut Watched<'_>,
+) -> Result<()> {
+    state.runs(None)?;
     let started = Instant::now();
     let only_one = |gives_rows: bool| {
         if gives_rows && options.format == Format::Parquet && out.is_begun {
@@ -75,6 +89,7 @@ async fn run_printed(client: &Client, sql: &str, options: &Options, out: &mut Wa
     }
     let statement = client.prepare(sql).await?;
     only_one(!statement.schema()?.fields().is_empty())?;
+    state.runs(statement.job_id.as_deref())?;
     run_accepted(client, &statement, started, options, out).await
 }
 
@@ -199,6 +214,17 @@ pub async fn run_script(
     options: &Options,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
+    run_interruptible(client, text, options, &ScriptState::default(), out).await
+}
+
+/// As [`run_script`], and keeps `state` up to date.
+pub(crate) async fn run_interruptible(
+    client: &Client,
+    text: &str,
+    options: &Options,
+    state: &ScriptState,
+    out: &mut (dyn Write + Send),
+) -> Result<()> {
     let statements = match split_script_with_places(text) {
         Ok(statements) => statements,
         Err(error) => return Err(shown(text, error)),
@@ -207,7 +233,7 @@ pub async fn run_script(
     let mut open = false;
     let mut out = Watched::new(out);
     for (place, sql) in statements {
-        if let Err(error) = run_watched(client, &sql, options, &mut out).await {
+        if let Err(error) = run_watched(client, &sql, options, state, &mut out).await {
             // The failure counts, not whether somebody reads what came before it.
             let _ = out.flush();
             return Err(shown(text, mistakes::in_script(error, place, count)));

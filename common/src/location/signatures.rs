@@ -27,7 +27,7 @@ pub fn is_placeholder(text: &str) -> bool {
     digest.len() == 2 * DIGEST_BYTES && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The URL with placeholders, and the secrets that they stand for.
+/// The URL with placeholders, and the secret of each.
 pub fn extract(url: &str) -> (String, Signatures) {
     let mut signatures = Signatures::new();
     let url = replace_secrets(url, |value| {

@@ -78,6 +78,8 @@ pub(crate) struct Screening<'a> {
     partial: FileTally,
     changed: FileTally,
     rejected: FileTally,
+    /// New URLs whose file was loaded with another query.
+    signed_again: FileTally,
 }
 
 struct Namesake {
@@ -141,6 +143,7 @@ impl<'a> Screening<'a> {
             partial: FileTally::default(),
             changed: FileTally::default(),
             rejected: FileTally::default(),
+            signed_again: FileTally::default(),
         })
     }
 
@@ -210,6 +213,15 @@ impl<'a> Screening<'a> {
             self.rejected.add(&file.path);
             return Ok(Some(SkipReason::Rejected));
         }
+        if let (Some(ledger), Some((address, query))) = (&self.ledger, file.path.split_once('?'))
+            && query.split(['&', '=']).any(signatures::is_placeholder)
+            && let Some(other) = ledger.first_under(&*self.replica.local(), &format!("{address}?"))?
+            && other
+                .loaded_by
+                .is_some_and(|loaded| !self.rule.force && loaded.version.same_content(&file.version))
+        {
+            self.signed_again.add(&file.path);
+        }
         for namesake in &mut self.namesakes {
             let Some(loaded) = namesake.ledger.entry(&*self.replica.local(), &file.path)?.loaded_by else {
                 continue;
@@ -235,10 +247,16 @@ impl<'a> Screening<'a> {
         };
         let rejected = "skipped because an earlier COPY rejected every row (retried when the file, format, transform or \
                         table changes)";
-        let skipped =
-            [(&self.partial, SKIPPED_PARTIAL), (&self.changed, SKIPPED_CHANGED), (&self.rejected, rejected)];
-        let skipped = skipped.into_iter().filter_map(|(files, what)| files.note(what, name_of));
-        self.namesakes.iter().filter_map(of_namesake).chain(skipped).collect()
+        let signed_again =
+            "counted as new, although loaded before with another signature or query in the URL";
+        let others = [
+            (&self.signed_again, signed_again),
+            (&self.partial, SKIPPED_PARTIAL),
+            (&self.changed, SKIPPED_CHANGED),
+            (&self.rejected, rejected),
+        ];
+        let others = others.into_iter().filter_map(|(files, what)| files.note(what, name_of));
+        self.namesakes.iter().filter_map(of_namesake).chain(others).collect()
     }
 }
 

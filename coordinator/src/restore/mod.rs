@@ -34,6 +34,7 @@ use crate::committer::Committer;
 use crate::config::CoordinatorConfig;
 use crate::members::witness::Witness;
 use crate::peers::hello_to;
+pub use crate::sealing::store_keys;
 use crate::stores;
 
 /// Which backup is restored.

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::agreement::{agree, agrees};
 pub use self::rotation::Sealing;
-pub use self::source::{existing_keys, key_file, keys};
+pub use self::source::{existing_keys, key_file, keys, store_keys};
 use crate::key_ring::KeyRing;
 use crate::replica::Replica;
 

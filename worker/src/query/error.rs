@@ -234,6 +234,10 @@ fn misplaced(text: &str) -> Option<Error> {
         "AggregateFunction" => "aggregate functions",
         "Unnest" => "functions that give several rows",
         "ScalarSubquery" | "InSubquery" | "Exists" | "SetComparison" => return Some(unsupported_subquery()),
+        "OuterReferenceColumn" => {
+            let error = Error::not_supported("a column of another table or an outer query in this place");
+            return Some(error.hint("write UNNEST in the SELECT list: SELECT id, unnest(items) FROM t"));
+        }
         _ => return Some(Error::not_supported("this expression, where it stands")),
     };
     Some(

@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, ObjectName, Query, Select, SetExpr, Statement, TableFactor, TableWithJoins, Visitor,
+    Expr, GroupByExpr, Join, JoinOperator, ObjectName, Query, Select, SetExpr, Statement, TableFactor,
+    TableWithJoins, Visitor,
 };
 use stevedore_common::schema::check_column_count;
 use stevedore_common::{Error, Result};
@@ -14,13 +15,17 @@ use stevedore_walk::walk;
 
 /// Of one FROM clause.
 const MAX_JOINS: usize = 256;
+/// These are reordered in one step that cannot be cancelled, and that takes about a second for so many.
+const MAX_INNER_JOINS: usize = 128;
 const MAX_GROUPING_SETS: usize = 4096;
 /// The next three hold after each reference to a WITH query or view is replaced by its query.
 const MAX_RELATIONS: usize = 10_000;
 const MAX_QUERY_DEPTH: usize = 256;
 const MAX_TERMS: usize = 2_000_000;
 /// The terms that one expression may gain by repeating operands.
-const MAX_REPEATED_TERMS: usize = 100_000;
+const MAX_REPEATED_TERMS: usize = 25_000;
+
+const STORE_HINT: &str = "store an intermediate result: CREATE TABLE … AS SELECT";
 
 /// Functions that are planned as a CASE with two copies of each argument but the last.
 const REPEATING_FUNCTIONS: [&str; 3] = ["coalesce", "nvl", "ifnull"];
@@ -67,7 +72,7 @@ fn at_most(count: usize, limit: usize, error: impl FnOnce() -> Error) -> Control
 
 fn too_large(what: String) -> Error {
     Error::exhausted(format!("the statement {what}, counting WITH queries and views once for each reference"))
-        .hint("store an intermediate result: CREATE TABLE … AS SELECT")
+        .hint(STORE_HINT)
 }
 
 impl Measure {
@@ -165,11 +170,14 @@ fn check_columns(count: usize) -> ControlFlow<Error> {
 
 fn check_select(select: &Select) -> ControlFlow<Error> {
     check_columns(select.projection.len())?;
-    let joins = select.from.iter().map(joined_tables).sum::<usize>().saturating_sub(1);
-    at_most(joins, MAX_JOINS, || {
-        Error::exhausted(format!("a FROM clause has {joins} joins; at most {MAX_JOINS} are allowed"))
-            .hint("store an intermediate result: CREATE TABLE … AS SELECT")
-    })?;
+    let is_inner = |join: &Join| {
+        matches!(
+            join.join_operator,
+            JoinOperator::Join(_) | JoinOperator::Inner(_) | JoinOperator::CrossJoin(_)
+        )
+    };
+    check_joins(&select.from, "joins", MAX_JOINS, |_| true)?;
+    check_joins(&select.from, "inner and cross joins", MAX_INNER_JOINS, is_inner)?;
     let GroupByExpr::Expressions(keys, _) = &select.group_by else { return ControlFlow::Continue(()) };
     at_most(keys.iter().map(grouping_sets).fold(1, usize::saturating_mul), MAX_GROUPING_SETS, || {
         Error::exhausted(format!("GROUP BY has more than {MAX_GROUPING_SETS} grouping sets"))
@@ -177,12 +185,25 @@ fn check_select(select: &Select) -> ControlFlow<Error> {
     })
 }
 
-fn joined_tables(from: &TableWithJoins) -> usize {
-    let tables = |factor: &TableFactor| match factor {
-        TableFactor::NestedJoin { table_with_joins, .. } => joined_tables(table_with_joins),
-        _ => 1,
-    };
-    tables(&from.relation) + from.joins.iter().map(|join| tables(&join.relation)).sum::<usize>()
+fn check_joins(
+    from: &[TableWithJoins],
+    kind: &str,
+    limit: usize,
+    is_of_kind: fn(&Join) -> bool,
+) -> ControlFlow<Error> {
+    let (mut joins, mut lists) = (from.len().saturating_sub(1), Vec::from_iter(from));
+    while let Some(list) = lists.pop() {
+        joins += list.joins.iter().filter(|join| is_of_kind(join)).count();
+        for factor in list.joins.iter().map(|join| &join.relation).chain([&list.relation]) {
+            if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
+                lists.push(table_with_joins);
+            }
+        }
+    }
+    at_most(joins, limit, || {
+        Error::exhausted(format!("a FROM clause has {joins} {kind}; at most {limit} are allowed"))
+            .hint(STORE_HINT)
+    })
 }
 
 fn grouping_sets(key: &Expr) -> usize {
@@ -225,12 +246,13 @@ mod tests {
         assert_limit(254, "256 queries", |size| with_chain(size, "1", |n| format!("SELECT * FROM c{n}")));
         assert_limit(32_768, "columns", |size| format!("SELECT {}", columns(size)));
         assert_limit(256, "257 joins", |size| {
-            format!("SELECT 1 FROM t, (a0 JOIN {})", columns(size - 1).replace(',', " JOIN"))
+            format!("SELECT 1 FROM t, (a0 LEFT JOIN {})", columns(size - 1).replace(',', " LEFT JOIN"))
         });
+        assert_limit(128, "129 inner", |size| format!("SELECT 1 FROM t JOIN u, {}", columns(size - 1)));
         assert_limit(11, "grouping sets", |size| {
             format!("SELECT 1 GROUP BY ROLLUP (b), CUBE ({})", columns(size))
         });
-        assert_limit(15, "COALESCE", |size| {
+        assert_limit(13, "COALESCE", |size| {
             format!("SELECT {}a{}", "coalesce(".repeat(size), ", b)".repeat(size))
         });
     }

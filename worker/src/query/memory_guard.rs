@@ -1,6 +1,6 @@
 //! Cancels the largest query when the process uses too much memory.
 //!
-//! Sorts, aggregations and hash tables reserve their memory, and spill or fail by themselves. This guards against all the rest.
+//! Sorts, aggregations and hash tables reserve their memory, and spill or fail when it runs out. This guards against all the rest.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -305,8 +305,8 @@ impl Engine {
             let (definition, started) = altered(view, &task, &alter.action)?;
             let next_tick_ms = next_tick(&task, &definition, started, self.replica.now_ms())?;
             // Statements reach the `@~` and the tokens of the user that they run as, so nobody writes them for another user.
-            let is_rewritten = (&definition.body, &definition.condition)
-                != (&task.definition.body, &task.definition.condition);
+            let is_rewritten =
+                matches!(alter.action, AlterTaskAction::ModifyBody(_) | AlterTaskAction::ModifyCondition(_));
             let takes_over = task.owner != handle.user
                 && handle.asked_by.is_some()
                 && (is_rewritten || tasks::owner_is_replaced(view, &task)?);

@@ -1,0 +1,58 @@
+//! Ctrl-C during a script. A job outlives its client, so it is cancelled first; the script then reports how it ended.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use stevedore_common::{Error, Result};
+use stevedore_proto::v1;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::tell;
+use crate::client::Client;
+
+/// The exit code of a process that Ctrl-C ended.
+pub(crate) const EXIT_INTERRUPTED: i32 = 130;
+
+/// What a script is doing, as far as Ctrl-C needs to know.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ScriptState(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    job_id: Option<String>,
+    is_interrupted: bool,
+}
+
+impl ScriptState {
+    /// Notes the job that runs from now on, if any. Fails after Ctrl-C, so that no further statement starts.
+    pub(super) fn runs(&self, job_id: Option<&str>) -> Result<()> {
+        let mut state = self.0.lock();
+        state.job_id = job_id.map(str::to_owned);
+        if state.is_interrupted { Err(Error::cancelled("interrupted before this statement")) } else { Ok(()) }
+    }
+
+    /// Handles Ctrl-C until the result is dropped.
+    pub(crate) fn listen(&self, client: Client) -> Result<AbortOnDropHandle<()>> {
+        let (mut interrupts, state) = (signal(SignalKind::interrupt())?, Arc::clone(&self.0));
+        Ok(AbortOnDropHandle::new(tokio::spawn(async move {
+            interrupts.recv().await;
+            let job_id = {
+                let mut state = state.lock();
+                state.is_interrupted = true;
+                state.job_id.clone()
+            };
+            if let Some(job_id) = job_id {
+                tell(&format!("interrupted: cancelling job {job_id}; Ctrl-C again leaves at once"));
+                let mut jobs = client.jobs();
+                tokio::select! {
+                    // If the server takes the request, the script ends the process with the job's outcome.
+                    Err(_) = jobs.cancel_job(v1::CancelJobRequest { job_id }) => {}
+                    _ = interrupts.recv() => {}
+                }
+                tell("left: the job may still run; SHOW JOBS says how it ends");
+            }
+            std::process::exit(EXIT_INTERRUPTED);
+        })))
+    }
+}
