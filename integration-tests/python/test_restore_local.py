@@ -4,7 +4,7 @@ import os
 import shutil
 import subprocess
 
-from databend_clients import Http
+from databend_clients import Http, wait_until
 from stevedore_server import Server, binary
 
 
@@ -12,6 +12,8 @@ def test_a_local_server_is_restored_with_its_rows_ledger_and_key(tmp_path):
     lost, new, warehouse = tmp_path / "lost", tmp_path / "new", ["--warehouse", tmp_path / "tables"]
     copy = "COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV)"
     with Server(lost, arguments=warehouse) as server:
+        # A new cluster begins to write them after about two seconds.
+        wait_until((tmp_path / "tables/_stevedore/checkpoints").exists)
         client = Http(server)
         client.data("CREATE STAGE s")
         client.data("CREATE TABLE t (a INT)")
