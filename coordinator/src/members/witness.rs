@@ -17,6 +17,9 @@ use crate::replica::Replica;
 const PATH: &str = "_stevedore/cluster.json";
 /// Between two checks, until one succeeds and while there is no leader.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// For a file that changed while it was read.
+const MAX_REREADS: usize = 5;
+const REREAD_PAUSE: Duration = Duration::from_millis(100);
 
 /// What the file says.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +68,17 @@ impl Witness {
     /// # Errors
     /// Bad data, if it cannot be read; what the store says.
     pub async fn read(store: &Store) -> Result<Option<Self>> {
+        // Coordinators start together, so another one may be writing the file.
+        for _ in 0..MAX_REREADS {
+            match Self::read_once(store).await {
+                Err(error) if error.kind() == ErrorKind::Conflict => tokio::time::sleep(REREAD_PAUSE).await,
+                result => return result,
+            }
+        }
+        Self::read_once(store).await
+    }
+
+    async fn read_once(store: &Store) -> Result<Option<Self>> {
         let failed = |error: Error| error.context(format!("reading '{}'", store.uri(PATH)));
         let file = match store.open_current(PATH).await {
             Ok(file) => file,

@@ -218,7 +218,7 @@ fn grouping_sets(key: &Expr) -> usize {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use crate::query::session::parse;
+    use crate::query::planning::parse;
 
     fn list(count: usize, separator: &str, item: impl Fn(usize) -> String) -> String {
         (1..=count).map(item).collect::<Vec<_>>().join(separator)

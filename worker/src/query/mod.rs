@@ -47,6 +47,7 @@ mod memory_guard;
 pub(crate) mod normalize;
 mod not_in;
 pub(crate) mod optimizer;
+pub(crate) mod planning;
 mod pruning;
 mod recursive_cte;
 mod repeated_values;
