@@ -1,4 +1,4 @@
-"""A statement stays within the limits of docs/guide/limits.md or fails with a clear error, and the server keeps running."""
+"""A statement stays within docs/guide/limits.md or fails with a clear error, and the server keeps running."""
 
 import re
 import signal
