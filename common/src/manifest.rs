@@ -6,6 +6,7 @@
 //! is read.
 
 use bytes::Bytes;
+use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
 use iceberg::io::FileIO;
 use iceberg::spec::{Manifest, ManifestEntry, ManifestFile, ManifestStatus, PartitionSpec};
 use serde_json::Value;
@@ -20,10 +21,11 @@ const MAGIC: &[u8] = b"Obj\x01";
 /// # Errors
 /// Storage; a manifest that is damaged.
 pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest> {
-    if file.key_metadata.is_some() {
-        return file.load_manifest(io).await;
-    }
-    let bytes = io.new_input(&file.manifest_path)?.read().await?;
+    let input = io.new_input(&file.manifest_path)?;
+    let bytes = match &file.key_metadata {
+        Some(key) => EncryptedInputFile::new(input, StandardKeyMetadata::decode(key)?).read().await?,
+        None => input.read().await?,
+    };
     let parse = move || Manifest::parse_avro(&with_avro_names(&bytes).map_or(bytes, Bytes::from));
     let (entries, metadata) = off_the_runtime(parse).await?.into_parts();
     let inherited = |entry| {

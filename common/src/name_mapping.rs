@@ -5,11 +5,11 @@
 
 use std::collections::HashMap;
 
-use iceberg::spec::{
-    DEFAULT_SCHEMA_NAME_MAPPING, MappedField, NameMapping, NestedField, NestedFieldRef, Type,
-};
+use iceberg::spec::{MappedField, NameMapping, NestedField, NestedFieldRef, TableProperties, Type};
 
 use crate::error::{Error, Result};
+
+const MAPPING_PROPERTY: &str = TableProperties::PROPERTY_DEFAULT_NAME_MAPPING;
 
 /// The names of fields at any depth, by field id. `None`: the table says nothing, and fields have their own names.
 ///
@@ -68,24 +68,24 @@ pub fn after_adding(
 fn encode(fields: Vec<MappedField>) -> Result<(String, String)> {
     let text = serde_json::to_string(&NameMapping::new(fields))
         .map_err(|e| Error::internal(format!("a name mapping cannot be encoded: {e}")))?;
-    Ok((DEFAULT_SCHEMA_NAME_MAPPING.to_owned(), text))
+    Ok((MAPPING_PROPERTY.to_owned(), text))
 }
 
 fn parse(properties: &HashMap<String, String>) -> Result<Option<NameMapping>> {
     let parse = |text: &String| {
         serde_json::from_str(text).map_err(|e| {
             Error::bad_data(format!(
-                "the table property {DEFAULT_SCHEMA_NAME_MAPPING}, which another engine has set, is damaged: {e}"
+                "the table property {MAPPING_PROPERTY}, which another engine has set, is damaged: {e}"
             ))
             .hint("have that engine set it again")
         })
     };
-    properties.get(DEFAULT_SCHEMA_NAME_MAPPING).map(parse).transpose()
+    properties.get(MAPPING_PROPERTY).map(parse).transpose()
 }
 
 fn mapped(field: &NestedField) -> MappedField {
     let nested = match field.field_type.as_ref() {
-        Type::Primitive(_) => Vec::new(),
+        Type::Primitive(_) | Type::Variant(_) => Vec::new(),
         Type::Struct(fields) => fields.fields().iter().map(|field| mapped(field)).collect(),
         Type::List(list) => vec![mapped(&list.element_field)],
         Type::Map(map) => vec![mapped(&map.key_field), mapped(&map.value_field)],
@@ -108,7 +108,7 @@ mod tests {
         let mut properties = HashMap::new();
         assert_eq!(after_adding(&properties, &[text(1, "a")]).unwrap(), None);
         let mapping = r#"[{"field-id":1,"names":["id"]},{"field-id":2,"names":["city"]}]"#;
-        properties.insert(DEFAULT_SCHEMA_NAME_MAPPING.to_owned(), mapping.to_owned());
+        properties.insert(MAPPING_PROPERTY.to_owned(), mapping.to_owned());
         properties.extend(after_rename(&properties, &text(2, "town")).unwrap());
         properties.extend(after_adding(&properties, &[text(3, "city"), text(4, "country")]).unwrap());
         // Back to its name, under that of another column, and one that such files lack.
@@ -118,7 +118,7 @@ mod tests {
         let names = names_by_id(&properties).unwrap().unwrap();
         assert_eq!((names[&1].join(","), names[&2].join(",")), ("id".to_owned(), "city,town".to_owned()));
         assert_eq!((names.get(&3), names[&4].join(",")), (None, "country".to_owned()));
-        properties.insert(DEFAULT_SCHEMA_NAME_MAPPING.to_owned(), "{".to_owned());
+        properties.insert(MAPPING_PROPERTY.to_owned(), "{".to_owned());
         let error = names_by_id(&properties).unwrap_err().to_string();
         assert!(error.contains("schema.name-mapping.default"), "{error}");
     }

@@ -319,7 +319,6 @@ fn sql_type_of(stored: &Type, exact: Option<&SqlType>) -> Result<SqlType> {
             });
             SqlType::Tuple(types.collect::<Result<_>>()?)
         }
-        #[allow(unreachable_patterns, reason = "newer versions of the format add types")]
         (other, _) => return Err(Error::not_supported(format!("the Iceberg type {other}"))),
     })
 }

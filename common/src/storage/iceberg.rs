@@ -107,7 +107,7 @@ impl Storage for StoreStorage {
     async fn writer(&self, path: &str) -> Result<Box<dyn FileWrite>> {
         let (store, path) = self.locate(path)?;
         let writer = store.writer(&path).await.map_err(explain)?;
-        Ok(Box::new(StoreWrite(Some(writer))))
+        Ok(Box::new(StoreWrite { writer: Some(writer), size: 0 }))
     }
 
     async fn delete(&self, path: &str) -> Result<()> {
@@ -150,7 +150,10 @@ impl FileRead for StoreRead {
     }
 }
 
-struct StoreWrite(Option<StoreWriter>);
+struct StoreWrite {
+    writer: Option<StoreWriter>,
+    size: u64,
+}
 
 fn closed() -> iceberg::Error {
     iceberg::Error::new(iceberg::ErrorKind::Unexpected, "the file is closed already")
@@ -159,10 +162,12 @@ fn closed() -> iceberg::Error {
 #[async_trait]
 impl FileWrite for StoreWrite {
     async fn write(&mut self, bytes: Bytes) -> Result<()> {
-        self.0.as_mut().ok_or_else(closed)?.write(bytes).await.map_err(explain)
+        self.size += bytes.len() as u64;
+        self.writer.as_mut().ok_or_else(closed)?.write(bytes).await.map_err(explain)
     }
 
-    async fn close(&mut self) -> Result<()> {
-        self.0.take().ok_or_else(closed)?.finish().await.map_err(explain)
+    async fn close(&mut self) -> Result<FileMetadata> {
+        self.writer.take().ok_or_else(closed)?.finish().await.map_err(explain)?;
+        Ok(FileMetadata { size: self.size })
     }
 }

@@ -52,7 +52,8 @@ impl Committer {
     pub async fn create_table(&self, new: &NewTable) -> Result<Created> {
         let metadata = new_metadata(new)?;
         let schema = TableSchema::from_metadata(&metadata)?;
-        let location = MetadataLocation::new_with_metadata(metadata.location(), &metadata);
+        let location = MetadataLocation::try_new_with_metadata(&metadata)
+            .map_err(|e| failed("naming table metadata", e))?;
         let (metadata, metadata_location) = self.write_metadata(metadata, &location).await?;
         Ok(Created { metadata, metadata_location, schema })
     }

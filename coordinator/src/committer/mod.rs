@@ -238,10 +238,8 @@ impl Committer {
     ) -> Result<Prepared> {
         let TableMetadataBuildResult { metadata, expired_metadata_logs, .. } = built;
         let base_schema_id = self.load(current_location).await?.current_schema_id();
-        let location: MetadataLocation = current_location.parse().map_err(|e| {
-            failed(&format!("the metadata location {current_location} is not one of ours"), e)
-        })?;
-        let location = location.with_next_version().with_new_metadata(&metadata);
+        let location = next_location(current_location, &metadata)
+            .map_err(|e| failed(&format!("naming the version after {current_location}"), e))?;
         let (metadata, metadata_location) = self.write_metadata(metadata, &location).await?;
         written.push(metadata_location.clone());
         let prepared = Prepared {
@@ -281,6 +279,14 @@ impl Committer {
         written.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
         Ok((metadata, location.to_string()))
     }
+}
+
+/// The location of the version after `current`. It is in the same directory, whatever `write.metadata.path` says: the
+/// version hint, orphan file cleanup and restore look only there.
+fn next_location(current: &str, metadata: &TableMetadata) -> iceberg::Result<MetadataLocation> {
+    let next = current.parse::<MetadataLocation>()?.with_next_version().try_with_new_metadata(metadata)?;
+    let directory = current.rsplit_once('/').map_or("", |(directory, _)| directory);
+    format!("{directory}/{}", sweep::file_name(&next.to_string())).parse()
 }
 
 /// Tables of other format versions are read, not written.

@@ -80,7 +80,7 @@ impl Warehouse {
             .await
             .unwrap()
             .map_ok(|task| {
-                (task.data_file_path.rsplit('/').next().unwrap().to_owned(), task.record_count.unwrap())
+                (task.data_file_path().rsplit('/').next().unwrap().to_owned(), task.record_count().unwrap())
             })
             .try_collect()
             .await

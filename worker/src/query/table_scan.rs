@@ -534,7 +534,7 @@ impl IcebergTable {
 /// The ids of the columns of a Parquet file that a field is stored in.
 fn leaf_ids(field: &NestedField, ids: &mut Vec<i32>) {
     match field.field_type.as_ref() {
-        Type::Primitive(_) => ids.push(field.id),
+        Type::Primitive(_) | Type::Variant(_) => ids.push(field.id),
         Type::Struct(fields) => fields.fields().iter().for_each(|field| leaf_ids(field, ids)),
         Type::List(list) => leaf_ids(&list.element_field, ids),
         Type::Map(map) => {

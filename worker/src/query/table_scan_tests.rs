@@ -26,6 +26,11 @@ fn texts(values: &[&str]) -> ArrayRef {
     Arc::new(StringArray::from(values.to_vec()))
 }
 
+/// Column defaults need format version 3.
+fn with_defaults(builder: iceberg::spec::TableMetadataBuilder) -> iceberg::spec::TableMetadataBuilder {
+    builder.upgrade_format_version(iceberg::spec::FormatVersion::V3).unwrap()
+}
+
 #[tokio::test]
 async fn a_table_reads_in_its_sql_types() {
     let fixture = Fixture::new();
@@ -199,7 +204,7 @@ async fn fields_of_nested_columns_are_found_by_field_id() {
         let tuple = Type::Struct(StructType::new(vec![int(3, "b"), int(4, "a"), new.into()]));
         let fields = [NestedField::optional(1, "t", tuple), NestedField::optional(2, "l", list)];
         let schema = IcebergSchema::builder().with_schema_id(1).with_fields(fields.map(Arc::new)).build();
-        builder.add_schema(schema.unwrap()).unwrap().set_current_schema(-1).unwrap()
+        with_defaults(builder).add_schema(schema.unwrap()).unwrap().set_current_schema(-1).unwrap()
     });
     let location = table.commit().await;
     let relation = || vec![fixture.table("__rel_0", &location)];
@@ -232,7 +237,7 @@ async fn columns_of_files_without_field_ids_are_found_as_the_table_says() {
                         {"field-id":4,"names":["day"]},
                         {"field-id":6,"names":["t"],"fields":[{"field-id":7,"names":["x"]},{"field-id":8,"names":["a"]}]}]"#;
         let names = [("schema.name-mapping.default".to_owned(), names.to_owned())];
-        let builder = builder.add_schema(schema.clone()).unwrap().set_current_schema(-1).unwrap();
+        let builder = with_defaults(builder).add_schema(schema.clone()).unwrap().set_current_schema(-1).unwrap();
         let by_day = UnboundPartitionSpec::builder()
             .add_partition_field(4, "day".to_owned(), Transform::Identity)
             .unwrap()

@@ -340,6 +340,7 @@ impl<'f> TestTable<'f> {
                 .with_manifest_list(list)
                 .with_summary(Summary { operation: Operation::Append, additional_properties: HashMap::new() })
                 .with_schema_id(self.metadata.current_schema_id())
+                .with_row_range(0, 0)
                 .build();
             self.map_metadata(|builder| builder.set_branch_snapshot(snapshot, "main").unwrap());
         }
