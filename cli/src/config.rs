@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 /// Reads a TOML file. Unknown keys are errors that name the key and the line.
 ///

@@ -8,18 +8,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_common::container;
-use stevedore_common::http_port::Metrics;
-use stevedore_common::ids::NodeId;
-use stevedore_common::secret::Secret;
-use stevedore_common::tls::ServerTls;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
 use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::config::{
     AuditConfig, CoordinatorConfig, IssuerConfig, Limits, Peer, Scheduling, Stopping,
 };
 use stevedore_coordinator::node::StartOptions;
+use stevedore_server::container;
+use stevedore_server::http_port::Metrics;
+use stevedore_server::tls::ServerTls;
+use stevedore_types::ids::NodeId;
+use stevedore_types::secret::Secret;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 use stevedore_worker::read::ReadLimits;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio::task::JoinHandle;

@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
-use stevedore_common::location::refuse_table_directory;
-use stevedore_common::{Error, Result};
+use stevedore_types::location::refuse_table_directory;
+use stevedore_types::{Error, Result};
 
 use crate::load::Source;
 

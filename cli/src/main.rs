@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use stevedore::commands::Cli;
-use stevedore_common::printable::printable;
+use stevedore_types::printable::printable;
 use stevedore_worker::query::QueryAllocator;
 
 #[global_allocator]

@@ -5,8 +5,8 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 /// The profile of commands that name none.
 pub const DEFAULT_PROFILE: &str = "default";

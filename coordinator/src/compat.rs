@@ -1,7 +1,7 @@
 //! Functions of released versions that Stevedore no longer uses, kept so that programs which call them still compile.
 
 use iceberg::spec::{SnapshotRef, TableMetadata};
-use stevedore_common::row_lineage::JOB_ID;
+use stevedore_iceberg::row_lineage::JOB_ID;
 
 /// The snapshot that a job committed on its own.
 #[deprecated(since = "0.3.0", note = "does not find group commits; read the job's record instead")]

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use stevedore_common::ids::NodeId;
-use stevedore_common::secret::Secret;
-use stevedore_common::tls::{ClusterTls, ServerTls};
-use stevedore_common::{Error, Result};
+use stevedore_server::tls::{ClusterTls, ServerTls};
 use stevedore_state::members::{Description, Member};
+use stevedore_types::ids::NodeId;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 /// Below this a slice is not worth its own data files.
 pub const MIN_SLICE_BYTES: u64 = 32 << 20;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, Result};
 use stevedore_state::jobs::{self, JobSpec};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use crate::committer::Committer;
 use crate::config::Scheduling;

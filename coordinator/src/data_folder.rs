@@ -4,9 +4,9 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use stevedore_common::storage::{Warehouse, protect_local_path};
-use stevedore_common::storage_type::StorageType;
-use stevedore_common::{Error, Result};
+use stevedore_storage::{Warehouse, protect_local_path};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, Result};
 
 /// What the coordinator and a worker beside it keep there.
 const OWN_FILES: [&str; 8] =

@@ -7,8 +7,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use stevedore_common::ids::WorkerId;
-use stevedore_common::secret::Secret;
+use stevedore_types::ids::WorkerId;
+use stevedore_types::secret::Secret;
 
 use crate::key_ring::KeyRing;
 
@@ -57,7 +57,7 @@ impl FlightTokens {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::secret::SealingKey;
+    use stevedore_types::secret::SealingKey;
 
     use super::*;
 

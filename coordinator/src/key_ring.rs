@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use stevedore_common::secret::{Sealed, SealingKey, Secret};
-use stevedore_common::{Error, Result};
+use stevedore_types::secret::{Sealed, SealingKey, Secret};
+use stevedore_types::{Error, Result};
 use tokio::sync::watch;
 
 /// What to do about a missing key.

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use metrics::{counter, gauge, histogram};
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::worker_group::WorkerGroup;
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::worker_group::WorkerGroup;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -4,16 +4,16 @@
 //! that a new field does not compile before somebody has said of which level it is. What older workers refuse by
 //! themselves (a function that they do not have) needs no level.
 
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::location::folders::folder_values;
-use stevedore_common::location::signatures;
-use stevedore_common::scan_optimizations;
 use stevedore_proto::v1::relation::Relation as Target;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{
     CopyCheck, CopySource, FileTask, MutationSource, Portion, QuerySpec, Relation, SchemaQuestion,
     SchemaScan, SliceSpec, StageScan, UnloadSource,
 };
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::location::folders::folder_values;
+use stevedore_types::location::signatures;
+use stevedore_types::scan_optimizations;
 
 fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
     levels.into_iter().max().unwrap_or_default()
@@ -148,7 +148,7 @@ fn of_scan(scan: &StageScan) -> u32 {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::file_format::FormatKind;
+    use stevedore_types::file_format::FormatKind;
 
     use super::*;
 

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use stevedore_common::ids::{JobId, NodeId, TableId};
-use stevedore_common::tls::Role;
-use stevedore_common::{Error, Result};
-use stevedore_proto::MAX_MESSAGE_BYTES;
-use stevedore_proto::v1;
 use stevedore_proto::v1::raft_service_client::RaftServiceClient;
+use stevedore_proto::{MAX_MESSAGE_BYTES, v1};
 use stevedore_raft::{Membership, RaftHandle, Transport};
+use stevedore_server::tls::Role;
 use stevedore_state::members::Member;
+use stevedore_status::{Dialer, error_of, error_of_status};
+use stevedore_types::ids::{JobId, NodeId, TableId};
+use stevedore_types::{Error, Result};
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -26,7 +26,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use crate::config::Peer;
-use stevedore_status::{Dialer, error_of, error_of_status};
 
 const QUEUE: usize = 4096;
 const SNAPSHOT_CHUNK: usize = 256 * 1024;

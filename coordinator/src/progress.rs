@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stevedore_common::Result;
-use stevedore_common::http_port::Metrics;
-use stevedore_common::ids::{AttemptKey, JobId};
 use stevedore_proto::v1;
+use stevedore_server::http_port::Metrics;
 use stevedore_state::jobs::{self, Job, JobPhase};
 use stevedore_state::view::ReadView;
 use stevedore_status::progress::{percent, seconds_left};
+use stevedore_types::Result;
+use stevedore_types::ids::{AttemptKey, JobId};
 
 use crate::peers::Progress;
 use crate::replica::Replica;
@@ -178,7 +178,7 @@ fn scaled(amount: u64, times: u64, per: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::ids::{Attempt, SliceIndex, SliceKey};
+    use stevedore_types::ids::{Attempt, SliceIndex, SliceKey};
 
     use super::*;
 

@@ -3,10 +3,10 @@
 //! Files that were written for a command may be deleted only after the second. A result alone does not prove it: if an
 //! earlier attempt may have reached the log, a later one can report a conflict with that attempt's own commit.
 
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::result::{
     CommandResult, CommitOutcome, GroupCommitOutcome, TableCommitOutcome, TransactionOutcome,
 };
+use stevedore_types::{Error, ErrorKind, Result};
 
 /// The outcome of a proposal, with the result or error for the caller.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ fn is_applied(result: &CommandResult) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::ids::{JobId, TableId};
+    use stevedore_types::ids::{JobId, TableId};
 
     use super::*;
 

@@ -7,7 +7,7 @@ use arrow::array::{
     TimestampMicrosecondBuilder, UInt64Builder,
 };
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 /// The type of a result column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,9 +8,9 @@ use chrono::{DateTime, TimeZone, Utc};
 use chrono_tz::Tz;
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, Result};
 use stevedore_state::tasks::Schedule;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
 
 /// Ticks that are counted one by one; of more it is only said that there were so many.
 const MOST_COUNTED: u32 = 1_000;

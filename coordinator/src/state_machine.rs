@@ -1,11 +1,11 @@
 //! The state machine of the group: envelopes in, `stevedore_state::apply`, results and events out.
 
 use bytes::Bytes;
-use stevedore_common::{Error, Result};
 use stevedore_raft::{Applied, StateMachine};
 use stevedore_state::command::Envelope;
 use stevedore_state::level::require_known_level;
 use stevedore_state::view::ReadView;
+use stevedore_types::{Error, Result};
 
 /// Applies commands to the replicated state.
 #[derive(Debug, Clone, Copy, Default)]

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, Result};
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::jobs::{self, JobPhase};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use crate::context::Context;
 

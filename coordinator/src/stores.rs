@@ -10,17 +10,6 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
-use stevedore_common::file_identity::{FileEntry, StoreIdentity};
-use stevedore_common::ids::StageId;
-use stevedore_common::location::aliases::ENDPOINT_ALIASES;
-use stevedore_common::location::signatures::{self, Signatures};
-use stevedore_common::location::{Location, internal_identity};
-use stevedore_common::secret::{Sealed, Secret};
-use stevedore_common::storage::egress::EgressPolicy;
-use stevedore_common::storage::{
-    DataFiles, ListOptions, StagePattern, StoragePolicy, StorageSpec, Store, Stores as StoreCache, Warehouse,
-};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{ConnectionRef, LocationRef};
 use stevedore_sql::connection::{ConnectionOptions, StorageType};
@@ -29,6 +18,17 @@ use stevedore_state::catalog::{self, Stage, StageKind, StageSource};
 use stevedore_state::level::feature_level;
 use stevedore_state::sealing::{connection_owner, stage_owner};
 use stevedore_state::view::ReadView;
+use stevedore_storage::egress::EgressPolicy;
+use stevedore_storage::{
+    DataFiles, ListOptions, StagePattern, StoragePolicy, StorageSpec, Store, Stores as StoreCache, Warehouse,
+};
+use stevedore_types::file_identity::{FileEntry, StoreIdentity};
+use stevedore_types::ids::StageId;
+use stevedore_types::location::aliases::ENDPOINT_ALIASES;
+use stevedore_types::location::signatures::Signatures;
+use stevedore_types::location::{Location, internal_identity, signatures};
+use stevedore_types::secret::{Sealed, Secret};
+use stevedore_types::{Error, Result};
 
 use crate::config::CoordinatorConfig;
 use crate::key_ring::KeyRing;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use stevedore_common::Result;
-use stevedore_common::ids::{JobId, TableId};
 use stevedore_state::jobs::JobSpec;
+use stevedore_types::Result;
+use stevedore_types::ids::{JobId, TableId};
 use tokio::sync::oneshot;
 
 use crate::committer::Append;
@@ -99,8 +99,8 @@ impl TableQueue {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::worker_group::WorkerGroup;
     use stevedore_state::jobs::JobKind;
+    use stevedore_types::worker_group::WorkerGroup;
 
     use super::*;
 

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use stevedore_common::Result;
-use stevedore_common::ids::{JobId, TableId};
 use stevedore_proto::v1::TurnPurpose;
 use stevedore_state::jobs;
+use stevedore_types::Result;
+use stevedore_types::ids::{JobId, TableId};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::context::Context;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::storage::Store;
-use stevedore_common::worker_group::WorkerGroup;
+use stevedore_storage::Store;
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::worker_group::WorkerGroup;
 
 use crate::warehouse_health::WarehouseHealth;
 

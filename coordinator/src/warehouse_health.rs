@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, ErrorKind};
+use stevedore_storage::Store;
+use stevedore_types::{Error, ErrorKind};
 use tokio::time::{Instant, sleep, timeout};
 
 /// An empty file, within the warehouse.

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
-use stevedore_common::secret::Secret;
-use stevedore_common::worker_group::WorkerGroup;
 use stevedore_proto::v1;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
+use stevedore_types::secret::Secret;
+use stevedore_types::worker_group::WorkerGroup;
 use tokio::sync::mpsc;
 
 /// The workers that a load is planned for.
@@ -453,7 +453,7 @@ impl Workers {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::ids::Attempt;
+    use stevedore_types::ids::Attempt;
 
     use super::*;
 

@@ -6,9 +6,6 @@ use std::sync::Arc;
 use arbitrary::Unstructured;
 use arrow::array::{ArrayRef, BooleanArray, RecordBatch};
 use bytes::Bytes;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::arrow_ipc::{self, ArrowFile, Dictionaries, StreamCutter};
 use stevedore_decode::avro::{self, AvroFile, BlockCutter, HEADER_BYTES, read_header};
 use stevedore_decode::orc::{self, OrcFile, Tail, read_tail};
@@ -17,6 +14,9 @@ use stevedore_decode::parquet::{
     RowFilter, StoredLayout, StoredTarget, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::{knobs, split};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arbitrary::{Result, Unstructured};
-use stevedore_common::file_format::{FileFormat, FormatKind, OptionValue};
-use stevedore_common::types::SqlType;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
+use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::sql_type::SqlType;
 
 /// The names that columns and fields go by.
 pub const NAMES: [&str; 8] = ["a", "b", "c", "A", "id", "é", "x y", "nested"];

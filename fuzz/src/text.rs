@@ -6,10 +6,10 @@ use arbitrary::Unstructured;
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use bytes::Bytes;
-use stevedore_common::file_format::{Compression, FormatKind};
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::spec::{DecodeSpec, RowError};
 use stevedore_decode::text::{RowNumbering, TextInput, decode_joined, text_decoder};
+use stevedore_types::file_format::{Compression, FormatKind};
 
 use crate::{knobs, split};
 

@@ -8,10 +8,10 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::secret::{SealingKey, Secret};
-use stevedore_common::tls::Authorities;
 use stevedore_proto::v1;
+use stevedore_server::tls::Authorities;
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::secret::{SealingKey, Secret};
 use tempfile::TempDir;
 
 use crate::certs;
@@ -147,7 +147,7 @@ fn toml(path: &Path) -> String {
 impl Cluster {
     /// Founds a cluster and waits until it has a leader and its workers.
     pub async fn start(config: ClusterConfig) -> Self {
-        stevedore_common::telemetry::install_crypto_provider();
+        stevedore_server::telemetry::install_crypto_provider();
         let root = tempfile::tempdir().unwrap();
         let base = root.path().canonicalize().unwrap();
         let files = base.join("files");
@@ -269,7 +269,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Why it cannot be reached.
-    pub async fn connect(&self, i: usize) -> stevedore_common::Result<Client> {
+    pub async fn connect(&self, i: usize) -> stevedore_types::Result<Client> {
         let ca = self.certificates().join("ca.crt");
         let authorities = if ca.exists() { Authorities::File(ca) } else { Authorities::System };
         let client = Client::connect_trusting(self.url(i), &authorities).await?;

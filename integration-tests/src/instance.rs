@@ -27,7 +27,7 @@ impl TestInstance {
 
     /// The same, with the configuration changed.
     pub async fn start_with(change: impl FnOnce(&mut InstanceConfig)) -> Self {
-        stevedore_common::telemetry::install_crypto_provider();
+        stevedore_server::telemetry::install_crypto_provider();
         let root = tempfile::tempdir().unwrap();
         // Listings show canonical paths.
         let base = root.path().canonicalize().unwrap();

@@ -40,7 +40,7 @@ use object_store::path::Path as ObjectPath;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner};
 use stevedore::client::Client;
 use stevedore::transfer;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::hub::{self, HubServer};
 use crate::instance::TestInstance;

@@ -12,7 +12,6 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
-use stevedore_common::secret::SealingKey;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::large_bucket::LargeBucket;
@@ -21,6 +20,7 @@ use stevedore_integration_tests::oracle::Oracle;
 use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1;
 use stevedore_proto::v1::JobPhase;
+use stevedore_types::secret::SealingKey;
 use tokio::time::{sleep, timeout};
 
 const FILES: usize = 200;

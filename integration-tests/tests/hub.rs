@@ -1,14 +1,14 @@
 //! What scripts cannot show of a Hub: files that change between a listing and its reading.
 
 use futures::TryStreamExt;
-use stevedore_common::ErrorKind;
-use stevedore_common::location::Location;
-use stevedore_common::storage::{ListOptions, StoragePolicy, StorageSpec, Store};
 use stevedore_integration_tests::hub::HubServer;
+use stevedore_storage::{ListOptions, StoragePolicy, StorageSpec, Store};
+use stevedore_types::ErrorKind;
+use stevedore_types::location::Location;
 
 #[tokio::test]
 async fn a_file_that_changed_since_it_was_listed_is_a_conflict_and_others_are_not() {
-    stevedore_common::telemetry::install_crypto_provider();
+    stevedore_server::telemetry::install_crypto_provider();
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     for name in ["a.csv", "b.csv", "c.parquet"] {

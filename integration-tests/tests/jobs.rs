@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use stevedore::client::Client;
-use stevedore_common::ErrorKind;
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::objectstore::{ACCESS_KEY, Operation, S3Server, SECRET_KEY};
 use stevedore_integration_tests::oracle::Oracle;
@@ -16,6 +15,7 @@ use stevedore_integration_tests::{files, oracle, show};
 use stevedore_proto::v1;
 use stevedore_proto::v1::JobPhase;
 use stevedore_status::error_of_status;
+use stevedore_types::ErrorKind;
 use tokio::time::timeout;
 
 const PATIENCE: Duration = Duration::from_secs(60);

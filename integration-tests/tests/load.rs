@@ -7,12 +7,12 @@ mod routes;
 use stevedore::client::Client;
 use stevedore::load::{Header, Load, run};
 use stevedore::shell::Options;
-use stevedore_common::Result;
-use stevedore_common::file_format::FormatKind;
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::objectstore::{ACCESS_KEY, S3Server, SECRET_KEY};
 use stevedore_integration_tests::web::WebServer;
 use stevedore_integration_tests::{files, show};
+use stevedore_types::Result;
+use stevedore_types::file_format::FormatKind;
 
 fn load(source: &str, table: &str) -> Load {
     Load { sources: vec![source.to_owned()], table: table.to_owned(), create: true, ..Load::default() }

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
-use stevedore_common::secret::SealingKey;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::objectstore::S3Server;
 use stevedore_integration_tests::server::{self, Process};
 use stevedore_integration_tests::{files, show};
+use stevedore_types::secret::SealingKey;
 use tokio::time::{sleep, timeout};
 
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -14,8 +14,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
-use stevedore_common::feature_level::RELEASED_LEVEL;
-use stevedore_common::secret::Secret;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::{files, show, wait};
@@ -25,6 +23,8 @@ use stevedore_raft::state_store::StateStore;
 use stevedore_state::command::Envelope;
 use stevedore_state::level::feature_level;
 use stevedore_state::view::ReadView;
+use stevedore_types::feature_level::RELEASED_LEVEL;
+use stevedore_types::secret::Secret;
 
 /// Of a coordinator that keeps no history of jobs.
 const FORGETS: &str = "job_history_days = 0";

@@ -20,13 +20,13 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rows::{Rows, Step};
 use stevedore::client::Client;
-use stevedore_common::{Error, ErrorKind};
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::files::numbered_csv;
 use stevedore_integration_tests::oracle::Oracle;
 use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::show;
 use stevedore_proto::v1::ListJobsRequest;
+use stevedore_types::{Error, ErrorKind};
 use tokio::time::{sleep, timeout};
 
 const WRITERS: usize = 6;

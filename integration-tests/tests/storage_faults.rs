@@ -5,10 +5,9 @@
 use std::time::Duration;
 
 use stevedore::client::Client;
-use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::objectstore::{Operation, Refusal, S3Server};
-use stevedore_integration_tests::{oracle, show};
+use stevedore_integration_tests::{files, oracle, show};
 use stevedore_proto::v1;
 use tokio::time::timeout;
 

@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
-use stevedore_common::ErrorKind;
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::secret::Secret;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::web::WebServer;
 use stevedore_integration_tests::{files, show};
 use stevedore_proto::v1;
 use stevedore_proto::v1::JobPhase;
+use stevedore_types::ErrorKind;
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::secret::Secret;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 

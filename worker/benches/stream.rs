@@ -14,10 +14,10 @@ use iceberg::spec::{
     DataContentType, DataFile, DataFileBuilder, DataFileFormat, Datum, Operation, UnboundPartitionSpec,
 };
 use parquet::arrow::ArrowWriter;
-use stevedore_common::schema::{Column, FIELD_ID, TableSchema};
-use stevedore_common::storage::{Stores, Warehouse};
-use stevedore_common::types::SqlType;
 use stevedore_proto::v1::{QuerySpec, Relation, StorageAccess, StreamScan, relation};
+use stevedore_storage::{Stores, Warehouse};
+use stevedore_types::schema::{Column, FIELD_ID, TableSchema};
+use stevedore_types::sql_type::SqlType;
 use stevedore_worker::query::{EngineConfig, QueryEngine};
 use stevedore_worker::read::WorkerResources;
 use stevedore_worker::slice::StageFiles;

@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use arrow::error::ArrowError;
 use parking_lot::Mutex;
-use stevedore_common::container::{self, number_behind};
-use stevedore_common::{Error, Result};
+use stevedore_server::container;
+use stevedore_server::container::number_behind;
+use stevedore_types::{Error, Result};
 
 /// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(3);

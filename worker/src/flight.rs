@@ -24,16 +24,16 @@ use arrow_flight::{
 };
 use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
-use stevedore_common::Error;
-use stevedore_common::telemetry::SpanParentExt;
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{Progress, PutCommand, QuerySpec};
+use stevedore_server::telemetry::SpanParentExt;
+use stevedore_status::{error_of_status, status_of};
+use stevedore_types::Error;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
 use crate::query::{QueryEngine, ScanProgress};
 use crate::slice::{SliceRunner, attempt_key};
-use stevedore_status::{error_of_status, status_of};
 
 /// The size at which a batch is cut into several messages. Rows larger than this travel alone.
 pub(crate) const TARGET_MESSAGE_BYTES: usize = 2 << 20;
@@ -232,17 +232,17 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
 
     use arrow_flight::decode::FlightRecordBatchStream;
-    use stevedore_common::ErrorKind;
+    use stevedore_status::error_of_status;
+    use stevedore_types::ErrorKind;
 
     use super::*;
     use crate::flight_token::FlightToken;
     use crate::query::test_support::{Fixture, text_rows};
-    use stevedore_status::error_of_status;
 
     fn flight() -> WorkerFlight {
         let Fixture { engine, .. } = Fixture::new();
         let engine = Arc::new(engine);
-        let stores = Arc::new(stevedore_common::storage::Stores::default());
+        let stores = Arc::new(stevedore_storage::Stores::default());
         let resources = crate::read::WorkerResources::new(1, 64 << 20).unwrap();
         let stages = Arc::new(crate::slice::StageFiles::new(stores.clone(), resources.clone()));
         let encoders = crate::write::Encoders::new(crate::read::CpuPool::new(1).unwrap(), 64 << 20);

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
 use stevedore_status::{ShownToken, shows_token, status_of};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
@@ -72,8 +72,8 @@ impl Interceptor for Guard {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use stevedore_common::ErrorKind;
     use stevedore_status::error_of_status;
+    use stevedore_types::ErrorKind;
 
     use super::*;
 

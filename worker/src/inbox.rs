@@ -10,8 +10,8 @@ use std::time::Duration;
 use arrow_flight::FlightData;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
-use stevedore_common::ids::AttemptKey;
-use stevedore_common::{Error, Result};
+use stevedore_types::ids::AttemptKey;
+use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -160,8 +160,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use futures::{StreamExt, stream};
-    use stevedore_common::ErrorKind;
-    use stevedore_common::ids::{Attempt, JobId, SliceIndex, SliceKey};
+    use stevedore_types::ErrorKind;
+    use stevedore_types::ids::{Attempt, JobId, SliceIndex, SliceKey};
 
     use super::*;
 

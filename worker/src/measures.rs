@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::{counter, gauge, histogram};
-use stevedore_common::feature_level::KNOWN_LEVEL;
 use stevedore_proto::v1::Register;
+use stevedore_types::feature_level::KNOWN_LEVEL;
 
 use crate::session::Standing;
 use crate::slice::SliceExecutor;

@@ -12,8 +12,8 @@ use arrow_flight::error::FlightError;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::{Error, Result};
 use stevedore_status::{error_of_status, status_of};
+use stevedore_types::{Error, Result};
 
 /// The message that ends a stream.
 pub(crate) fn end_message(metadata: Vec<u8>) -> FlightData {

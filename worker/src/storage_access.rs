@@ -5,10 +5,10 @@
 
 use std::path::PathBuf;
 
-use stevedore_common::Result;
-use stevedore_common::secret::Secret;
-use stevedore_common::storage::{StoragePolicy, StorageSpec};
 use stevedore_proto::v1::StorageAccess;
+use stevedore_storage::{StoragePolicy, StorageSpec};
+use stevedore_types::Result;
+use stevedore_types::secret::Secret;
 
 /// The spec of a store.
 ///

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::http_port::Probes;
-use stevedore_common::secret::Secret;
-use stevedore_common::storage::Stores;
-use stevedore_common::tls::{ClusterTls, ServerTls};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::Register;
+use stevedore_server::http_port::Probes;
+use stevedore_server::tls::{ClusterTls, ServerTls};
 use stevedore_status::port::{Incoming, door};
 use stevedore_status::{Dialer, ShownToken};
+use stevedore_storage::Stores;
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::secret::Secret;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,13 +24,12 @@ use tonic::service::interceptor::InterceptedService;
 use crate::condition::WorkFolder;
 use crate::flight::WorkerFlight;
 use crate::flight_token::FlightToken;
-use crate::measures;
 use crate::query::{EngineConfig, QueryEngine};
 use crate::read::{ReadLimits, WorkerResources};
 use crate::session::{SessionConfig, run_session};
 use crate::slice::{LaneResources, SliceRunner, StageFiles};
-use crate::spare_memory;
 use crate::write::Encoders;
+use crate::{measures, spare_memory};
 
 /// The most that queries spill to disk.
 const SPILL_BYTES: u64 = 64 << 30;

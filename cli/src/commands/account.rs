@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use console::Term;
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 use crate::client::Client;
 

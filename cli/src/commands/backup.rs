@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use chrono::DateTime;
 use clap::{Args, Subcommand};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_proto::v1::create_backup_response::Part;
 use stevedore_status::error_of_status;
+use stevedore_types::{Error, Result};
 use tokio::io::AsyncWriteExt;
 use tonic::Streaming;
 

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use stevedore_common::ids::NodeId;
-use stevedore_common::tls::Role;
-use stevedore_common::{Error, Result};
 use stevedore_coordinator::Coordinator;
 use stevedore_coordinator::config::{
     BackupSchedule, CoordinatorConfig, Joining, Limits, Peer, Scheduling, Stopping,
 };
 use stevedore_coordinator::node::StartOptions;
+use stevedore_server::tls::Role;
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::account::password_in;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use stevedore_common::{Error, Result};
 use stevedore_coordinator::config::IssuerConfig;
+use stevedore_types::{Error, Result};
 
 use crate::config::IssuerFile;
 

@@ -1,8 +1,8 @@
 //! `stevedore load`: files into a table in one command.
 
 use clap::{Args, ValueEnum};
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::client::Client;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use stevedore_common::Result;
 use stevedore_coordinator::config::Scheduling;
+use stevedore_types::Result;
 
 use super::account::password_in;
 use super::audit::AuditArgs;

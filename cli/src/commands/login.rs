@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::util::display::array_value_to_string;
 use clap::Args;
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::account::{AccountArgs, secret_in};
 use super::server::{Place, connect_as};

@@ -1,9 +1,9 @@
 //! `stevedore member`: who the coordinators of a cluster are, and who is to be.
 
 use clap::{Args, Subcommand};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_status::error_of_status;
+use stevedore_types::{Error, Result};
 
 use super::server::AddressArgs;
 

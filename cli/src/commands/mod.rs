@@ -27,9 +27,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use stevedore_common::http_port::Metrics;
-use stevedore_common::telemetry::{self, LogFormat, Telemetry, TelemetryConfig};
-use stevedore_common::{Error, Result, process_metrics};
+use stevedore_server::http_port::Metrics;
+use stevedore_server::telemetry::{LogFormat, Telemetry, TelemetryConfig};
+use stevedore_server::{process_metrics, telemetry};
+use stevedore_types::{Error, Result};
 use tokio::runtime::Runtime;
 
 /// Loads files from object storage into open tables, exactly once.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use clap::Args;
-use stevedore_common::Result;
 use stevedore_coordinator::restore::{
     Options, Outcome, Progress, Report, RestoredTable, Source, restore_with, store_keys,
 };
+use stevedore_types::Result;
 
 use super::coordinator::{CoordinatorArgs, assemble};
 use crate::instance::LOCAL_CLUSTER;

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use chrono::DateTime;
 use clap::{Args, Subcommand};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_status::error_of_status;
+use stevedore_types::{Error, Result};
 
 use super::server::AddressArgs;
 use crate::client::Client;

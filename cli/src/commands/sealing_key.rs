@@ -4,8 +4,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::Args;
-use stevedore_common::secret::SealingKey;
-use stevedore_common::{Error, Result};
+use stevedore_types::secret::SealingKey;
+use stevedore_types::{Error, Result};
 use tokio::process::Command;
 
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);

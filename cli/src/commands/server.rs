@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use stevedore_common::tls::Authorities;
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_server::tls::Authorities;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::account::AccountArgs;
 use crate::client::Client;

@@ -4,12 +4,11 @@ use std::io::{IsTerminal, Read, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::server::ServerArgs;
 use crate::client::Client;
-use crate::shell::Escaping;
-use crate::shell::{self, Format, Options, OutputFile};
+use crate::shell::{self, Escaping, Format, Options, OutputFile};
 
 #[derive(Debug, Args)]
 pub(super) struct SqlArgs {

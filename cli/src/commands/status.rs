@@ -7,10 +7,10 @@ use clap::Args;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use indicatif::{HumanBytes, HumanDuration};
-use stevedore_common::Result;
-use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
 use stevedore_proto::v1::{self, ClusterStatusResponse, Job};
 use stevedore_status::error_of_status;
+use stevedore_types::Result;
+use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 
 use super::server::ServerArgs;
 use crate::client::Client;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use stevedore_common::tls::{CertificateFiles, Certificates, ClusterTls, Role, ServerTls};
-use stevedore_common::{Error, Result};
+use stevedore_server::tls::{CertificateFiles, Certificates, ClusterTls, Role, ServerTls};
+use stevedore_types::{Error, Result};
 
 use crate::config::TlsFile;
 

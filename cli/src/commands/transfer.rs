@@ -1,7 +1,7 @@
 //! `stevedore put` and `stevedore get`: files between this machine and stages.
 
 use clap::Args;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::server::ServerArgs;
 use crate::client::Client;

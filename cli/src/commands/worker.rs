@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use stevedore_common::tls::{Role, ServerTls};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Result, http_port};
+use stevedore_server::http_port;
+use stevedore_server::tls::{Role, ServerTls};
+use stevedore_types::Result;
+use stevedore_types::worker_group::WorkerGroup;
 use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio_util::sync::CancellationToken;
 

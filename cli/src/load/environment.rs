@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use stevedore_common::error::ResultExt;
-use stevedore_common::storage_type::StorageType;
-use stevedore_common::{Error, Result};
+use stevedore_types::error::ResultExt;
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, Result};
 
 use crate::sql_text::literal;
 

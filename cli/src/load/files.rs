@@ -1,7 +1,7 @@
 //! The files of a load, as its statements name them.
 
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, ErrorKind};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, ErrorKind};
 
 use super::source::format_of;
 use super::unplaced;

@@ -4,8 +4,8 @@
 //! Fields that a record or file lacks are NULL unless the user says otherwise, as the created table has them.
 //! Options are only told apart here; what they mean is checked where the statement is.
 
-use stevedore_common::file_format::{FormatKind, Records};
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::{FormatKind, Records};
+use stevedore_types::{Error, Result};
 
 use super::Header;
 

@@ -5,8 +5,8 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use stevedore_common::error::ResultExt;
-use stevedore_common::{Error, Result};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 use tempfile::{Builder, TempPath};
 use tokio::sync::oneshot;
 

@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1::{self, JobPhase};
 use stevedore_status::error_of_status;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 
 use super::interrupt::Interrupt;

@@ -2,7 +2,7 @@
 //!
 //! Such a field fails the COPY, as a value of another type does, so the table is created again from all records.
 
-use stevedore_common::{ErrorKind, Result};
+use stevedore_types::{ErrorKind, Result};
 
 use super::format::FormatOptions;
 
@@ -28,7 +28,7 @@ pub(super) fn for_older_cluster(copy: &str, ended: &Result<()>) -> Option<String
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::Error;
+    use stevedore_types::Error;
 
     use super::*;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::uploaded_file::{UPLOAD_FOLDER, upload_path, upload_prefix};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1::{self, LocalFileStatus};
 use stevedore_status::error_of_status;
+use stevedore_types::uploaded_file::{UPLOAD_FOLDER, upload_path, upload_prefix};
+use stevedore_types::{Error, ErrorKind, Result};
 use tonic::Code;
 
 use super::{rows_of, unplaced};

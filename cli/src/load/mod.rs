@@ -29,17 +29,17 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use arrow::array::RecordBatch;
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, ErrorKind, Result};
+use interrupt::Interrupt;
+use scratch::Scratch;
+pub(crate) use source::{Source, absolute};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, ErrorKind, Result};
+use upload::Uploads;
+use work::Work;
 
 use crate::client::Client;
 use crate::shell::{self, Options, tell};
 use crate::sql_text;
-use interrupt::Interrupt;
-use scratch::Scratch;
-pub(crate) use source::{Source, absolute};
-use upload::Uploads;
-use work::Work;
 
 /// Whether the first record of CSV and TSV files names the columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

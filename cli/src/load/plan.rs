@@ -9,7 +9,7 @@
 
 use std::collections::HashMap;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::files::Files;
 use super::format::FormatOptions;

@@ -11,9 +11,9 @@ use std::time::Duration;
 use arrow::array::{Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use futures::StreamExt;
-use stevedore_common::Result;
 use stevedore_proto::v1;
 use stevedore_status::error_of_status;
+use stevedore_types::Result;
 
 use super::tell;
 use crate::client::Client;

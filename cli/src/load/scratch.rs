@@ -3,13 +3,12 @@
 //! Each is noted before it is made, so that none stays behind where a load is broken off in the middle. What a killed
 //! one has left goes with a later load, a day after: the names say when they were given.
 
-use std::sync::Mutex;
-use std::sync::PoisonError;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arrow::array::RecordBatch;
-use stevedore_common::error::ResultExt;
-use stevedore_common::{ErrorKind, Result};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
 use super::{rows_of, unplaced};

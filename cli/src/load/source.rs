@@ -6,8 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, Result};
 
 /// Characters that begin a glob.
 pub(super) const GLOB: &[char] = &['*', '?', '[', '{'];

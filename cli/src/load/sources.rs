@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::files::{Choice, MOST_NAMES, MOST_PATTERN};
 use super::source::{GLOB, Source};

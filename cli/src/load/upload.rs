@@ -14,11 +14,11 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
-use stevedore_common::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1::{self, LocalFileStatus};
 use stevedore_status::error_of_status;
+use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+use stevedore_types::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::files::{Choice, Files, MOST_NAMES};
 use super::loaded_files::LoadedFiles;

@@ -13,10 +13,10 @@ use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use arrow::datatypes::DataType;
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
-use stevedore_common::error::ResultExt;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
 use stevedore_status::error_of_status;
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::sleep;
 use uuid::Uuid;
 

@@ -5,8 +5,8 @@
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use stevedore_common::error::ResultExt;
-use stevedore_common::{Error, Result};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 
 const MARKER: &str = ".stevedore-quickstart";
 const MARKER_TEXT: &str = "Made by 'stevedore quickstart', which empties 'files' and 'instance' beside this file when it runs again.\n";

@@ -17,8 +17,8 @@ use arrow::datatypes::{DataType, Field};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
-use stevedore_common::error::ResultExt;
-use stevedore_common::{Error, Result};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 
 use super::events::{self, FRAMES_PER_SESSION, Frame, time_text};
 

@@ -15,14 +15,14 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use stevedore_common::error::ResultExt;
-use stevedore_common::{Error, Result};
+use folder::TourFolder;
+use generate::{Sizes, generate};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
+use tour::Tour;
 
 use crate::client::Client;
 use crate::instance::{Instance, InstanceConfig, no_metrics};
-use folder::TourFolder;
-use generate::{Sizes, generate};
-use tour::Tour;
 
 /// Takes the tour in a folder. What an earlier tour left there is removed first.
 ///

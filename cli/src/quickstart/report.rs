@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::folder::TourFolder;
 

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use arrow::array::RecordBatch;
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::error::ResultExt;
-use stevedore_common::{Error, Result};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 
 use super::folder::TourFolder;
 use super::generate::{BAD_FILE_ROWS, BAD_LINE, Expected, late_file, late_file_name};

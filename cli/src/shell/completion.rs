@@ -13,9 +13,9 @@ use rustyline::completion::{Completer, Pair};
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
-use stevedore_common::Result;
 use stevedore_sql::ast::ObjectRef;
 use stevedore_sql::completion::{Names, expected};
+use stevedore_types::Result;
 use tokio::runtime::Handle;
 
 use crate::client::Client;

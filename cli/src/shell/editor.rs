@@ -11,9 +11,9 @@ use rustyline::config::{CompletionType, Config};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{Editor, Helper};
-use stevedore_common::{Error, Result};
 use stevedore_sql::mask_secrets;
 use stevedore_sql::script::{Completeness, completeness, open_mark};
+use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
 use super::commands;

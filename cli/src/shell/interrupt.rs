@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
+use stevedore_types::{Error, Result};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 

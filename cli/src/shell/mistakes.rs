@@ -1,7 +1,7 @@
 //! Where in a text a mistake is: the line with a caret under the place.
 
-use stevedore_common::Error;
-use stevedore_common::error::Position;
+use stevedore_types::Error;
+use stevedore_types::error::Position;
 
 /// Characters of a line that are shown around the place.
 const SHOWN: usize = 100;

@@ -63,5 +63,5 @@ impl Default for Options {
 
 /// A line on standard error. Where it cannot be written nobody reads it, and what was done stands.
 pub(crate) fn tell(text: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", stevedore_common::printable::printable(text, &['\n', '\t']));
+    let _ = writeln!(std::io::stderr(), "{}", stevedore_types::printable::printable(text, &['\n', '\t']));
 }

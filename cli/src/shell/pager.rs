@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind, Write};
 use std::process::{Child, Command, Stdio};
 
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 /// The program where PAGER names none.
 const DEFAULT: &str = "less";
@@ -58,7 +58,7 @@ impl Pager {
     pub(super) fn wait(mut self) -> Result<bool> {
         let code = self.leave();
         if code == Some(NOT_FOUND) {
-            return Err(stevedore_common::Error::not_found(format!(
+            return Err(stevedore_types::Error::not_found(format!(
                 "the pager '{}' is not there",
                 self.command
             ))

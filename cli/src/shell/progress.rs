@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration, ProgressBar, ProgressStyle};
-use stevedore_common::ErrorKind;
 use stevedore_proto::v1::{Job, JobPhase};
 use stevedore_status::progress::{percent, seconds_left};
+use stevedore_types::ErrorKind;
 
 use crate::client::{Client, Statement};
 

@@ -8,9 +8,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use console::Term;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
 use stevedore_sql::script::split_script_with_places;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::commands::{self, Command};
 use super::completion::Completion;

@@ -4,10 +4,10 @@ use std::io::Write;
 use std::time::Instant;
 
 use futures::{FutureExt, StreamExt};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{Statement as Parsed, TransactionControl};
 use stevedore_sql::script::split_script_with_places;
+use stevedore_types::{Error, Result};
 
 use super::interrupt::ScriptState;
 use super::output::screen::Seen;

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_proto::v1::download_stage_file_response::Part;
 use stevedore_sql::ast::GetFiles;
 use stevedore_status::error_of_status;
+use stevedore_types::{Error, Result};
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 
 use super::{Moved, Outcome, Progress, each, retried, sha256_of, stage_path};

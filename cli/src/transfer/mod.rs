@@ -19,15 +19,15 @@ use arrow::array::{Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use futures::StreamExt;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+pub(crate) use put::{Upload, upload_file};
 use sha2::{Digest, Sha256};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{LocationRef, Statement};
+use stevedore_types::{Error, Result};
 use tokio::io::AsyncReadExt;
 
 use crate::client::Client;
 use crate::local_files::about;
-pub(crate) use put::{Upload, upload_file};
 
 /// Files at a time, where PARALLEL does not say.
 const DEFAULT_PARALLEL: u32 = 4;

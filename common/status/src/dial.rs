@@ -7,8 +7,8 @@ use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use stevedore_common::tls::{ClientTls, ClusterTls, Connection, Role, secure};
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_server::tls::{ClientTls, ClusterTls, Connection, Role, secure};
+use stevedore_types::{Error, ErrorKind, Result};
 use tonic::transport::{Channel, Endpoint};
 use tower::{Service, service_fn};
 

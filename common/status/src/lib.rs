@@ -1,4 +1,4 @@
-//! Errors at the border: [`stevedore_common::Error`] to gRPC status and back, the whole of it in the
+//! Errors at the border: [`stevedore_types::Error`] to gRPC status and back, the whole of it in the
 //! status' details, so that nothing is lost on the way through several processes. And the cluster's token as calls
 //! show it ([`ShownToken`]). And ports and channels of gRPC that TLS may secure ([`port`], [`dial()`]). And what
 //! the [`progress`] of a statement means to people.
@@ -9,11 +9,10 @@ pub mod progress;
 mod token;
 
 pub use dial::{Dialer, dial};
-pub use token::{ShownToken, shown_token, shows_token};
-
 use prost::Message;
-use stevedore_common::{Error, ErrorKind};
 use stevedore_proto::v1::{ErrorInfo, RpcDetail, RpcStatus};
+use stevedore_types::{Error, ErrorKind};
+pub use token::{ShownToken, shown_token, shows_token};
 use tonic::{Code, Status};
 
 /// What a status' details hold, as the type URL of an `Any`.

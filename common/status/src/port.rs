@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use stevedore_common::secret::Secret;
-use stevedore_common::tls::{ClusterTls, Connection, HTTP_2, Role, SecuredListener, ServerTls};
-use stevedore_common::{Error, Result};
+use stevedore_server::tls::{ClusterTls, Connection, HTTP_2, Role, SecuredListener, ServerTls};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio_stream::Stream;

@@ -1,7 +1,7 @@
 //! The token with which the processes of a cluster show each other that they belong to it: a header of each call.
 
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};

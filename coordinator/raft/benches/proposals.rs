@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use stevedore_common::Result;
-use stevedore_common::ids::NodeId;
 use stevedore_raft::{Applied, NoTransport, NodeConfig, RaftNode, Start, StateMachine};
 use stevedore_state::view::{ReadView, WriteBatch};
+use stevedore_types::Result;
+use stevedore_types::ids::NodeId;
 
 /// Writes one key for each command.
 struct LastIndex;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, Result};
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 
 /// How to treat the data folder. None of them ever replaces a store that is there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use raft::eraftpb::Message;
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, Result};
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
 use crate::node::{MembershipChange, NodeCore, SnapshotMade};

@@ -9,9 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::eraftpb::Message;
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, Result};
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 
 use crate::MAX_COMMAND_BYTES;

@@ -3,7 +3,7 @@
 //! A wiped disk gets a new incarnation and so can never pass for the member that voted before it.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 /// Written once, when a store is bootstrapped; never changed.

@@ -10,8 +10,8 @@ use std::sync::mpsc::{Sender, channel};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use stevedore_common::Result;
-use stevedore_common::ids::NodeId;
+use stevedore_types::Result;
+use stevedore_types::ids::NodeId;
 
 use crate::handle::RaftHandle;
 use crate::snapshot_files::SnapshotPieces;

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, ErrorKind};
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, ErrorKind};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// What a committed and applied proposal gave.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
 /// Ticks after which a question is asked again.

@@ -7,10 +7,10 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use raft::eraftpb::HardState;
-use stevedore_common::error::ResultExt as _;
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, Result};
 use stevedore_state::view::WriteBatch;
+use stevedore_types::error::ResultExt as _;
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 
 use crate::identity::Identity;
 use crate::log_store::{LogStart, LogStore as _, SledLogStore, sync_folder};

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::eraftpb::MessageType;
 use serde::{Deserialize, Serialize};
-use stevedore_common::error::ResultExt as _;
-use stevedore_common::{Error, Result};
 use stevedore_state::view::ReadView as _;
+use stevedore_types::error::ResultExt as _;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use crate::log_store::sync_folder;

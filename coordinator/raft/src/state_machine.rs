@@ -1,8 +1,8 @@
 //! The seam to the state machine, whose commands are opaque here.
 
 use bytes::Bytes;
-use stevedore_common::Result;
 use stevedore_state::view::{ReadView, WriteBatch};
+use stevedore_types::Result;
 
 /// What applying one command gives.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

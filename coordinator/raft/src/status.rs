@@ -1,8 +1,8 @@
 //! What a node says about itself, and the events it hands to subscribers.
 
 use bytes::Bytes;
-use stevedore_common::Error;
-use stevedore_common::ids::NodeId;
+use stevedore_types::Error;
+use stevedore_types::ids::NodeId;
 use tokio::sync::broadcast;
 
 use crate::state_store::Membership;

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::log_store::{LogStart, LogStore, LogWrite};
 use crate::snapshot_files::SnapshotManifest;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use stevedore_common::ids::NodeId;
+use stevedore_types::ids::NodeId;
 
 /// Sends to peers. Nothing here may block: queue (bounded) or drop, since Raft repeats what matters.
 ///

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use protobuf::Message as _;
 use raft::eraftpb::{EntryType, Message, MessageType};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 /// The fields of a message type that hold messages, by field number. No type of `eraftpb` contains itself, so the check
 /// recurses at most three levels.

@@ -6,11 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::secret::{MASK, Secret};
-use stevedore_common::storage_type::{ConnectionKey, KeyValue};
-use stevedore_common::{Error, Result};
-
-pub use stevedore_common::storage_type::StorageType;
+use stevedore_types::secret::{MASK, Secret};
+pub use stevedore_types::storage_type::StorageType;
+use stevedore_types::storage_type::{ConnectionKey, KeyValue};
+use stevedore_types::{Error, Result};
 
 fn key_of(storage_type: StorageType, name: &str) -> Option<&'static ConnectionKey> {
     storage_type.traits().keys.iter().find(|key| key.names.contains(&name))

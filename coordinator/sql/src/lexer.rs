@@ -4,7 +4,7 @@
 //! positions. Comes in: text. Goes out: [`Token`]s with byte ranges and 1-based lines and columns.
 //! Never panics; fails with a position, and says whether more text could mend it.
 
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 /// What a token is.
 #[derive(Debug, Clone, PartialEq, Eq)]

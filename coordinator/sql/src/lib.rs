@@ -25,9 +25,8 @@ pub mod view;
 pub use ast::Statement;
 pub use mask::{has_secret, mask_for_job, mask_for_record, mask_secrets, mask_signatures};
 pub use query::ScanFilter;
-
 use session::Session;
-use stevedore_common::Result;
+use stevedore_types::Result;
 use variables::Variables;
 
 /// The longest statement, in bytes.

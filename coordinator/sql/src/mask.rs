@@ -2,8 +2,8 @@
 //!
 //! Works in one pass on any text, also on one that is not a statement: what cannot be read to its end is cut.
 
-use stevedore_common::location::signatures;
-use stevedore_common::secret::MASK;
+use stevedore_types::location::signatures;
+use stevedore_types::secret::MASK;
 
 use crate::MAX_STATEMENT_BYTES;
 use crate::connection::is_secret_option;

@@ -4,7 +4,7 @@
 //! option and what is wrong in the expression.
 
 use regex::{Regex, RegexBuilder};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 /// The longest pattern, in bytes.
 const MAX_PATTERN_BYTES: usize = 4096;

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use crate::lexer::{Tok, Token, tokenize};
 

@@ -3,8 +3,8 @@
 //! Owns: where one statement ends and the next begins, and whether what a shell has read so far is
 //! complete. A `;` ends a statement, except inside the BEGIN … END of a task.
 
-use stevedore_common::error::Position;
-use stevedore_common::{Error, Result};
+use stevedore_types::error::Position;
+use stevedore_types::{Error, Result};
 
 use crate::MAX_STATEMENT_BYTES;
 use crate::ast::Statement;

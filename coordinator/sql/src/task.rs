@@ -1,6 +1,6 @@
 //! The texts that a scheduled task keeps, as what is to be run.
 
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use crate::ast::Statement;
 use crate::lexer::tokenize;

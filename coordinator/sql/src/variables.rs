@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::lexer::{Tok, Token, tokenize};
 

@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::ast::{
     AnalyzedQuery, InsertSource, LocationRef, ObjectRef, RelationRef, RelationTarget, Statement,

@@ -7,11 +7,12 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use http::Extensions;
-use stevedore_common::Result;
-use stevedore_common::ids::NodeId;
 use stevedore_proto::v1;
 use stevedore_proto::v1::admin_service_server::AdminService;
 use stevedore_proto::v1::create_backup_response::Part as BackupPart;
+use stevedore_status::status_of;
+use stevedore_types::Result;
+use stevedore_types::ids::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::doors::{caller_of, require_super};
@@ -26,7 +27,6 @@ use crate::vitals::Vitals;
 use crate::warehouse_health::Probe;
 use crate::worker_directory::WorkerDirectory;
 use crate::workers::Workers;
-use stevedore_status::status_of;
 
 /// How long a transfer of leadership is waited for.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);

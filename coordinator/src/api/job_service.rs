@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use stevedore_common::ids::{FileIndex, JobId};
-use stevedore_common::telemetry::SpanParentExt;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_proto::v1::job_service_server::JobService;
+use stevedore_server::telemetry::SpanParentExt;
 use stevedore_state::accounts::Rights;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileStatus, Job, JobPhase, SkippedFiles};
 use stevedore_state::view::ReadView;
+use stevedore_status::{error_info, status_of};
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::{Error, Result};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
@@ -23,7 +24,6 @@ use crate::engine::job_keys::{shown_key, stored_key};
 use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, seen_job};
 use crate::progress::shown_phase;
 use crate::sign_in::Caller;
-use stevedore_status::{error_info, status_of};
 
 /// Between two answers of a watch, at least.
 const WATCH_EVERY: Duration = Duration::from_millis(500);

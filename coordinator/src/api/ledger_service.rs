@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use stevedore_common::Error;
 use stevedore_proto::v1;
 use stevedore_proto::v1::ledger_service_server::LedgerService;
 use stevedore_status::status_of;
+use stevedore_types::Error;
 use tonic::{Request, Response, Status};
 
 use super::doors::caller_of;

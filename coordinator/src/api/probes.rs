@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::http_port::Probes;
-use stevedore_common::{Error, Result};
+use stevedore_server::http_port::Probes;
 use stevedore_state::{accounts, catalog};
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::{Error, Result};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -7,11 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::ids::{NodeId, TableId};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_proto::v1::raft_service_server::RaftService;
+use stevedore_status::{error_info, status_of};
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::ids::{NodeId, TableId};
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -25,7 +26,6 @@ use crate::progress::ProgressBoard;
 use crate::table_turns;
 use crate::vitals::Vitals;
 use crate::workers::Workers;
-use stevedore_status::{error_info, status_of};
 
 /// The service.
 #[derive(Clone)]

@@ -10,9 +10,9 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
-use stevedore_common::Result;
-use stevedore_common::worker_group::WorkerGroup;
 use stevedore_state::jobs;
+use stevedore_types::Result;
+use stevedore_types::worker_group::WorkerGroup;
 
 use crate::replica::Replica;
 use crate::vitals::Vitals;

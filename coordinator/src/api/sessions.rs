@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use stevedore_common::clock::{Clock, UnixMillis};
-use stevedore_common::{Error, Result};
 use stevedore_sql::variables::Variables;
 use stevedore_state::accounts::{ActiveRoles, Who};
+use stevedore_types::clock::{Clock, UnixMillis};
+use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
 use uuid::Uuid;
 
@@ -264,7 +264,7 @@ fn cookie(metadata: &MetadataMap) -> Option<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::clock::ManualClock;
+    use stevedore_types::clock::ManualClock;
 
     use super::*;
 

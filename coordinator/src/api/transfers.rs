@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Transfers at a time on one port. An upload to an object store holds some parts in memory.

@@ -1,10 +1,10 @@
 //! Errors of DELETE, UPDATE and MERGE quote the values that they fail on. A user may run these statements without SELECT.
 
-use stevedore_common::ids::JobId;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::{Error, Result};
 use stevedore_state::accounts::Object;
 use stevedore_state::jobs;
+use stevedore_types::ids::JobId;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
 
 use crate::replica::Replica;
 

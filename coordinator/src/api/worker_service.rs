@@ -8,9 +8,6 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use stevedore_common::ids::{Attempt, AttemptKey, FileIndex, SliceIndex, SliceKey, WorkerId};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
 use stevedore_proto::v1::worker_service_server::WorkerService;
 use stevedore_proto::v1::{coordinator_message, worker_message};
@@ -18,6 +15,10 @@ use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileOutcome, FileReport, SliceState, SliceTotals};
 use stevedore_state::result::CommandResult;
 use stevedore_state::worker_groups::worker_group;
+use stevedore_status::{error_info, error_of, status_of};
+use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, SliceIndex, SliceKey, WorkerId};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,6 @@ use crate::progress::ProgressBoard;
 use crate::replica::Replica;
 use crate::scheduler::job_driver::Driver;
 use crate::workers::{Condition, WorkerInfo, Workers};
-use stevedore_status::{error_info, error_of, status_of};
 
 /// Messages that wait for a worker.
 const OUTBOX: usize = 256;

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, Days, NaiveDate};
-use stevedore_common::clock::UnixMillis;
+use stevedore_types::clock::UnixMillis;
 
 use super::record::Record;
 use crate::config::DAY_MS;

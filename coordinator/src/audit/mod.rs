@@ -17,8 +17,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use stevedore_common::clock::Clock;
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_types::clock::Clock;
+use stevedore_types::{Error, ErrorKind, Result};
 
 pub use self::files::Newest;
 use self::record::MOST_READ;
@@ -281,7 +281,7 @@ impl Drop for Entry {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::clock::ManualClock;
+    use stevedore_types::clock::ManualClock;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, ErrorKind};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, ErrorKind};
 
 /// The longest text of a statement, bytes.
 const MOST_TEXT: usize = 4 * 1024;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use parking_lot::Mutex;
-use stevedore_common::clock::UnixMillis;
+use stevedore_types::clock::UnixMillis;
 
 const MINUTE_MS: i64 = 60_000;
 /// Failures that are recorded in a minute: of one address, and of all.

@@ -8,8 +8,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use metrics::counter;
-use stevedore_common::clock::Clock;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::Clock;
+use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
 use super::files::Files;

@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{JobId, TableId};
-use stevedore_common::storage::{ListOptions, Store};
-use stevedore_common::{Error, Result};
 use stevedore_state::streams::{self, Stream};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, jobs};
+use stevedore_storage::{ListOptions, Store};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use crate::committer::sweep;

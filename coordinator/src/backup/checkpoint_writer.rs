@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, Result};
 use stevedore_state::event::Event;
 use stevedore_state::jobs::JobPhase;
+use stevedore_storage::Store;
+use stevedore_types::{Error, Result};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};

@@ -3,11 +3,11 @@
 use std::io::{BufRead, Read, Write};
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::sealed_file::{SealedReader, SealedWriter};
-use stevedore_common::secret::SealingKey;
-use stevedore_common::{Error, Result};
 use stevedore_raft::{StateView, write_snapshot};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::sealed_file::{SealedReader, SealedWriter};
+use stevedore_types::secret::SealingKey;
+use stevedore_types::{Error, Result};
 
 const MAGIC: &str = "stevedore backup 1\n";
 /// No header comes near.

@@ -2,9 +2,9 @@
 
 use chrono::{DateTime, NaiveDateTime};
 use futures::TryStreamExt;
-use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::storage::{ListOptions, Store};
+use stevedore_storage::{ListOptions, Store};
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
 
 use super::file::Header;
 use crate::config::BackupSchedule;

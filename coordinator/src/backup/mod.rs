@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, Result};
+use stevedore_storage::Store;
+use stevedore_types::{Error, Result};
 use tokio_util::io::ReaderStream;
 use uuid::Uuid;
 

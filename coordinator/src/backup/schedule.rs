@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, Result};
+use stevedore_storage::Store;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::Backups;

@@ -10,7 +10,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{
     DataContentType, DataFile, ManifestContentType, ManifestFile, SchemaRef, StructType, TableMetadata,
 };
-use stevedore_common::{Error, Result, data_file_json};
+use stevedore_iceberg::data_file_json;
+use stevedore_types::{Error, Result};
 
 use super::manifests::{files_per_manifest, spec_of, write_manifest};
 use super::snapshot::{Change, NewSnapshot};

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use iceberg::spec::{NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
-use stevedore_common::name_mapping::{after_adding, after_rename};
-use stevedore_common::schema::{
+use stevedore_iceberg::name_mapping::{after_adding, after_rename};
+use stevedore_types::schema::{
     Column, ColumnChange, TableSchema, default_property, new_iceberg_field, type_property, widened_field,
     widens_to,
 };
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::snapshot::next_version;
 use super::{Committer, Prepared, Totals, check_writable, failed};

@@ -5,8 +5,8 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use iceberg::spec::{ManifestFile, Operation, PrimitiveType, Schema, TableMetadata, Type};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
 
 use super::added::AddedFiles;
 use super::evolve::Evolution;

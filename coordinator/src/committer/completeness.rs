@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::ManifestStatus;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::{Committer, failed, load_record};
 

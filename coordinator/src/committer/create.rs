@@ -6,8 +6,8 @@ use iceberg::MetadataLocation;
 use iceberg::spec::{
     FormatVersion, SortOrder, TableMetadata, TableMetadataBuilder, Transform, UnboundPartitionSpec,
 };
-use stevedore_common::schema::{TableSchema, default_property, type_property};
-use stevedore_common::{Error, Result};
+use stevedore_types::schema::{TableSchema, default_property, type_property};
+use stevedore_types::{Error, Result};
 
 use super::{Committer, failed};
 

@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use iceberg::spec::{NestedFieldRef, Schema, SchemaRef, TableMetadata, TableMetadataRef};
-use stevedore_common::name_mapping::after_adding;
-use stevedore_common::schema::{Column, inferred_type_property, new_iceberg_field, type_property};
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::name_mapping::after_adding;
+use stevedore_types::schema::{Column, inferred_type_property, new_iceberg_field, type_property};
+use stevedore_types::{Error, Result};
 
 use super::alter::{check_partition_names, rebuilt};
 use super::append::reads_as;

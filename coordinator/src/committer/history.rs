@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{ManifestFile, SnapshotRef, TableMetadata};
-use stevedore_common::Result;
-use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
+use stevedore_types::Result;
+use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 
 use super::manifests::CONCURRENCY;
 use super::snapshot::next_version;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 use iceberg::spec::{ManifestContentType, Struct, TableMetadata, TableMetadataRef};
-use stevedore_common::table_file::TableFile;
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_types::{Error, Result};
 
 use super::Committer;
 use super::manifests::with_content;

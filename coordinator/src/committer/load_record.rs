@@ -10,11 +10,11 @@ use std::io::{BufRead, BufReader, BufWriter, Cursor, Write};
 use bytes::Bytes;
 use iceberg::spec::TableMetadata;
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::file_identity::{FileVersion, StoreIdentity};
-use stevedore_common::ids::{FileIndex, JobId};
-use stevedore_common::{Error, Result};
 use stevedore_state::streams::StreamMove;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::{FileVersion, StoreIdentity};
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::{Append, Committer, failed};

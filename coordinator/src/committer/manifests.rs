@@ -8,8 +8,9 @@ use iceberg::spec::{
     Manifest, ManifestContentType, ManifestFile, ManifestListWriter, ManifestWriter, ManifestWriterBuilder,
     PartitionSpec, Schema, SchemaRef, SnapshotRef, TableMetadata, UNASSIGNED_SEQUENCE_NUMBER,
 };
-use stevedore_common::table_file::{TableFile, has_live_files};
-use stevedore_common::{Error, Result, manifest};
+use stevedore_iceberg::manifest;
+use stevedore_iceberg::table_file::{TableFile, has_live_files};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::snapshot::NewSnapshot;

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt, TryStreamExt};
 use iceberg::spec::{ManifestContentType, ManifestFile, PartitionSpec, TableMetadata};
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result, data_file_json};
+use stevedore_iceberg::data_file_json;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::manifests::{spec_of, write_manifest};

@@ -34,35 +34,35 @@ mod unused;
 
 use std::sync::Arc;
 
-use futures::{StreamExt, stream};
-use iceberg::MetadataLocation;
-use iceberg::compression::CompressionCodec;
-use iceberg::io::FileIO;
-use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
-use stevedore_common::metadata_cache::MetadataCache;
-use stevedore_common::table_metadata::History;
-use stevedore_common::{Error, ErrorKind, Result, table_metadata};
-use stevedore_state::command::TableContents;
-use stevedore_state::result::CommandResult;
-
 pub use alter::check_column_name;
 pub use append::{Append, Together};
 pub use create::{Created, NewTable, PartitionField};
 pub use evolve::{Evolution, with_columns};
+use futures::{StreamExt, stream};
 pub(crate) use history::last_expiry_ms;
 pub use history::{Leftovers, Moment, Retention};
+use iceberg::MetadataLocation;
+use iceberg::compression::CompressionCodec;
+use iceberg::io::FileIO;
+use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
 pub use live_files::LiveFile;
 pub use load_record::Loads;
 use merges::Merges;
 pub use rewrite::Rows;
 pub use snapshot::Totals;
-pub use stevedore_common::row_lineage::JOB_ID;
+use stevedore_iceberg::metadata_cache::MetadataCache;
+pub use stevedore_iceberg::row_lineage::JOB_ID;
+use stevedore_iceberg::table_metadata;
+use stevedore_iceberg::table_metadata::History;
+use stevedore_state::command::TableContents;
+use stevedore_state::result::CommandResult;
+use stevedore_types::{Error, ErrorKind, Result};
+use unused::Unused;
+pub use unused::UnusedJournal;
 
 #[allow(deprecated)]
 pub use crate::compat::find_commit;
 use crate::proposal::Proposal;
-use unused::Unused;
-pub use unused::UnusedJournal;
 
 /// The summary key that names the jobs, separated by commas, where a snapshot has the rows of several.
 pub const JOB_IDS: &str = "stevedore.job-ids";

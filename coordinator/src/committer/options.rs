@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Retention;
 use crate::config::Scheduling;

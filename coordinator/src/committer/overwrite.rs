@@ -2,7 +2,7 @@
 
 use futures::TryStreamExt;
 use iceberg::spec::Operation;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::removal::Removal;
 use super::snapshot::NewSnapshot;

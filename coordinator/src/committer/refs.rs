@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use iceberg::spec::{MAIN_BRANCH, SnapshotReference, SnapshotRetention, TableMetadata};
 use serde::Deserialize;
-use stevedore_common::clock::UnixMillis;
+use stevedore_types::clock::UnixMillis;
 
 use super::Retention;
 

@@ -6,7 +6,7 @@
 use iceberg::spec::{
     Manifest, ManifestContentType, ManifestEntry, ManifestFile, ManifestWriter, SchemaRef, TableMetadata,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::manifests::{files_per_manifest, spec_of, write_manifest};
 use super::snapshot::{Change, NewSnapshot};

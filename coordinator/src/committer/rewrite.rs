@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use futures::TryStreamExt;
 use iceberg::spec::{ManifestContentType, ManifestFile, Operation, TableMetadata};
-use stevedore_common::table_file::TableFile;
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_types::{Error, Result};
 
 use super::manifests::with_content;
 use super::removal::Removal;

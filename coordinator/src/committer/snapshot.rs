@@ -1,15 +1,14 @@
 //! A snapshot: its identity, its time, its summary, and the metadata that makes it current.
 
-use std::collections::HashMap;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use iceberg::spec::{
     DataContentType, DataFile, MAIN_BRANCH, Operation, Snapshot, Struct, Summary, TableMetadata,
     TableMetadataBuildResult, TableMetadataBuilder,
 };
-use stevedore_common::Result;
-use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
-use stevedore_common::row_lineage::ROW_LINEAGE;
+use stevedore_iceberg::row_lineage::ROW_LINEAGE;
+use stevedore_types::Result;
+use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use uuid::Uuid;
 
 use super::{Append, COMMIT_ID, Committer, JOB_ID, JOB_IDS};

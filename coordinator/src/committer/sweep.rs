@@ -8,10 +8,10 @@
 use std::collections::HashSet;
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::JobId;
-use stevedore_common::storage::{ListOptions, Store};
-use stevedore_common::{Error, Result};
+use stevedore_storage::{ListOptions, Store};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 use tokio::task::JoinSet;
 
 /// Deletions at a time.

@@ -10,12 +10,12 @@ use iceberg::spec::{
     SnapshotReference, SnapshotRetention, Struct, TableMetadata, Transform, serialize_data_file_to_json,
 };
 use iceberg::table::Table;
-use stevedore_common::ErrorKind;
-use stevedore_common::file_identity::FileVersion;
-use stevedore_common::ids::FileIndex;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
 use stevedore_state::result::GroupCommitOutcome;
+use stevedore_types::ErrorKind;
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::ids::FileIndex;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
 
 use super::load_record::{Line, LineWriter, LoadedFile};
 use super::merges::SMALL_MANIFESTS_MAX;
@@ -653,7 +653,7 @@ async fn new_columns_that_no_longer_fit_are_a_conflict() {
     rows.evolution = Some(Evolution { columns: vec![Column { id: 50, ..column("extra", "INT") }] });
     let refused = async |location: &str, why: &str| {
         let error = committer.append(location, &rows).await.unwrap_err();
-        assert_eq!(error.kind(), stevedore_common::ErrorKind::Conflict);
+        assert_eq!(error.kind(), stevedore_types::ErrorKind::Conflict);
         assert!(error.to_string().contains(why), "{error}");
     };
     // The name is taken, in whatever case, under another id.

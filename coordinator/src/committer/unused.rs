@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
+use stevedore_types::clock::UnixMillis;
 use tokio::io::AsyncWriteExt;
 
 use super::Committer;

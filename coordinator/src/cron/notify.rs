@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{TaskRun, derived_id};
-use stevedore_common::{Error, Result};
+use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_state::sealing::SecretPlace;
 use stevedore_state::tasks::{self, Notification, NotificationIntegration, Run, TaskCommand};
-use stevedore_state::{catalog, view::ReadView};
+use stevedore_state::view::ReadView;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{TaskRun, derived_id};
+use stevedore_types::{Error, Result};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use url::Url;

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use arrow::array::{Array, BooleanArray};
 use futures::{FutureExt, StreamExt};
-use stevedore_common::ids::{JobId, TaskRun, TransactionId};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{Statement, TransactionControl};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Principal, Who};
 use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand, statement_id};
 use stevedore_state::{catalog, jobs};
+use stevedore_types::ids::{JobId, TaskRun, TransactionId};
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::Instant;
 use uuid::Uuid;
 

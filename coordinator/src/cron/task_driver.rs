@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TaskRun;
-use stevedore_common::{ErrorKind, Result};
 use stevedore_state::command::Command;
 use stevedore_state::event::Event;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, Tick};
 use stevedore_state::view::ReadView;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TaskRun;
+use stevedore_types::{ErrorKind, Result};
 use tokio::sync::broadcast;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

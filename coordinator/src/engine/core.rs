@@ -9,9 +9,9 @@ use arrow::datatypes::{Schema, SchemaRef};
 use dashmap::DashMap;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use stevedore_common::ids::TransactionId;
-use stevedore_common::{Error, Result};
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::TransactionId;
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 

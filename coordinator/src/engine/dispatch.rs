@@ -1,10 +1,10 @@
 //! From a statement to the method that runs it. There is no default: a new statement does not compile without one.
 
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::Statement;
 use stevedore_state::catalog::views::ViewChange;
 use stevedore_state::command::Command;
 use stevedore_state::tasks::TaskCommand;
+use stevedore_types::{Error, Result};
 
 use super::core::{Engine, Execution, SessionChange};
 use super::session::handle::StatementHandle;

@@ -1,10 +1,10 @@
 //! The format that files are read and written in, and the COPY options that a stage has.
 
-use stevedore_common::file_format::{FileFormat, FormatKind, OptionValue};
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{CopyOptions, FileFormatRef};
 use stevedore_state::catalog::{self, Stage, StageFormat};
 use stevedore_state::view::ReadView;
+use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::{Error, Result};
 
 use super::core::Engine;
 

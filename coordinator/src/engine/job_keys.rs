@@ -2,9 +2,9 @@
 //!
 //! The state has one namespace of keys. The first user of a key has it as it is; for others it is stored with their name.
 
-use stevedore_common::{Error, Result};
 use stevedore_state::accounts::Rights;
 use stevedore_state::jobs;
+use stevedore_types::{Error, Result};
 
 /// Between a key and the name of its user.
 const SEPARATOR: char = '\u{1f}';

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use stevedore_common::ids::{JobId, derived_id};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::jobs::{self, Job, JobKind, JobPhase, JobSpec};
 use stevedore_state::result::CommandResult;
+use stevedore_types::ids::{JobId, derived_id};
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::timeout;
 use uuid::Uuid;
 

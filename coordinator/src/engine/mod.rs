@@ -32,19 +32,15 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
-use stevedore_common::ids::JobId;
-use stevedore_common::telemetry::SpanParentExt;
-use stevedore_common::{Error, Result};
+use stevedore_server::telemetry::SpanParentExt;
 use stevedore_sql::ast::Statement;
 use stevedore_state::accounts::Who;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 use tracing::Instrument;
 use uuid::Uuid;
 
 use self::class::{Answer, Class};
-use self::session::tuning;
-use crate::audit::Entry;
-use crate::results::schema_of;
-
 pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
 pub use self::core::{Engine, Execution, SessionChange, change_values};
 pub use self::jobs::{JobProgress, SubmittedJob};
@@ -55,8 +51,11 @@ pub use self::session::handle::{
 };
 pub use self::session::identity::{DATABEND, DATABEND_VERSION, IDENTIFY_AS};
 pub(crate) use self::session::settings::{DEFAULT_IDLE_SECONDS, IDEMPOTENCY_KEY, WAREHOUSE};
+use self::session::tuning;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
 pub(crate) use self::statements::tasks::check_fits_task;
+use crate::audit::Entry;
+use crate::results::schema_of;
 
 impl Engine {
     /// What a statement is and which rows it will give. Changes nothing.

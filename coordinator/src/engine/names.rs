@@ -1,7 +1,5 @@
 //! From the names in a statement to the objects that they mean, as its transaction sees them.
 
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
 use stevedore_sql::connection::StorageType;
 use stevedore_state::accounts::{Grantee, Who};
@@ -11,6 +9,8 @@ use stevedore_state::streams::{self, Stream};
 use stevedore_state::tasks::{self, NotificationIntegration};
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::columns::system::{columns_of, is_virtual_database};
 use super::core::Engine;
@@ -229,7 +229,7 @@ pub(super) fn mode_flags(mode: CreateMode) -> (bool, bool) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::types::SqlType;
+    use stevedore_types::sql_type::SqlType;
 
     use super::*;
 

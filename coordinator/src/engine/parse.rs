@@ -1,10 +1,10 @@
 //! The text of a handle as a checked statement, with the settings that hold for it.
 
-use stevedore_common::Result;
-use stevedore_common::worker_group::WorkerGroup;
 use stevedore_sql::ast::Statement;
 use stevedore_state::accounts::Who;
 use stevedore_state::worker_groups::require_worker_group;
+use stevedore_types::Result;
+use stevedore_types::worker_group::WorkerGroup;
 
 use super::core::Engine;
 use super::session::handle::StatementHandle;

@@ -4,11 +4,11 @@
 //! this module does if they ended without a command. A result takes precedence over any error that the statement would
 //! have now, such as a table that no longer exists.
 
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::Statement;
 use stevedore_state::result::CommandResult;
 use stevedore_state::{jobs, statements};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::class::Class;
 use super::core::{Engine, Execution};

@@ -1,7 +1,7 @@
 //! Rows on their way into batches, within a limit: no answer takes a coordinator's memory.
 
 use arrow::array::RecordBatch;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use crate::results::{Columns, Value, batch_of};
 

@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use stevedore_common::ids::derived_id;
-use stevedore_common::{Error, Result};
 use stevedore_state::accounts::Principal;
 use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
 use stevedore_state::statements::{self, StatementCommand, StatementKey};
+use stevedore_types::ids::derived_id;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::core::{Engine, Execution};

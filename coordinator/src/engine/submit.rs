@@ -1,11 +1,11 @@
 //! Statements that are submitted as jobs: nobody waits for their end here.
 
 use sha2::{Digest, Sha256};
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::Statement;
 use stevedore_state::accounts::Principal;
 use stevedore_state::jobs;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use super::core::Engine;
 use super::job_keys::stored_key;

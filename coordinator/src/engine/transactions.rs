@@ -8,13 +8,13 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use stevedore_common::ids::TransactionId;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{Statement, TransactionControl};
 use stevedore_state::accounts::Who;
 use stevedore_state::jobs;
 use stevedore_state::result::TransactionOutcome;
 use stevedore_state::transactions::{self, ClientTransaction, TransactionCommand, TransactionPhase};
+use stevedore_types::ids::TransactionId;
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::audited::user_of;
@@ -235,7 +235,7 @@ impl Engine {
         let view = self.replica.read().await?;
         let record = transactions::transaction(&*view, id)?;
         // A ticket that is redeemed again finds its job, whatever became of the transaction.
-        if jobs::job(&*view, stevedore_common::ids::JobId(handle.id))?.is_some() {
+        if jobs::job(&*view, stevedore_types::ids::JobId(handle.id))?.is_some() {
             return Ok(handle.clone());
         }
         drop(view);

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use stevedore_common::feature_level::first_version;
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_raft::Membership;
 use stevedore_state::command::Command;
 use stevedore_state::members::{self, Description, Member, MemberCommand};
 use stevedore_state::result::CommandResult;
+use stevedore_types::feature_level::first_version;
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 
 use crate::key_ring::{KeyRing, MISSING_KEY};
 use crate::peers::hello_to;

@@ -5,13 +5,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::ids::NodeId;
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
 use stevedore_raft::{Identity, Start, stored_identity};
 use stevedore_status::Dialer;
+use stevedore_storage::Store;
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::witness::Witness;

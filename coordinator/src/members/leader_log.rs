@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use stevedore_common::ids::NodeId;
+use stevedore_types::ids::NodeId;
 use tokio::time::{Instant, timeout};
 
 use crate::replica::Replica;

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use stevedore_common::Result;
-use stevedore_common::feature_level::{KNOWN_LEVEL, first_version};
-use stevedore_common::ids::NodeId;
 use stevedore_state::command::Command;
+use stevedore_types::Result;
+use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
+use stevedore_types::ids::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use crate::leadership::while_leading;

@@ -11,7 +11,7 @@ pub mod presence;
 pub mod steward;
 pub mod witness;
 
-use stevedore_common::feature_level::KNOWN_LEVEL;
+use stevedore_types::feature_level::KNOWN_LEVEL;
 
 use crate::config::Peer;
 use crate::replica::Replica;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_raft::Membership;
 use stevedore_state::command::Command;
 use stevedore_state::members::{self, Description, Member, MemberCommand};
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Peer;

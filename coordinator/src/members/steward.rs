@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use stevedore_common::Result;
-use stevedore_common::ids::NodeId;
 use stevedore_raft::{Membership, MembershipChange};
 use stevedore_state::event::Event;
 use stevedore_state::members::{self, Member};
+use stevedore_types::Result;
+use stevedore_types::ids::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use crate::leadership::while_leading;

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::members::{Member, members};
+use stevedore_storage::Store;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
 
 use crate::replica::Replica;

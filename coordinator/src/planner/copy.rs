@@ -14,15 +14,15 @@ use std::time::{Duration, Instant};
 
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
-use stevedore_common::ids::{FileIndex, JobId};
-use stevedore_common::storage_type::StorageType;
-use stevedore_common::{Error, Result};
 use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
 use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use stevedore_state::ledger::{LedgerChange, LoadedBy, StoreLedger};
 use stevedore_state::result::{ClaimOutcome, CommandResult};
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, Result};
 
 use super::screening::{Screened, Screening};
 use super::symlinks::changed_links;

@@ -1,12 +1,12 @@
 //! The files of a COPY as workers read them.
 
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::file_identity::FileVersion;
-use stevedore_common::ids::SliceKey;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_state::jobs::{self, ErrorMode, OnError};
 use stevedore_state::view::ReadView;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::ids::SliceKey;
+use stevedore_types::{Error, Result};
 
 use super::plan::CopyPlan;
 use crate::stores::{ResolvedSource, Stores};

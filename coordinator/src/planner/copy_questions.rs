@@ -1,10 +1,10 @@
 //! Questions to workers about the files of a COPY; nothing is written.
 
 use iceberg::spec::TableMetadata;
-use stevedore_common::Result;
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::schema::Column;
 use stevedore_proto::v1;
+use stevedore_types::Result;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::schema::Column;
 
 use super::copy_files::{copy_files, file_task};
 use super::plan::{CopyPlan, EvolutionPlan};

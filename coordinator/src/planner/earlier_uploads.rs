@@ -2,13 +2,13 @@
 
 use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::storage::{ReadAhead, Store};
-use stevedore_common::uploaded_file::{upload_path, upload_prefix};
-use stevedore_common::{Error, Result};
 use stevedore_state::catalog::Table;
 use stevedore_state::ledger::{LoadedBy, StoreLedger};
 use stevedore_state::view::ReadView;
+use stevedore_storage::{ReadAhead, Store};
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::uploaded_file::{upload_path, upload_prefix};
+use stevedore_types::{Error, Result};
 
 use crate::replica::Replica;
 

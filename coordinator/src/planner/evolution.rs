@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::stream::{FuturesOrdered, Stream, StreamExt, TryStreamExt};
-use stevedore_common::case_variants::number_case_variants;
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::merged_type::merged;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::QuerySpec;
+use stevedore_types::case_variants::number_case_variants;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::merged_type::merged;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 
 use super::copy_questions;
 use super::plan::{CopyPlan, EvolutionPlan};

@@ -1,7 +1,7 @@
 //! The feature level that coordinators must know to carry out the plan of a job, whoever comes to lead.
 
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::scan_optimizations;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::scan_optimizations;
 
 use super::plan::{CopyPlan, JobPlan, MutationPlan, QueryPlan, RelationTarget, SchemaQuestion};
 use crate::stores::SourcePlan;

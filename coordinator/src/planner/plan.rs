@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::ids::{JobId, StreamId, TableId};
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, Result};
 use stevedore_state::jobs::OnError;
+use stevedore_storage::Store;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::ids::{JobId, StreamId, TableId};
+use stevedore_types::{Error, Result};
 
 use crate::stores::SourcePlan;
 

@@ -7,13 +7,13 @@
 
 use std::time::Instant;
 
-use stevedore_common::Result;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::ids::{JobId, SliceIndex};
 use stevedore_state::command::{Command, NewSlice};
 use stevedore_state::jobs::{self, ErrorMode, Job, JobFile, SliceFile};
 use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::ids::{JobId, SliceIndex};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -182,16 +182,16 @@ mod tests {
     use std::sync::Arc;
 
     use futures::StreamExt;
-    use stevedore_common::clock::SystemClock;
-    use stevedore_common::file_format::FormatKind;
-    use stevedore_common::file_identity::{FileVersion, StoreIdentity};
-    use stevedore_common::ids::{FileIndex, NodeId, SliceKey};
-    use stevedore_common::worker_group::WorkerGroup;
     use stevedore_raft::{NoTransport, NodeConfig, RaftNode, Start};
     use stevedore_state::command::{ListedFile, NewTable, TableContents};
     use stevedore_state::jobs::{JobKind, JobPhase, JobSpec, OnError};
     use stevedore_state::result::CommandResult;
     use stevedore_status::Dialer;
+    use stevedore_types::clock::SystemClock;
+    use stevedore_types::file_format::FormatKind;
+    use stevedore_types::file_identity::{FileVersion, StoreIdentity};
+    use stevedore_types::ids::{FileIndex, NodeId, SliceKey};
+    use stevedore_types::worker_group::WorkerGroup;
     use uuid::Uuid;
 
     use super::*;

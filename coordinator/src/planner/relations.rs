@@ -1,9 +1,9 @@
 //! Queries and what their names stand for, as workers read them.
 
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
 use stevedore_state::view::ReadView;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy_files::{file_task, format_json};
 use super::plan::{QueryPlan, RelationPlan, RelationTarget, SchemaQuestion};

@@ -4,19 +4,19 @@
 //! replicated state, which has the last word.
 
 use sha2::{Digest, Sha256};
-use stevedore_common::file_identity::{FileEntry, StoreIdentity};
-use stevedore_common::location::aliases::{is_same_store, kinds_like};
-use stevedore_common::location::signatures;
-use stevedore_common::schema::TableSchema;
-use stevedore_common::storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
-use stevedore_common::storage_type::StorageType;
-use stevedore_common::uploaded_file::UPLOAD_FOLDER;
-use stevedore_common::{Error, Result};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{ClaimRule, SkipReason};
 use stevedore_state::ledger::{LedgerEntry, LoadedBy, StoreLedger, known_stores};
 use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
+use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+use stevedore_types::file_identity::{FileEntry, StoreIdentity};
+use stevedore_types::location::aliases::{is_same_store, kinds_like};
+use stevedore_types::location::signatures;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::uploaded_file::UPLOAD_FOLDER;
+use stevedore_types::{Error, Result};
 
 use super::earlier_uploads::EarlierUploads;
 use super::plan::CopyPlan;

@@ -2,9 +2,9 @@
 
 use futures::stream::Stream;
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::ids::{JobId, SliceIndex};
-use stevedore_common::{Error, Result};
 use stevedore_state::command::{Command, NewSlice};
+use stevedore_types::ids::{JobId, SliceIndex};
+use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;

@@ -16,7 +16,7 @@
 
 use std::convert::Infallible;
 
-use stevedore_common::ids::FileIndex;
+use stevedore_types::ids::FileIndex;
 
 use crate::config::MIN_SLICE_BYTES;
 

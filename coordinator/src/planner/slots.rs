@@ -4,8 +4,8 @@
 //! enough to keep the cores busy.
 
 use iceberg::spec::TableMetadata;
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::storage_type::StorageType;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::storage_type::StorageType;
 
 use crate::workers::Fleet;
 

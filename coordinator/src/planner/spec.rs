@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::{Schema, TableMetadata};
-use stevedore_common::ids::{AttemptKey, JobId};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_state::jobs::{self, JobSpec};
 use stevedore_state::level::feature_level;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::{AttemptKey, JobId};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
 
 use super::copy_files::{copy_source, format_json};
 use super::plan::{JobPlan, UnloadPlan};

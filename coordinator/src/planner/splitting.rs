@@ -1,8 +1,8 @@
 //! Which files are cut into parts that several slices load.
 
-use stevedore_common::file_format::{Compression, FileFormat, Parts};
-use stevedore_common::file_identity::FileEntry;
 use stevedore_state::jobs::ErrorMode;
+use stevedore_types::file_format::{Compression, FileFormat, Parts};
+use stevedore_types::file_identity::FileEntry;
 
 /// Whether parts of a file can be read, and loaded, apart.
 pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> bool {
@@ -29,8 +29,8 @@ fn is_utf8(label: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::file_format::FormatKind;
-    use stevedore_common::file_identity::FileVersion;
+    use stevedore_types::file_format::FormatKind;
+    use stevedore_types::file_identity::FileVersion;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use stevedore_common::{Error, Result};
 use stevedore_state::ledger::StoreLedger;
+use stevedore_types::{Error, Result};
 
 use crate::replica::Replica;
 

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::TableMetadata;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TableId;
-use stevedore_common::storage::{ListOptions, Store};
-use stevedore_common::{Error, Result};
 use stevedore_raft::seed::Seed;
 use stevedore_state::restore::{self, RestoredFile, RestoredLoad};
 use stevedore_state::streams::StreamMove;
+use stevedore_storage::{ListOptions, Store};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TableId;
+use stevedore_types::{Error, Result};
 use tokio::sync::Semaphore;
 
 use super::progress::Progress;

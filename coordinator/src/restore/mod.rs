@@ -14,14 +14,14 @@ mod versions;
 
 use std::path::PathBuf;
 
-use stevedore_common::clock::{Clock, SystemClock, UnixMillis};
-use stevedore_common::ids::NodeId;
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_raft::seed::Seed;
 use stevedore_state::members;
 use stevedore_status::Dialer;
+use stevedore_storage::Store;
+use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 
 pub use self::loads::MadeUp;
 pub use self::progress::Progress;

@@ -5,11 +5,11 @@ use std::io::BufReader;
 use std::path::Path;
 
 use futures::TryStreamExt;
-use stevedore_common::secret::SealingKey;
-use stevedore_common::storage::{ReadAhead, Store};
-use stevedore_common::{Error, Result};
 use stevedore_raft::seed::Seed;
 use stevedore_state::level;
+use stevedore_storage::{ReadAhead, Store};
+use stevedore_types::secret::SealingKey;
+use stevedore_types::{Error, Result};
 use tokio::io::AsyncWriteExt;
 
 use super::Source;

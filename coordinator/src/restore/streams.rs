@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
-use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TableId;
 use stevedore_raft::seed::Seed;
 use stevedore_state::streams::{self, Stream, StreamMove};
 use stevedore_state::{catalog, restore};
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TableId;
 use uuid::Uuid;
 
 use crate::backup::checkpoint::{Checkpoint, StreamState};
@@ -99,7 +99,7 @@ fn furthest(
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::ids::StreamId;
+    use stevedore_types::ids::StreamId;
 
     use super::*;
 

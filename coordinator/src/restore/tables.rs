@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TableId;
-use stevedore_common::{Error, Result};
 use stevedore_raft::seed::Seed;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{NewTable, TableContents};
 use stevedore_state::restore::{self, TableVersion};
 use stevedore_state::streams::StreamMove;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TableId;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::loads::{self, MadeUp, RecordReader, Records};

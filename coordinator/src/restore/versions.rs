@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use iceberg::spec::{Operation, TableMetadata};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::JobId;
-use stevedore_common::storage::{ListOptions, Store};
-use stevedore_common::{ErrorKind, Result};
+use stevedore_storage::{ListOptions, Store};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::JobId;
+use stevedore_types::{ErrorKind, Result};
 
 use crate::backup::checkpoint::Checkpoint;
 use crate::committer::sweep::file_name;

@@ -9,14 +9,14 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::TableMetadataRef;
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::ids::{FileIndex, JobId};
-use stevedore_common::schema::TableSchema;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::command::{Command, WantedColumn};
 use stevedore_state::jobs::{self, JobColumns, JobPhase};
 use stevedore_state::result::{ColumnsOutcome, CommandResult};
 use stevedore_state::transactions;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::context::Context;
 use crate::planner::evolution::{FileColumns, columns_of_files};

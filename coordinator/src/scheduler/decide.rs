@@ -17,8 +17,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stevedore_common::ids::{JobId, SliceIndex, SliceKey, WorkerId};
-use stevedore_common::worker_group::WorkerGroup;
+use stevedore_types::ids::{JobId, SliceIndex, SliceKey, WorkerId};
+use stevedore_types::worker_group::WorkerGroup;
 
 use crate::workers::WorkerView;
 

@@ -10,9 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use stevedore_common::ids::JobId;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::command::Command;
 use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job, JobKind};
@@ -20,6 +17,9 @@ use stevedore_state::statements::{self, StatementCommand};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::KnownGroup;
 use stevedore_state::{catalog, ledger, tasks, worker_groups};
+use stevedore_types::ids::JobId;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
@@ -370,7 +370,7 @@ fn committed_all_it_wrote(view: &dyn ReadView, job: JobId) -> Result<bool> {
     }
 }
 
-fn metadata_of(view: &dyn ReadView, table: stevedore_common::ids::TableId) -> Result<Option<String>> {
+fn metadata_of(view: &dyn ReadView, table: stevedore_types::ids::TableId) -> Result<Option<String>> {
     Ok(catalog::table_by_id(view, table)?.map(|table| table.metadata_location))
 }
 

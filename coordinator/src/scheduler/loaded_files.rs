@@ -1,8 +1,8 @@
 //! What the commit of a job leaves beside its table of the files that it has loaded, from the state.
 
-use stevedore_common::{Error, Result};
 use stevedore_state::jobs::{self, FileStatusKind, Job, JobSpec};
 use stevedore_state::view::ReadView;
+use stevedore_types::{Error, Result};
 
 use crate::committer::Loads;
 use crate::committer::load_record::{Line, LineWriter, LoadedFile};

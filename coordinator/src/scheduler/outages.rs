@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, ErrorKind};
 use stevedore_state::jobs::{Job, JobPhase};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, ErrorKind};
 use tokio::time::Instant;
 
 use crate::warehouse_health::{Outage, Probe, WarehouseHealth};

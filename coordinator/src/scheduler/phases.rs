@@ -5,23 +5,22 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt;
-use stevedore_common::ids::JobId;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::accounts::Object;
 use stevedore_state::catalog;
 use stevedore_state::command::{Command, JobCommit, JobEnding, NewSlice, NewTable, TableContents};
 use stevedore_state::jobs::{self, DataFiles, Job, JobColumns, JobKind, JobPhase, JobSpec, PurgeOutcome};
 use stevedore_state::result::CommandResult;
+use stevedore_types::ids::JobId;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::loaded_files::loads_of;
 use super::{columns, rejected_files, table_commits, transactions, unload};
 use crate::committer::{Append, Committer, Evolution, INSERTED_ROWS, Prepared, Rows, TRANSACTION_ID};
 use crate::context::Context;
-use crate::planner::copy;
 use crate::planner::plan::{JobPlan, NewTablePlan};
-use crate::planner::{planning, slice_commands, slots};
+use crate::planner::{copy, planning, slice_commands, slots};
 use crate::workers::Fleet;
 
 /// Files deleted between two records of it.

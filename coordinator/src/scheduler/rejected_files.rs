@@ -1,12 +1,12 @@
 //! Files whose rows were all rejected. They do not count as loaded; the ledger notes them, so that a scheduled COPY does not
 //! read them again until something has changed.
 
-use stevedore_common::Result;
-use stevedore_common::ids::{FileIndex, JobId};
-use stevedore_common::schema::TableSchema;
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobSpec};
 use stevedore_state::ledger::LedgerChange;
+use stevedore_types::Result;
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::schema::TableSchema;
 
 use super::columns;
 use crate::context::Context;

@@ -8,12 +8,12 @@
 
 use std::time::{Duration, Instant};
 
-use stevedore_common::ids::{JobId, TableId};
-use stevedore_common::{Error, Result};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, GroupCommit, JobCommit, TableCommit};
 use stevedore_state::jobs::{self, JobSpec};
 use stevedore_state::result::{CommandResult, CommitOutcome, CommitSummary, GroupCommitOutcome};
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
 use super::phases::{self, Added, new_schema_of};

@@ -9,8 +9,6 @@
 use std::collections::{BTreeSet, HashSet};
 
 use iceberg::spec::TableMetadata;
-use stevedore_common::ids::{TableId, TransactionId};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::catalog;
 use stevedore_state::command::{Command, TableCommit};
 use stevedore_state::jobs::{self, Job};
@@ -20,6 +18,8 @@ use stevedore_state::transactions::{
     TransactionTable,
 };
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::{TableId, TransactionId};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::phases::{self, Added, change_of, new_schema_of};
 use crate::committer::{Append, Prepared};

@@ -6,13 +6,13 @@
 //! it, is deleted once it has ended; so are files that have their names where the others could not get theirs.
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::storage::{ListOptions, UNFINISHED};
-use stevedore_common::unloaded_file::UnloadedFile;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::command::{Command, JobCommit};
 use stevedore_state::jobs::{self, Job, JobPhase};
 use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
+use stevedore_storage::{ListOptions, UNFINISHED};
+use stevedore_types::unloaded_file::UnloadedFile;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::context::Context;
 use crate::planner::plan::UnloadPlan;

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use stevedore_common::ids::JobId;
+use stevedore_types::ids::JobId;
 
 use super::decide::JobView;
 
@@ -37,8 +37,8 @@ impl Waits {
 mod tests {
     use std::collections::BTreeMap;
 
-    use stevedore_common::ids::SliceIndex;
-    use stevedore_common::worker_group::WorkerGroup;
+    use stevedore_types::ids::SliceIndex;
+    use stevedore_types::worker_group::WorkerGroup;
 
     use super::*;
 

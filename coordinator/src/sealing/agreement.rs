@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
 use crate::key_ring::{KeyRing, MISSING_KEY};

@@ -14,9 +14,9 @@ mod source;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_common::Result;
 use stevedore_state::event::Event;
 use stevedore_state::sealing::{SealingKeys, sealing_keys};
+use stevedore_types::Result;
 use tokio_util::sync::CancellationToken;
 
 pub use self::agreement::{agree, agrees};

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stevedore_common::Result;
 use stevedore_proto::v1;
 use stevedore_state::accounts;
 use stevedore_state::sealing::{SealingKeys, sealing_keys, secrets};
+use stevedore_types::Result;
 
 use super::Sealing;
 use crate::sign_in::SESSION_LIFE_MS;

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_common::ids::JobId;
-use stevedore_common::storage::Store;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_state::command::Command;
 use stevedore_state::jobs;
 use stevedore_state::sealing::{SealingCommand, SealingKeys, sealing_keys, secrets};
 use stevedore_state::view::ReadView;
+use stevedore_storage::Store;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 

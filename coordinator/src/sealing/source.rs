@@ -4,8 +4,8 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use stevedore_common::secret::SealingKey;
-use stevedore_common::{Error, Result};
+use stevedore_types::secret::SealingKey;
+use stevedore_types::{Error, Result};
 
 use crate::config::CoordinatorConfig;
 

@@ -8,10 +8,10 @@ use std::net::IpAddr;
 use chrono::{DateTime, SecondsFormat};
 use rand::RngCore;
 use sha2::{Digest, Sha256};
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
 use stevedore_state::accounts::{self, AccessToken};
 use stevedore_state::view::ReadView;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 use super::{Caller, Credential, SignIn, enabled, known_user};
 

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
 
 /// Failures of this age count no more.
 const FORGOTTEN_AFTER_MS: i64 = 15 * 60 * 1_000;

@@ -8,11 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
 use stevedore_raft::{Start, stored_identity};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, AccountCommand, PasswordHash};
 use stevedore_state::command::Command;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::passwords;

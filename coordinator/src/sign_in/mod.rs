@@ -18,12 +18,12 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::{Deserialize, Serialize};
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
 use stevedore_state::accounts::{self, AccountCommand, Principal, User, Who};
 use stevedore_state::command::Command;
 use stevedore_state::sealing::sealing_keys;
 use stevedore_state::view::ReadView;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 use self::access_tokens::is_access_token;
 use self::attempts::Attempts;

@@ -8,9 +8,9 @@ use argon2::password_hash::{PasswordHash as Phc, PasswordHasher, PasswordVerifie
 use parking_lot::Mutex;
 use rand::RngCore;
 use sha2::{Digest, Sha256};
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
 use stevedore_state::accounts::{PasswordHash, User};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 use tokio::sync::Semaphore;
 
 use super::access_tokens::is_access_token;

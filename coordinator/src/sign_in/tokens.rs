@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::secret::{Sealed, SealingKey, Secret};
-use stevedore_common::{Error, Result};
 use stevedore_state::sealing::SealingKeys;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::secret::{Sealed, SealingKey, Secret};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::Credential;

@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, HashMap};
 
 use iceberg::spec::Struct;
-use stevedore_common::ids::{JobId, TableId};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec};
 use stevedore_state::result::CommandResult;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::committer::{LiveFile, options};
 use crate::context::Context;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
-use stevedore_common::storage::{ListOptions, Store};
-use stevedore_common::{Error, Result};
 use stevedore_state::catalog::Table;
+use stevedore_storage::{ListOptions, Store};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 const FOLDER: &str = "_stevedore/tables";

@@ -1,11 +1,11 @@
 //! Snapshots that go, and the files that only they had.
 
-use stevedore_common::{Error, Result};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, TableChange, TableChangeKind};
 use stevedore_state::result::{CommandResult, TableCommitOutcome};
 use stevedore_state::view::ReadView;
 use stevedore_state::{jobs, streams, transactions};
+use stevedore_types::{Error, Result};
 
 use crate::committer::{Leftovers, Moment, last_expiry_ms, load_record, options, sweep};
 use crate::context::Context;

@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use parking_lot::Mutex;
-use stevedore_common::Result;
-use stevedore_common::ids::TableId;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::event::Event;
+use stevedore_types::Result;
+use stevedore_types::ids::TableId;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

@@ -7,19 +7,18 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
 
 use crate::accounts::{self, Grantee};
 use crate::command::{Command, Envelope};
-use crate::dedup;
 use crate::event::Event;
 use crate::keys::{self, Key};
 use crate::overlay::Overlay;
 use crate::result::CommandResult;
 use crate::view::{ReadView, WriteBatch};
 use crate::{
-    catalog, jobs, ledger, level, members, sealing, statements, streams, tasks as scheduled_tasks,
+    catalog, dedup, jobs, ledger, level, members, sealing, statements, streams, tasks as scheduled_tasks,
     transactions, worker_groups,
 };
 

@@ -8,7 +8,7 @@
 //!
 //! Members of two versions apply the same log while a cluster is upgraded, and must come to the same bytes. So nothing
 //! that a release has had ever changes: no name, no field, no effect and no text of a refusal. What is new is of a new
-//! feature level ([`stevedore_common::feature_level`]), which the state gets once every coordinator knows it, and is
+//! feature level ([`stevedore_types::feature_level`]), which the state gets once every coordinator knows it, and is
 //! neither proposed nor done below.
 //!
 //! A field is added so, here a `priority` to [`Command::BeginCommit`]:
@@ -29,14 +29,14 @@ mod level;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::file_format::{FileFormat, OptionValue};
-use stevedore_common::file_identity::FileVersion;
-use stevedore_common::ids::{AttemptKey, FileIndex, JobId, SliceIndex, TableId, WorkerId};
-use stevedore_common::secret::Sealed;
-use stevedore_common::types::SqlType;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_format::{FileFormat, OptionValue};
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::ids::{AttemptKey, FileIndex, JobId, SliceIndex, TableId, WorkerId};
+use stevedore_types::secret::Sealed;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use crate::accounts::{AccountCommand, Grantee};

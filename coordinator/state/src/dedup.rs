@@ -9,7 +9,7 @@
 //! results in [`crate::statements`].
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::apply::WriteSet;
 use crate::command::Envelope;

@@ -2,7 +2,7 @@
 //! the state is the truth.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::ids::{JobId, SliceIndex, TableId};
+use stevedore_types::ids::{JobId, SliceIndex, TableId};
 
 use crate::jobs::JobPhase;
 

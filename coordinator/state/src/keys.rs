@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use stevedore_common::ids::{
+use stevedore_types::ids::{
     DatabaseId, FileIndex, JobId, NodeId, SliceIndex, StreamId, TableId, TaskId, TaskRun, TransactionId,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use crate::accounts::{Grantee, Object};

@@ -4,8 +4,8 @@
 //! once every coordinator knows it; from then on none that does not can take part, and there is no way back.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::{Error, Result};
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::{Error, Result};
 
 use crate::apply::{Outcome, Stop, WriteSet};
 use crate::keys;

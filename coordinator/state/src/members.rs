@@ -6,9 +6,9 @@
 //! was removed: that is how such a coordinator is told so, however late it comes back.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::NodeId;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, Result};
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::event::Event;

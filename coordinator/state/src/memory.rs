@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use crate::apply::apply;
 use crate::command::Envelope;

@@ -2,7 +2,7 @@
 //! each other, and so that several commands can be applied before their batch is written.
 
 use bytes::Bytes;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use crate::view::{KeyValue, ReadView, WriteBatch};
 

@@ -6,22 +6,21 @@
 //! wrote may be in a table. Must never lose a `loaded_by` that the backup has, except where the table was truncated since.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::file_identity::{FileVersion, StoreIdentity};
-use stevedore_common::ids::{DatabaseId, FileIndex, JobId, TableId};
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::{FileVersion, StoreIdentity};
+use stevedore_types::ids::{DatabaseId, FileIndex, JobId, TableId};
+use stevedore_types::{Error, Result};
 
-use crate::accounts;
 use crate::apply::{Counters, Outcome, Stop, WriteSet, next, refuse};
 use crate::catalog::{self, Table, objects, tables, views};
 use crate::command::{NewTable, TableContents};
 use crate::jobs::{self, trim};
-use crate::keys;
 use crate::ledger::{LedgerEntry, LoadedBy};
 use crate::streams::{self, Stream, StreamMove};
-use crate::tasks::{self, command::RunEnd};
-use crate::transactions;
+use crate::tasks::command::RunEnd;
+use crate::tasks::{self};
 use crate::view::{ReadView, WriteBatch};
+use crate::{accounts, keys, transactions};
 
 /// Numbers that were handed out after the backup name things that may still be there (the folder of a stage, the rows of
 /// a job): the new cluster's begin so much later.

@@ -1,10 +1,8 @@
 //! What commands answer. A refused command is an answer too: it changed nothing.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::ids::{
-    Attempt, FileIndex, JobId, SliceIndex, StageId, TableId, TaskRun, TransactionId,
-};
-use stevedore_common::{Error, Result};
+use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, StageId, TableId, TaskRun, TransactionId};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use crate::jobs::{JobColumns, JobPhase};

@@ -7,17 +7,16 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::secret::Sealed;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::secret::Sealed;
+use stevedore_types::{Error, Result};
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::{self, StageKind, StageSource};
 use crate::event::Event;
-use crate::keys;
 use crate::result::CommandResult;
-use crate::tasks;
 use crate::view::ReadView;
+use crate::{keys, tasks};
 
 /// The keys that secrets are sealed with, by their ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

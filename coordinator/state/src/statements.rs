@@ -4,8 +4,8 @@
 //! neither other statements nor restarts displace them.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
 use uuid::Uuid;
 
 use crate::apply::{self, Outcome, WriteSet};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 /// A key-value pair.
 pub type KeyValue = (Bytes, Bytes);

@@ -7,9 +7,9 @@
 //! sessions are the leader's memory.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::result::CommandResult;

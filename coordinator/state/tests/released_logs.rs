@@ -11,9 +11,9 @@
 use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256};
-use stevedore_common::feature_level::{KNOWN_LEVEL, RELEASED_LEVEL};
 use stevedore_state::level::feature_level;
 use stevedore_state::{Envelope, MemoryState, apply};
+use stevedore_types::feature_level::{KNOWN_LEVEL, RELEASED_LEVEL};
 
 /// SHA-256 of the log of each released level.
 const FROZEN: [&str; RELEASED_LEVEL as usize + 1] = [

@@ -1,10 +1,10 @@
 //! The block cutter: blocks put together are the file, and so are those of the parts of a file.
 
 use arbitrary::Unstructured;
-use stevedore_common::Result;
-use stevedore_common::file_format::{FileFormat, FormatKind};
 use stevedore_decode::blocks::{BlockCutter, TextBlock};
 use stevedore_decode::limits::TextLimits;
+use stevedore_types::Result;
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use crate::{knobs, split};
 

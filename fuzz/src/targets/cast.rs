@@ -6,12 +6,12 @@ use std::sync::Arc;
 use arbitrary::Unstructured;
 use arrow::array::{Array, ArrayRef, StringArray};
 use arrow::datatypes::{DataType, Field};
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::types::SqlType;
 use stevedore_decode::blocks::TextBlock;
 use stevedore_decode::cast::{CastContext, cast};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_decode::text::text_decoder;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
 
 use crate::{knobs, split};
 

@@ -1,7 +1,7 @@
 //! Text in any encoding: the same UTF-8 in whatever pieces it comes, and what encoding_rs makes of the whole.
 
-use stevedore_common::file_format::EncodingErrorMode;
 use stevedore_decode::charset::Transcoder;
+use stevedore_types::file_format::EncodingErrorMode;
 
 const LABELS: [&str; 16] = [
     "UTF-8",

@@ -3,9 +3,9 @@
 
 use std::io::{Cursor, Write};
 
-use stevedore_common::file_format::Compression;
 use stevedore_decode::decompress::{Decompressor, PIECE};
 use stevedore_decode::limits::DecompressLimits;
+use stevedore_types::file_format::Compression;
 
 const CODECS: [Compression; 8] = [
     Compression::Gzip,

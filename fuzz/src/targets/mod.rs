@@ -16,7 +16,7 @@ pub use decompress::check as decompress;
 pub use look::check as look;
 pub use options::check as options;
 pub use sql::check as sql;
-use stevedore_common::file_format::FormatKind;
+use stevedore_types::file_format::FormatKind;
 pub use variant::check as variant;
 
 pub use crate::columnar::{arrow_ipc, avro, orc, parquet};

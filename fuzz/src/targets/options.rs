@@ -1,8 +1,8 @@
 //! File format options: any names and values are answered, and a format's text gives the format again.
 
 use arbitrary::Unstructured;
-use stevedore_common::file_format::{FileFormat, FormatKind, OptionValue};
 use stevedore_sql::Statement;
+use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
 
 use crate::knobs;
 

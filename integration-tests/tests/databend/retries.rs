@@ -7,12 +7,12 @@ use futures::TryStreamExt;
 use prost::Message;
 use serde_json::Value;
 use stevedore::client::Client;
-use stevedore_common::Result;
-use stevedore_common::secret::Secret;
 use stevedore_coordinator::engine::StatementHandle;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::{files, show, wait};
+use stevedore_types::Result;
+use stevedore_types::secret::Secret;
 use tonic::transport::Endpoint;
 use uuid::{NoContext, Timestamp, Uuid};
 

@@ -5,8 +5,6 @@ use std::time::Duration;
 use arrow_flight::sql::client::FlightSqlServiceClient;
 use futures::TryStreamExt;
 use stevedore::client::Client;
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, ErrorKind};
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::issuer::TestIssuer;
@@ -14,6 +12,8 @@ use stevedore_integration_tests::show;
 use stevedore_integration_tests::web::WebServer;
 use stevedore_proto::v1;
 use stevedore_status::error_of_status;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, ErrorKind};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::Endpoint;
 

@@ -6,10 +6,10 @@ use std::process::{Command, Stdio};
 
 use arrow_flight::sql::client::FlightSqlServiceClient;
 use stevedore::client::Client;
-use stevedore_common::ErrorKind;
 use stevedore_integration_tests::instance::TestInstance;
 use stevedore_integration_tests::{server, wait};
 use stevedore_proto::v1;
+use stevedore_types::ErrorKind;
 use tonic::transport::Endpoint;
 
 use super::accounts::{ADA, driver, refused, rows, secret, signed_in, with_ada};
@@ -23,7 +23,7 @@ async fn new_token(client: &Client, sql: &str) -> String {
     made[0].split(" | ").nth(2).unwrap().to_owned()
 }
 
-async fn with_token(url: &str, token: &str) -> stevedore_common::Result<Client> {
+async fn with_token(url: &str, token: &str) -> stevedore_types::Result<Client> {
     Client::connect(url).await.unwrap().sign_in_with_token(&secret(token)).await
 }
 

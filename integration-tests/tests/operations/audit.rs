@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use stevedore::client::Client;
-use stevedore_common::secret::Secret;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::show;
+use stevedore_types::secret::Secret;
 
 use super::PATIENCE;
 
@@ -16,7 +16,7 @@ async fn rows(client: &Client, sql: &str) -> Vec<String> {
     show::lines(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-async fn sign_in(url: &str, user: &str, password: &str) -> stevedore_common::Result<Client> {
+async fn sign_in(url: &str, user: &str, password: &str) -> stevedore_types::Result<Client> {
     Client::connect(url).await?.sign_in(user, &Secret::new(password.to_owned())).await
 }
 

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use stevedore::client::Client;
-use stevedore_common::tls::{Authorities, CertificateFiles, Certificates, ClusterTls, Role};
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE, free_ports};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::server::{self, Process};
@@ -15,6 +14,7 @@ use stevedore_integration_tests::{certs, show, wait};
 use stevedore_proto::v1::raft_service_client::RaftServiceClient;
 use stevedore_proto::v1::worker_service_client::WorkerServiceClient;
 use stevedore_proto::v1::{GetJobRequest, HelloRequest, JobPhase, SubmitJobRequest};
+use stevedore_server::tls::{Authorities, CertificateFiles, Certificates, ClusterTls, Role};
 use stevedore_status::Dialer;
 use tokio::time::{Duration, sleep, timeout};
 
@@ -128,7 +128,7 @@ async fn a_server_with_a_certificate_takes_tls_only_and_says_so() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_server_that_was_founded_without_accounts_stays_open_and_warns() {
-    stevedore_common::telemetry::install_crypto_provider();
+    stevedore_server::telemetry::install_crypto_provider();
     let root = tempfile::tempdir().unwrap();
     let mut founding = Command::new(server::binary());
     founding.args(["sql", "-e", "SELECT 1", "--data-dir"]).arg(root.path().join("data"));

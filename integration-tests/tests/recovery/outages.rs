@@ -1,8 +1,8 @@
 //! A warehouse that fails or denies access, and a key rotation: what stalls, and what is reported.
 
-use stevedore_common::secret::SealingKey;
 use stevedore_integration_tests::objectstore::Operation;
 use stevedore_integration_tests::wait;
+use stevedore_types::secret::SealingKey;
 
 use super::{BROKEN, COPY, DENIED, Site};
 

@@ -16,14 +16,14 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
 use parquet::basic::{Compression, Encoding};
 use parquet::file::properties::WriterProperties;
-use stevedore_common::error::{Error, Result};
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::types::SqlType;
 use stevedore_decode::parquet::{
     ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, PartBounds, RowFilter,
     RowGroupTask, StoredLayout, StoredTarget, decode_joined, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
+use stevedore_types::error::{Error, Result};
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
 
 const ROWS: u64 = 200_000;
 const WORDS: [&str; 12] = [

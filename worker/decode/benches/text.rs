@@ -12,13 +12,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use flate2::write::GzEncoder;
-use stevedore_common::Result;
-use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
-use stevedore_common::types::SqlType;
 use stevedore_decode::blocks::TextBlock;
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_decode::text::{TextInput, decode_joined, text_decoder};
+use stevedore_types::Result;
+use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
 
 const ROWS: u64 = 200_000;
 const COLUMNS: [(&str, &str); 10] = [

@@ -11,8 +11,8 @@ use arrow::array::{
 };
 use arrow::compute::FilterBuilder;
 use arrow::datatypes::SchemaRef;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::blocks::TextBlock;
 use crate::charset::encoding_name;

@@ -8,8 +8,8 @@
 
 use bytes::Bytes;
 use encoding_rs::{CoderResult, Decoder, DecoderResult, Encoding, UTF_8};
-use stevedore_common::file_format::EncodingErrorMode;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::EncodingErrorMode;
+use stevedore_types::{Error, Result};
 
 /// The byte order mark of UTF-8.
 pub(crate) const BOM: &[u8] = b"\xef\xbb\xbf";

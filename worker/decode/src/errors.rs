@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 /// The number of characters of a value that a message shows.
 pub const VALUE_CHARS: usize = 100;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::datatypes::{Field, Schema, SchemaRef};
-use stevedore_common::error::Error;
-use stevedore_common::file_format::{FileFormat, MissingFieldAs};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::Error;
+use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::sql_type::SqlType;
 
 use crate::errors;
 use crate::findings::{Finding, Findings};

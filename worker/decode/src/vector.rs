@@ -10,7 +10,7 @@ use arrow::array::{
 };
 use arrow::compute;
 use arrow::datatypes::{DataType, Float32Type};
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 /// 1 − the cosine of the angle; NaN where a vector is all zeros.
 ///

@@ -10,8 +10,8 @@ use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
 use parquet::basic::{Compression, Encoding, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor};
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::EncodedChunk;
+use stevedore_types::{Error, Result};
 
 use crate::compress::{Trials, ZSTD_LEVEL};
 use crate::flat::FlatWriter;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayData, ArrayRef, RecordBatch, make_array};
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use arrow::row::{RowConverter, Rows, SortField};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 

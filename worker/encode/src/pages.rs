@@ -8,8 +8,8 @@ use parquet::basic::{Compression, Encoding, PageType};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{ColumnChunkMetaData, PageEncodingStats};
 use parquet::schema::types::ColumnDescPtr;
-use stevedore_common::Error;
 use stevedore_decode::parquet::{EncodedChunk, Facts};
+use stevedore_types::Error;
 
 use crate::bit_packing::write_zigzag;
 use crate::compress::{Content, Trials};
@@ -34,7 +34,7 @@ impl RawPages {
     ///
     /// # Errors
     /// Internal, where a page cannot be written.
-    pub fn compress(self) -> stevedore_common::Result<Vec<Page>> {
+    pub fn compress(self) -> stevedore_types::Result<Vec<Page>> {
         let pages: io::Result<_> = self.0.into_iter().map(|(head, body)| head.page_of_lent(body)).collect();
         pages.map_err(|e| Error::internal(format!("compressing a Parquet page: {e}")))
     }

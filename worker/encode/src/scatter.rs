@@ -10,8 +10,8 @@ use arrow::array::{Array, ArrayData, ArrayRef, AsArray, BooleanArray, RecordBatc
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer};
 use arrow::compute::interleave;
 use arrow::datatypes::{ArrowNativeType, DataType};
-use stevedore_common::{Error, Result};
 use stevedore_decode::Padded;
+use stevedore_types::{Error, Result};
 
 /// One batch for each of so many parts. `part_of` has the part of each row, batch by batch.
 ///

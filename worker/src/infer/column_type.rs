@@ -1,8 +1,8 @@
 //! The type of a column, as its values are seen one by one.
 
-use stevedore_common::merged_type::merged;
-use stevedore_common::types::SqlType;
 use stevedore_decode::parse::inference::Numbers;
+use stevedore_types::merged_type::merged;
+use stevedore_types::sql_type::SqlType;
 
 /// The values of a column so far. Numbers in text get their type only at the end, since it depends on all of them: 0.5
 /// and 9007199254740993 need a DECIMAL together, though neither does alone.

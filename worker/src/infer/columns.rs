@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use arrow::array::AsArray;
 use futures::StreamExt;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::storage::Store;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::file_format::FileFormat;
 
 use crate::read::{WorkerResources, read_file};
 

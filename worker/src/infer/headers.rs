@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 
-use stevedore_common::{Error, Result};
 use stevedore_decode::errors::some_names;
+use stevedore_types::{Error, Result};
 
 /// A field with more words is a sentence.
 const MAX_NAME_WORDS: usize = 3;

@@ -8,12 +8,12 @@ use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result as AnyResult};
 use stevedore_decode::json::floats::with_numbers_for_floats;
 use stevedore_decode::names::name_unnamed_field;
 use stevedore_decode::parse::inference::{Numbers, time_type};
 use stevedore_decode::parse::notation::Notation;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result as AnyResult};
 
 use super::column_type::ColumnType;
 use super::columns::FileColumn;

@@ -1,12 +1,12 @@
 //! The look at stage files: their first bytes, and what [`stevedore_decode::look`] makes of them.
 
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::Result;
-use stevedore_common::error::ResultExt;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::storage::Store;
 use stevedore_decode::look::{BRIEF_HEAD_BYTES, Detection, HEAD_BYTES, Head, Look, detect, detect_briefly};
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::Result;
+use stevedore_types::error::ResultExt;
+use stevedore_types::file_format::FileFormat;
 
 use crate::read::{WorkerResources, version_of};
 

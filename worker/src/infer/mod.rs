@@ -19,25 +19,25 @@ mod text;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray};
-use futures::{StreamExt, TryStreamExt};
-use stevedore_common::case_variants::number_case_variants;
-use stevedore_common::error::ResultExt;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::storage::Store;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, ErrorKind, Result};
-use stevedore_decode::parse::notation::Notation;
-use stevedore_decode::spec::DecodeSpec;
-use stevedore_proto::v1::FileTask;
-
-use crate::query::stage_scan::is_positional;
-use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
 pub use columns::InferredColumn;
 use columns::{FileColumn, Merge};
 pub(crate) use encodings::is_utf8_beyond_ascii;
+use futures::{StreamExt, TryStreamExt};
 pub use look::{FileDetection, FileLook, look_at};
 pub(crate) use look::{detect_all, detect_file};
+use stevedore_decode::parse::notation::Notation;
+use stevedore_decode::spec::DecodeSpec;
+use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::case_variants::number_case_variants;
+use stevedore_types::error::ResultExt;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, ErrorKind, Result};
 use text::{FieldTypes, Matching};
+
+use crate::query::stage_scan::is_positional;
+use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
 
 /// Files that are looked at at once.
 const FILES_AT_ONCE: usize = 8;

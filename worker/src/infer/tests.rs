@@ -5,8 +5,8 @@ use std::io::Write as _;
 
 use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, StringArray};
 use parquet::arrow::ArrowWriter;
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::storage::Warehouse;
+use stevedore_storage::Warehouse;
+use stevedore_types::file_format::FormatKind;
 
 use super::*;
 use crate::query::test_support::put;

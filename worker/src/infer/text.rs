@@ -3,10 +3,10 @@
 //! A type is only said where every value of the column reads as that type and means the same: digits with
 //! leading zeros, integers beyond 64 bits, codes such as `12E3`, times with nanoseconds and `t` or `f` stay text.
 
-use stevedore_common::types::SqlType;
 use stevedore_decode::header::column_names;
 use stevedore_decode::parse::inference::{Numbers, time_type};
 use stevedore_decode::parse::notation::Notation;
+use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
 use super::columns::FileColumn;
@@ -86,7 +86,7 @@ pub(super) fn columns(names: &[String], fields: &[FieldTypes], matching: Matchin
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::file_format::{DateOrder, DecimalSeparator};
+    use stevedore_types::file_format::{DateOrder, DecimalSeparator};
 
     use super::*;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, StringArray};
-use stevedore_common::file_format::FormatKind;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::Relation;
+use stevedore_types::file_format::FormatKind;
 
 use crate::query::test_support::{Fixture, TestTable, column, stage, text};
 

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
 
 use datafusion::error::Result as DfResult;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::allocator::Usage;

@@ -26,9 +26,9 @@ use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::{DataContentType, DataFileFormat, TableMetadata};
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, RowSelection};
 use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
-use stevedore_common::error::ResultExt;
-use stevedore_common::table_file::TableFile;
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 
 use super::storage_types::convert;
 use super::table_files::ParquetFiles;

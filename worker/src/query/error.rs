@@ -8,9 +8,9 @@ use std::path::Path;
 use arrow::datatypes::DataType;
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, ErrorKind};
 use stevedore_decode::errors::cut;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, ErrorKind};
 
 use super::stage_scan::MAX_POSITION;
 use crate::condition::unwritable;
@@ -342,8 +342,9 @@ fn in_our_words(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use datafusion::common::Column;
+
+    use super::*;
 
     #[test]
     fn an_unknown_column_names_those_that_exist() {

@@ -20,8 +20,8 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column as ColumnExpr, lit};
 use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 use iceberg::spec::NestedFieldRef;
-use stevedore_common::row_lineage::is_reserved;
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::row_lineage::is_reserved;
+use stevedore_types::{Error, Result};
 
 use super::error::to_datafusion;
 use super::literals::initial_value;

@@ -12,9 +12,9 @@ use arrow::datatypes::SchemaRef;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use stevedore_common::Result;
-use stevedore_common::types::SqlType;
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::folder_columns::{FolderColumn, FolderValues};
 use super::stage_scan::StageFile;

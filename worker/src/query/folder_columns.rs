@@ -8,18 +8,17 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, StringArray, UInt32Array};
 use arrow::compute::take;
-use stevedore_common::Result;
-use stevedore_common::location::folders::{FolderType, FolderValue, folder_values};
-use stevedore_common::types::SqlType;
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::CastOptions;
 use stevedore_proto::v1::{FileTask, StageScan};
-
-use crate::infer::InferredColumn;
+use stevedore_types::Result;
+use stevedore_types::location::folders::{FolderType, FolderValue, folder_values};
+use stevedore_types::sql_type::SqlType;
 
 use super::functions::kernel::{self, Cast};
 use super::stage_scan::StageFile;
+use crate::infer::InferredColumn;
 
 /// What the path of a file says.
 pub(crate) fn said_by(scan: &StageScan, task: &FileTask) -> Vec<FolderValue> {

@@ -9,8 +9,8 @@ use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Join, JoinOperator, ObjectName, Query, Select, SetExpr, Statement, TableFactor,
     TableWithJoins, Visitor,
 };
-use stevedore_common::schema::check_column_count;
-use stevedore_common::{Error, Result};
+use stevedore_types::schema::check_column_count;
+use stevedore_types::{Error, Result};
 use stevedore_walk::walk;
 
 /// Of one FROM clause.

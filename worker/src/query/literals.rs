@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use iceberg::spec::{Datum, Literal, NestedField, PrimitiveLiteral, PrimitiveType, Type};
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::storage_types::convert;
 
@@ -47,7 +47,7 @@ pub(super) fn initial_value(field: &NestedField, to: &DataType) -> Result<Scalar
     }
 }
 
-fn arrow_error(error: datafusion::error::DataFusionError) -> stevedore_common::Error {
+fn arrow_error(error: datafusion::error::DataFusionError) -> stevedore_types::Error {
     super::error::from_datafusion(&error)
 }
 

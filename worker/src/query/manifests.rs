@@ -9,11 +9,11 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt};
 use iceberg::io::FileIO;
 use iceberg::spec::{Manifest, ManifestContentType, ManifestFile, SnapshotRef, TableMetadata};
-use stevedore_common::error::ResultExt;
-use stevedore_common::metadata_cache::MetadataCache;
-use stevedore_common::table_file::{TableFile, has_live_files};
-use stevedore_common::table_metadata::History;
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::metadata_cache::MetadataCache;
+use stevedore_iceberg::table_file::{TableFile, has_live_files};
+use stevedore_iceberg::table_metadata::History;
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 
 use super::error::from_iceberg;
 

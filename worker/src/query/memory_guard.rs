@@ -6,7 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stevedore_common::{Error, container};
+use stevedore_server::container;
+use stevedore_types::Error;
 use tokio::sync::Notify;
 
 use super::control::Control;

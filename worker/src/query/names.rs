@@ -17,7 +17,7 @@ use datafusion::sql::sqlparser::ast::{
     ObjectNamePart, OrderByKind, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
     Statement, TableFactor, Values, VisitMut, Visitor, VisitorMut, WildcardAdditionalOptions,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
 /// The columns of one relation.
@@ -462,9 +462,10 @@ fn replace(ident: &mut Ident, name: &str) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
-    use super::*;
     use datafusion::sql::sqlparser::dialect::GenericDialect;
     use datafusion::sql::sqlparser::parser::Parser;
+
+    use super::*;
 
     fn resolved(sql: &str, relations: &[(&str, &[&str])]) -> String {
         let relations: Relations = relations

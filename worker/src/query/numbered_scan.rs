@@ -2,7 +2,7 @@
 //!
 //! Comes in: files of a table: a snapshot of it, a share of one, or what changed. Goes out: a relation with more
 //! columns: the place of each row's file among those files and the row's position in it; which row it is across
-//! rewrites (`stevedore_common::row_lineage`), from the file's own columns or, where they say nothing, from the file.
+//! rewrites (`stevedore_iceberg::row_lineage`), from the file's own columns or, where they say nothing, from the file.
 //! The same scan of the same files gives the same numbers, whatever filters leave out files: each file is read from
 //! its beginning to its end by one stream, and no filter goes down into it.
 
@@ -11,7 +11,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, RecordBatch, RecordBatchOptions, StringBuilder};
-use arrow::compute::{filter_record_batch, kernels::zip::zip};
+use arrow::compute::filter_record_batch;
+use arrow::compute::kernels::zip::zip;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Statistics;
@@ -26,7 +27,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream,
 };
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::row_lineage;
+use stevedore_iceberg::row_lineage;
 
 use super::deletes;
 use super::error::to_datafusion;

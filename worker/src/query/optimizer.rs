@@ -19,7 +19,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
-use stevedore_common::scan_optimizations;
+use stevedore_types::scan_optimizations;
 
 use super::control::check_planning;
 

@@ -11,10 +11,10 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::physical_expr::utils::collect_columns;
-use stevedore_common::Result;
-use stevedore_common::schema::Column;
-use stevedore_common::table_file::TableFile;
 use stevedore_decode::parquet::RowFilter;
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_types::Result;
+use stevedore_types::schema::Column;
 
 use super::from_datafusion;
 use super::row_filter::exact_row_filter;

@@ -19,27 +19,22 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
 use datafusion::sql::parser::{DFParserBuilder, Statement as DfStatement};
 use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::QuerySpec;
+use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::batch_rows;
 use super::control::Control;
 use super::error::from_datafusion;
-use super::extremes;
-use super::functions;
-use super::group_by_all;
 use super::interrupts::interruptible;
-use super::limits;
 use super::names::{self, Relations};
 use super::normalize::natural_schema;
 use super::origins::Origins;
-use super::recursive_cte;
 use super::relations::{Mentions, Sources, read_ipc};
-use super::repeated_values;
-use super::row_parameters;
 use super::spelling::Spelling;
-use super::window_partitions;
+use super::{
+    batch_rows, extremes, functions, group_by_all, limits, recursive_cte, repeated_values, row_parameters,
+    window_partitions,
+};
 
 pub(super) const CATALOG: &str = "stevedore";
 pub(super) const SCHEMA: &str = "query";

@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
 /// Rewrites all recursive CTEs of a statement.

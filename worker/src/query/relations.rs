@@ -14,10 +14,10 @@ use arrow::ipc::reader::StreamReader;
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::MemTable;
 use iceberg::io::FileIO;
-use stevedore_common::error::ResultExt;
-use stevedore_common::storage::{Stores, file_io};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::{Relation, StorageAccess, TableScan, relation};
+use stevedore_storage::{Stores, file_io};
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::error::from_datafusion;
@@ -25,11 +25,10 @@ use super::manifests::MetadataReader;
 use super::names::RelationColumns;
 use super::numbered_scan::NumberedTable;
 use super::origins::Origins;
-use super::schema_scan;
 use super::spelling::planned_names;
 use super::stage_scan::{StageReader, StageTable};
-use super::stream_scan;
 use super::table_scan::IcebergTable;
+use super::{schema_scan, stream_scan};
 use crate::storage_access::storage_spec;
 
 /// Files of a stage that are read in their order, in bytes as they are stored.

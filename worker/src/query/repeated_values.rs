@@ -16,8 +16,8 @@ use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJo
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::unnest::UnnestExec;
 use futures::{StreamExt, stream};
-use stevedore_common::Error;
 use stevedore_decode::spec::DecodeSpec;
+use stevedore_types::Error;
 
 use super::error::to_datafusion;
 use super::wrapped_exec::{Plan, wrap};

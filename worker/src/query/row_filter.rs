@@ -21,8 +21,8 @@ use datafusion::physical_expr::expressions::{
 use datafusion::physical_expr::utils::{collect_columns, reassign_expr_columns};
 use datafusion::physical_expr::{PhysicalExpr, conjunction, split_conjunction};
 use datafusion::physical_optimizer::pruning::PruningPredicate;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{PartBounds, RowFilter};
+use stevedore_types::{Error, Result};
 
 use super::float_order::canonical_argument;
 use super::{from_datafusion, pruning};

@@ -25,7 +25,7 @@ use datafusion::logical_expr::{
     ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Subquery, Volatility,
 };
 use datafusion::optimizer::AnalyzerRule;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::error::to_datafusion;
 use super::single_value::{self, SingleValue};

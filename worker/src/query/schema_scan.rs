@@ -17,8 +17,8 @@ use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::stream;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::{SchemaQuestion, SchemaScan, StageScan};
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 

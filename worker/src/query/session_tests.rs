@@ -5,8 +5,8 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::types::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 use stevedore_proto::v1::{QuerySpec, Relation};
+use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 
 use crate::query::test_support::{Fixture, ipc, rows_relation, text_rows};
 

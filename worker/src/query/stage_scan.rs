@@ -33,15 +33,15 @@ use datafusion::physical_plan::{
 };
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use stevedore_common::file_format::{FileFormat, FormatKind, MissingFieldAs};
-use stevedore_common::location::folders::FolderValue;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::RowFilter;
 use stevedore_decode::spec::{
     CastOptions, ColumnSource, DecodeSpec, DecodedBatch, ExpectedColumns, OutputColumn,
 };
 use stevedore_proto::v1::{FileTask, StageScan};
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::location::folders::FolderValue;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::error::to_datafusion;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use arrow::array::{Int32Array, RecordBatch, StringArray};
 use futures::TryStreamExt;
 use parquet::arrow::ArrowWriter;
-use stevedore_common::file_format::FormatKind;
 use stevedore_proto::v1::QuerySpec;
+use stevedore_types::file_format::FormatKind;
 
 use crate::query::test_support::{Fixture, stage, text, text_rows};
 

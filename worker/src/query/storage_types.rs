@@ -12,7 +12,7 @@ use arrow::array::{
 };
 use arrow::compute::{CastOptions, cast_with_options, take};
 use arrow::datatypes::{DataType, FieldRef};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 /// Whether a plain Arrow cast does it (so that pruning can see through it).
 pub(crate) fn is_plain_cast(from: &DataType, to: &DataType) -> bool {
@@ -196,10 +196,11 @@ fn uuid_text(array: &ArrayRef) -> Result<ArrayRef> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
-    use super::*;
     use arrow::array::{Decimal128Array, Int32Array, UInt64Array};
     use arrow::datatypes::Float32Type;
-    use stevedore_common::types::SqlType;
+    use stevedore_types::sql_type::SqlType;
+
+    use super::*;
 
     #[test]
     fn storage_types_become_the_sql_types() {

@@ -11,8 +11,8 @@ use arrow::array::{Array, ArrayRef, AsArray, GenericListArray, MapArray, OffsetS
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::ScalarValue;
 use iceberg::spec::{NestedField, Type};
-use stevedore_common::schema::FIELD_ID;
-use stevedore_common::{Error, Result};
+use stevedore_types::schema::FIELD_ID;
+use stevedore_types::{Error, Result};
 
 use super::literals::initial_value;
 use super::storage_types::convert;

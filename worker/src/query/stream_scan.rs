@@ -24,10 +24,11 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use iceberg::io::FileIO;
 use iceberg::spec::{Operation, SnapshotRef, TableMetadata};
-use stevedore_common::error::ResultExt;
-use stevedore_common::table_metadata::History;
-use stevedore_common::{Error, Result, row_lineage};
+use stevedore_iceberg::row_lineage;
+use stevedore_iceberg::table_metadata::History;
 use stevedore_proto::v1::StreamScan;
+use stevedore_types::error::ResultExt;
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::compared_scan::{ComparedTable, IS_UPDATED};
@@ -70,7 +71,8 @@ pub(crate) async fn provider(
     };
     let table = IcebergTable::open(file_io, location, 0, Arc::clone(cache), io.clone()).await?;
     let names: Vec<String> = table.spelling().into_iter().map(|(_, name)| name).collect();
-    let spelt: Vec<&str> = names.iter().map(String::as_str).chain(row_lineage::CHANGE_COLUMNS).collect();
+    let spelt: Vec<&str> =
+        names.iter().map(String::as_str).chain(stevedore_types::schema::CHANGE_COLUMNS).collect();
     let planned = planned_names(spelt.iter().copied());
     let changes = Changes { table, names: planned.clone(), origins: Arc::clone(origins) };
     let plan = changes.plan(&metadata, files, from, scan.append_only).map_err(|e| from_datafusion(&e))?;

@@ -21,7 +21,7 @@ use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::file::metadata::{
     FileMetaData, KeyValue, PageIndexPolicy, ParquetMetaData, ParquetMetaDataBuilder, ParquetMetaDataReader,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::error::{from_iceberg, to_datafusion};

@@ -33,27 +33,25 @@ use iceberg::spec::{
     DataFile, DataFileFormat, NestedField, NestedFieldRef, PrimitiveType, SnapshotRef, TableMetadata,
     Transform, Type,
 };
-use stevedore_common::name_mapping::names_by_id;
-use stevedore_common::row_lineage;
-use stevedore_common::schema::TableSchema;
-use stevedore_common::table_file::TableFile;
-use stevedore_common::table_metadata::History;
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::name_mapping::names_by_id;
+use stevedore_iceberg::row_lineage;
+use stevedore_iceberg::table_file::TableFile;
+use stevedore_iceberg::table_metadata::History;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::deletes::{self, Applicable, EqualityDeleteExec, KeySet};
 use super::error::{from_datafusion, to_datafusion};
-use super::extremes;
 use super::field_ids::{Constants, FieldIdAdapterFactory};
 use super::float_order::canonical_array;
-use super::literals;
 use super::manifests::{MetadataReader, SnapshotFiles};
 use super::progress::ScanProgress;
-use super::pruning;
 use super::scan::{Scan, ScanResult, scan_of};
 use super::spelling::planned_names;
 use super::stored_fields::Names;
 use super::table_files::{FOOTER_BYTES, ParquetFiles, ReaderFactory, TableFileReader};
+use super::{extremes, literals, pruning};
 
 /// The object store that DataFusion is told of; our readers never ask it for anything.
 pub(crate) const STORE_URL: &str = "stevedore://files";
@@ -246,7 +244,7 @@ impl IcebergTable {
         self.part.is_none()
     }
 
-    pub(super) fn columns(&self) -> &[stevedore_common::schema::Column] {
+    pub(super) fn columns(&self) -> &[stevedore_types::schema::Column] {
         &self.columns.columns
     }
 

@@ -13,8 +13,8 @@ use iceberg::spec::{
     Datum, ListType, Literal, NestedField, PrimitiveType, Schema as IcebergSchema, StructType, Transform,
     Type, UnboundPartitionSpec,
 };
-use stevedore_common::schema::FIELD_ID;
 use stevedore_proto::v1::{QuerySpec, relation};
+use stevedore_types::schema::FIELD_ID;
 
 use crate::query::test_support::{Fixture, TestTable, column};
 

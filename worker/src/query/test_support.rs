@@ -17,12 +17,12 @@ use iceberg::spec::{
 };
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
-use stevedore_common::Result;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::schema::{Column, FIELD_ID, TableSchema};
-use stevedore_common::storage::{Store, Stores, Warehouse};
-use stevedore_common::types::SqlType;
 use stevedore_proto::v1::{FileTask, QuerySpec, Relation, StageScan, StorageAccess, TableScan, relation};
+use stevedore_storage::{Store, Stores, Warehouse};
+use stevedore_types::Result;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::schema::{Column, FIELD_ID, TableSchema};
+use stevedore_types::sql_type::SqlType;
 
 use super::session::{EngineConfig, QueryEngine};
 use crate::read::WorkerResources;

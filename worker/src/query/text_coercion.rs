@@ -13,7 +13,7 @@ use datafusion::common::ExprSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, Operator, ScalarUDF, lit};
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::functions::{CAST, NUMBER, is_variant, type_of};
 

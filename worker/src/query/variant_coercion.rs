@@ -25,8 +25,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
-use stevedore_common::Error;
-use stevedore_common::types::SqlType;
+use stevedore_types::Error;
+use stevedore_types::sql_type::SqlType;
 
 use super::control::check_planning;
 use super::error::to_datafusion;

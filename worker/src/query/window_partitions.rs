@@ -16,7 +16,7 @@ use datafusion::physical_expr::window::WindowExpr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::windows::WindowAggExec;
 use futures::TryStreamExt;
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 use super::error::to_datafusion;
 use super::wrapped_exec::{Plan, wrap};

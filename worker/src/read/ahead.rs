@@ -9,11 +9,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use stevedore_common::file_format::{Compression, FileFormat};
-use stevedore_common::storage::{PinnedFile, ReadAhead, Store};
-use stevedore_common::storage_type::StorageType;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::{PinnedFile, ReadAhead, Store};
+use stevedore_types::file_format::{Compression, FileFormat};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::WorkerResources;

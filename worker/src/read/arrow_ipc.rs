@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
-use stevedore_common::storage::{ReadAhead, Store};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::arrow_ipc::{
     ArrowFile, BatchHead, BatchMessage, BatchPlace, Dictionaries, FileLayout, StreamCutter, TAIL_BYTES, Tail,
     read_tail, schema_columns,
 };
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::{ReadAhead, Store};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::ahead::Sequential;
 use super::columnar::Ranges;

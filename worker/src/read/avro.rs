@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream, StreamExt};
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::storage::{ReadAhead, Store};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::avro::{
     AvroFile, AvroHeader, BlockCutter, BlockGroup, HEADER_BYTES, file_schema, read_header,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::{ReadAhead, Store};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::ahead::Sequential;
 use super::open::{open, part_of, version_of};

@@ -13,15 +13,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use parquet::file::metadata::ParquetMetaData;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::storage::{CachedRange, PinnedFile, Store};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{
     BlockingRanges, Footer, ParquetFile, RowGroupTask, StoredTarget, TAIL_BYTES, file_schema, read_footer,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::{CachedRange, PinnedFile, Store};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::filtered::Filtering;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use stevedore_common::{ErrorKind, Result};
 use stevedore_decode::parquet::{
     GroupBytes, ParquetFile, PrunedPages, RowFilter, RowGroupTask, StoredPlan, StoredTarget,
 };
+use stevedore_types::{ErrorKind, Result};
 
 use super::columnar::Ranges;
 use super::pieces::Content;

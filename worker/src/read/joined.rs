@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
-use stevedore_common::file_format::FormatKind;
 use stevedore_decode::blocks::TextBlock;
 use stevedore_decode::parquet;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch, JoinedRows};
 use stevedore_decode::text::{self, BlockDecoder, TextInput};
+use stevedore_types::file_format::FormatKind;
 
 use super::text::{DECODED_FACTOR, note_of, whole_input};
 use super::{FileJob, FileTotals};

@@ -36,26 +36,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+pub(crate) use columnar::filters_in_memory;
+pub use columnar::{parquet_columns, parquet_footer};
 use futures::stream::{BoxStream, StreamExt};
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::storage::Store;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, ErrorKind, Result};
+pub use joined::{JoinedFiles, Joining};
+pub use open::version_of;
+pub(crate) use resources::Reservation;
+pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
+use resources::{Turn, Waiting, WaitingRoom};
+use shared_names::Shares;
 use stevedore_decode::parquet::{ColumnDefaults, RowFilter, StoredGroup, StoredTarget};
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
-
-pub use columnar::{parquet_columns, parquet_footer};
-pub use joined::{JoinedFiles, Joining};
-pub use open::version_of;
-pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
-
-pub(crate) use columnar::filters_in_memory;
-pub(crate) use resources::Reservation;
-use resources::{Turn, Waiting, WaitingRoom};
-use shared_names::Shares;
 
 /// Batches of a file that may wait for the consumer, and the memory that they may take.
 const BATCHES_READY: usize = 4;

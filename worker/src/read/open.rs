@@ -1,9 +1,9 @@
 //! From a file task to a file pinned to the version that was listed.
 
-use stevedore_common::file_identity::FileVersion;
-use stevedore_common::storage::PinnedFile;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::PinnedFile;
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::{Error, Result};
 
 use super::FileJob;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
-use stevedore_common::storage::Store;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::orc::{
     MAGIC, OrcFile, OrcMetadata, StripeDecoder, StripeTask, TAIL_BYTES, Tail, file_schema, read_tail,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::columnar::Ranges;
 use super::open::{part_of, version_of};

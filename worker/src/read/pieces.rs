@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::StoredGroup;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
+use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 

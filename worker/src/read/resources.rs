@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
-use stevedore_common::{Error, Result};
 use stevedore_decode::limits::{DecompressLimits, TextLimits};
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
+use stevedore_types::{Error, Result};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -450,7 +450,7 @@ mod tests {
     async fn a_panic_is_an_error_and_the_pool_lives_on() {
         let pool = CpuPool::new(1).unwrap();
         let error = pool.run(|| -> Result<()> { panic!("bad page") }).await.unwrap_err();
-        assert_eq!(error.kind(), stevedore_common::ErrorKind::BadData);
+        assert_eq!(error.kind(), stevedore_types::ErrorKind::BadData);
         assert!(error.to_string().contains("bad page"));
         assert_eq!(pool.run(|| Ok(7)).await.unwrap(), 7);
     }

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arrow::array::{Array, AsArray};
 use futures::TryStreamExt;
 use serde::de::IgnoredAny;
-use stevedore_common::Result;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch};
 use stevedore_proto::v1::FileTask;
+use stevedore_types::Result;
 
 use super::{FileJob, read_file};
 

@@ -9,13 +9,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, Result};
 use stevedore_decode::blocks::TextBlock;
 use stevedore_decode::parquet::StoredTarget;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_decode::text::{BlockDecoder, RowNumbering, text_decoder};
 use stevedore_proto::v1::FileTask;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, Result};
 
 use super::open::{part_of, version_of};
 use super::pieces::Decoder;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use stevedore_common::Result;
-use stevedore_common::storage::CachedRange;
 use stevedore_decode::parquet::{
     GroupBytes, ParquetFile, RowGroupTask, StoredColumn, StoredGroup, StoredPlan, StoredTarget,
 };
+use stevedore_storage::CachedRange;
+use stevedore_types::Result;
 
 use super::resources::CpuPool;
 

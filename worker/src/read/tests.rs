@@ -13,9 +13,9 @@ use arrow_avro::writer::AvroWriter;
 use orc_rust::ArrowWriterBuilder;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::types::SqlType;
 use stevedore_decode::spec::{ColumnSource, OutputColumn};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::query::test_support::put;

@@ -7,8 +7,6 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
-use stevedore_common::file_format::Compression;
-use stevedore_common::{Error, Result};
 use stevedore_decode::blocks::{BlockCutter, TextBlock};
 use stevedore_decode::decompress::tar;
 use stevedore_decode::errors::some_names;
@@ -16,6 +14,8 @@ use stevedore_decode::header::Header;
 use stevedore_decode::limits::TextLimits;
 use stevedore_decode::spec::DecodedBatch;
 use stevedore_decode::text::{BlockDecoder, RowNumbering, TextInput, text_decoder};
+use stevedore_types::file_format::Compression;
+use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 
 use super::ahead::Sequential;

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use futures::future::select_all;
 use rand::Rng;
-use stevedore_common::tls::Role;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::coordinator_message::Message as FromCoordinator;
 use stevedore_proto::v1::worker_message::Message as ToCoordinator;
 use stevedore_proto::v1::worker_service_client::WorkerServiceClient;
 use stevedore_proto::v1::{CoordinatorMessage, Register, WorkerMessage};
+use stevedore_server::tls::Role;
+use stevedore_status::{Dialer, error_of_status};
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use super::{OUTBOX, message_of};
-use stevedore_status::{Dialer, error_of_status};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection is tested this often, and given up without an answer: its coordinator was cut off.

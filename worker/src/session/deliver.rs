@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stevedore_common::Error;
 use stevedore_proto::v1::worker_message::Message as ToCoordinator;
 use stevedore_proto::v1::{ReportChunk, SliceFailed, SliceRef, SliceSpec, WorkerMessage};
+use stevedore_status::error_info;
+use stevedore_types::Error;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -13,7 +14,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::running::{Running, SliceTask};
 use super::{message_of, shutting_down};
 use crate::slice::{SliceExecutor, SliceFailure};
-use stevedore_status::error_info;
 
 /// After this long without an answer a chunk is sent again on the same connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -18,12 +18,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use stevedore_common::telemetry::SpanParentExt;
-use stevedore_common::{Error, Result};
+use connect::{Connection, Coordinators};
+use deliver::{Link, deliver};
+use running::{Running, SliceId};
 use stevedore_proto::v1::coordinator_message::Message as FromCoordinator;
 use stevedore_proto::v1::worker_message::Message as ToCoordinator;
 use stevedore_proto::v1::{Heartbeat, Register, SliceProgress, SliceSpec, WorkerMessage};
+use stevedore_server::telemetry::SpanParentExt;
 use stevedore_status::Dialer;
+use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
@@ -33,9 +36,6 @@ use tracing::Instrument;
 use crate::condition::Condition;
 use crate::flight_token::FlightToken;
 use crate::slice::SliceExecutor;
-use connect::{Connection, Coordinators};
-use deliver::{Link, deliver};
-use running::{Running, SliceId};
 
 /// Between two progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

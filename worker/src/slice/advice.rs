@@ -6,12 +6,12 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use stevedore_common::Error;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::storage::Store;
 use stevedore_decode::look::{Detection, difference};
 use stevedore_decode::spec::RowError;
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::Error;
+use stevedore_types::file_format::FileFormat;
 
 use super::copy::Ready;
 use crate::infer::detect_file;

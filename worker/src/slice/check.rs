@@ -13,15 +13,15 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
-use stevedore_common::file_format::{FileFormat, FormatKind, MissingFieldAs};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::check_field;
 use stevedore_decode::errors::parts;
 use stevedore_decode::names::are_of_old_hive;
 use stevedore_decode::spec::RowError;
 use stevedore_proto::v1::{CopyCheck, CopyCheckKind, CopySource, TableTarget};
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::copy::{Input, Prepared, Ready};
 use super::{SliceRunner, missing, parse_target};
@@ -293,7 +293,7 @@ fn errors_batch(found: &[Found]) -> Result<RecordBatch> {
     let column_name = |column: &str| -> String {
         let border = column.match_indices(' ').find(|(at, _)| {
             let ty = column.get(at + 1..).unwrap_or_default();
-            stevedore_common::types::SqlType::parse(ty).is_ok()
+            stevedore_types::sql_type::SqlType::parse(ty).is_ok()
         });
         border.and_then(|(at, _)| column.get(..at)).unwrap_or(column).to_owned()
     };

@@ -15,13 +15,13 @@ use arrow::datatypes::DataType;
 use futures::stream::{BoxStream, Fuse};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::storage::Store;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_decode::spec::{ExpectedColumns, RowError};
 use stevedore_proto::v1::{CopySource, FileReport, FileTask, StageScan, TableTarget};
+use stevedore_storage::Store;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::advice::Adviser;
 use super::errors::{ErrorPolicy, FileState, SkipRule};

@@ -1,9 +1,9 @@
 //! ON_ERROR: what a bad row or file does to its slice.
 
-use stevedore_common::Error;
-use stevedore_common::file_format::FormatKind;
 use stevedore_decode::spec::RowError;
 use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError};
+use stevedore_types::Error;
+use stevedore_types::file_format::FormatKind;
 
 use super::SliceFailure;
 use crate::read::FileTotals;

@@ -11,16 +11,16 @@ use arrow::datatypes::SchemaRef;
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::DataFile;
 use parquet::file::metadata::ParquetMetaData;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::storage::Store;
-use stevedore_common::table_file::TableFile;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{
     ColumnDefaults, LEAST_ROWS, ParquetFile, RowFilter, StoredLayout, StoredTarget,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
+use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::FileTask;
+use stevedore_storage::Store;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
 
 use super::pass_through::copyable;
 use super::{SliceCounters, SliceRunner};

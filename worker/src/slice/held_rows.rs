@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use arrow::array::RecordBatch;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use crate::condition::on_disk;
 use crate::messages::owned;

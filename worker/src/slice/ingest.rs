@@ -10,10 +10,10 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use arrow_flight::decode::FlightRecordBatchStream;
 use futures::TryStreamExt;
-use stevedore_common::ids::AttemptKey;
-use stevedore_common::schema::TableSchema;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::TableTarget;
+use stevedore_types::ids::AttemptKey;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, Result};
 
 use super::insert::Insert;
 use super::{SliceCounters, SliceFailure, SliceRunner};

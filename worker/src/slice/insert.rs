@@ -9,12 +9,12 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::SchemaRef;
 use futures::TryStreamExt;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::{CastContext, check_field};
 use stevedore_decode::errors::null_value;
 use stevedore_decode::spec::CastOptions;
 use stevedore_proto::v1::{QuerySpec, TableTarget};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
 
 use super::{SliceCounters, SliceFailure, SliceRunner};
 use crate::query::QueryEngine;

@@ -31,16 +31,16 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
-use stevedore_common::schema::TableSchema;
-use stevedore_common::secret::Secret;
-use stevedore_common::tls::Role;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{StoredGroup, StoredLayout};
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{
     CopySource, FileReport, FileTask, Portion, PortionEnd, QuerySpec, SliceSpec, StageScan, TableTarget,
 };
+use stevedore_server::tls::Role;
 use stevedore_status::{ShownToken, error_of_status, status_of};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;

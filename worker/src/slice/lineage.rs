@@ -1,4 +1,4 @@
-//! The columns of rewritten files that say which row each row is (`stevedore_common::row_lineage`).
+//! The columns of rewritten files that say which row each row is (`stevedore_iceberg::row_lineage`).
 //!
 //! Comes in: the numbers that a numbered table gave its rows. Goes out: batches with the four columns after those of
 //! the table.
@@ -10,7 +10,8 @@ use arrow::array::{
 };
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
-use stevedore_common::{Error, Result, row_lineage};
+use stevedore_iceberg::row_lineage;
+use stevedore_types::{Error, Result};
 
 use crate::query::origins::Origins;
 

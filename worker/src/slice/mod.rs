@@ -33,23 +33,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+pub use check::Checked;
 use futures::future::BoxFuture;
 use iceberg::spec::{PartitionSpec, Schema};
-use stevedore_common::ids::{Attempt, AttemptKey, SliceIndex, SliceKey};
-use stevedore_common::schema::TableSchema;
-use stevedore_common::storage::Stores;
-use stevedore_common::{Error, ErrorKind, Result, row_lineage};
+pub use lane::LaneResources;
+use mutate::Mutated;
+pub use report::SliceReport;
+pub use stage_files::StageFiles;
+use stevedore_iceberg::row_lineage;
 use stevedore_proto::v1::slice_spec::Source;
 use stevedore_proto::v1::{FileReport, SliceRef, SliceSpec, SliceTotals, TableTarget, UnloadSource};
 use stevedore_status::Dialer;
+use stevedore_storage::Stores;
+use stevedore_types::ids::{Attempt, AttemptKey, SliceIndex, SliceKey};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
-
-use mutate::Mutated;
-
-pub use check::Checked;
-pub use lane::LaneResources;
-pub use report::SliceReport;
-pub use stage_files::StageFiles;
 
 use crate::condition::{Condition, WorkFolder};
 use crate::flight_token::FlightToken;

@@ -20,14 +20,13 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Int64Type, Schema};
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::StreamExt;
-use stevedore_common::schema::TableSchema;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::{MutationSource, QuerySpec, Relation, TableScan, TableTarget, relation};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, Result};
 
 use super::insert::Insert;
 use super::lineage::Lineage;
-use super::sort_order;
-use super::{SliceCounters, SliceFailure, SliceRunner, missing};
+use super::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
 use crate::query::from_datafusion;
 use crate::query::numbered_scan::Number;
 use crate::query::row_set::RowSet;
@@ -292,7 +291,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use arrow::array::ArrayRef;
     use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryPool};
-    use stevedore_common::ErrorKind;
+    use stevedore_types::ErrorKind;
 
     use super::*;
 

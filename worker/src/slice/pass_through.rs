@@ -11,14 +11,14 @@ use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::DataFile;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::storage::Store;
-use stevedore_common::table_file::TableFile;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{
     GroupBytes, LEAST_ROWS, StoredChunk, StoredColumn, StoredGroup, StoredLayout,
 };
+use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::{QuerySpec, Relation, relation};
+use stevedore_storage::Store;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
 
 use super::filtered_files::FilteredRead;
 use super::{SliceCounters, SliceRunner};

@@ -7,7 +7,7 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{ColumnarValue, Expr, SortExpr, Volatility, create_udf};
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{NullOrder, SortDirection, TableMetadata, Transform};
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use crate::query::to_datafusion;
 use crate::write::{TransformedField, to_storage};

@@ -11,13 +11,13 @@ use arrow::array::AsArray;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use stevedore_common::file_format::{FileFormat, FormatKind, MissingFieldAs};
-use stevedore_common::storage::{Store, Stores};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::RowFilter;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_proto::v1::{FileTask, StageScan};
+use stevedore_storage::{Store, Stores};
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::infer::json::Objects;
 use crate::infer::{

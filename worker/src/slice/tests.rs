@@ -12,13 +12,13 @@ use arrow::array::{ArrayRef, RecordBatch};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use futures::StreamExt;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::schema::Column;
-use stevedore_common::types::SqlType;
 use stevedore_proto::v1::{
     CopyCheck, CopyCheckKind, CopySource, ErrorMode, FileOutcome, FileTask, OnError, QuerySpec, StageScan,
     StorageAccess,
 };
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::query::EngineConfig;
@@ -162,7 +162,7 @@ impl Fixture {
     }
 
     fn spec(&self, source: Source, field_ids: &[i32]) -> SliceSpec {
-        let job_id = stevedore_common::ids::JobId::generate().to_string();
+        let job_id = stevedore_types::ids::JobId::generate().to_string();
         SliceSpec {
             slice: Some(SliceRef { job_id, slice: 0, attempt: 1 }),
             target: Some(self.target(field_ids)),

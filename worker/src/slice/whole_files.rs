@@ -12,7 +12,7 @@
 
 use arrow::array::RecordBatch;
 use futures::StreamExt;
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 use super::copy::{Input, Ready, state_of, try_again};
 use super::errors::{FileState, SkipRule};

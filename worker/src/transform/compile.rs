@@ -12,8 +12,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use chrono::{DateTime, Utc};
-use datafusion::catalog::MemorySchemaProvider;
-use datafusion::catalog::SchemaProvider;
+use datafusion::catalog::{MemorySchemaProvider, SchemaProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column as DfColumn, DFSchema};
 use datafusion::datasource::empty::EmptyTable;
@@ -25,13 +24,13 @@ use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::Statement;
-use stevedore_common::file_format::{FileFormat, MissingFieldAs};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::{CastOptions, ColumnSource, DecodeSpec, ExpectedColumns, OutputColumn};
+use stevedore_types::file_format::{FileFormat, MissingFieldAs};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::defaults::DefaultValue;
 use super::rules::{LoadRules, with_epochs};

@@ -12,12 +12,12 @@ use chrono::{DateTime, Utc};
 use datafusion::common::DFSchema;
 use datafusion::execution::session_state::SessionState;
 use datafusion::physical_expr::PhysicalExpr;
-use stevedore_common::error::ResultExt;
-use stevedore_common::schema::Column;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::error::ResultExt;
+use stevedore_types::schema::Column;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::compile::physical;
 use crate::query::from_datafusion;

@@ -14,11 +14,11 @@ use arrow::compute::{concat, filter, filter_record_batch, interleave, take};
 use arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
-use stevedore_common::file_format::MissingFieldAs;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_decode::cast::CastContext;
 use stevedore_decode::errors::{for_column, null_value};
 use stevedore_decode::spec::{DecodedBatch, RowError};
+use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{LoadedBatch, Output, OutputSource, Transform};
 use crate::query::file_columns::FileColumn;

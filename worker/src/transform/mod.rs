@@ -17,22 +17,22 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, SchemaRef};
+pub(crate) use compile::target_columns;
 use datafusion::physical_expr::PhysicalExpr;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+pub use defaults::DefaultValue;
+pub(crate) use defaults::zero_text;
+pub(crate) use rules::LoadRules;
 use stevedore_decode::parquet::{ColumnDefaults, LEAST_ROWS, RowFilter, StoredLayout, StoredTarget};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::query::file_columns::{FileColumn, wanted_files};
 use crate::query::folder_columns::{FolderColumn, FolderValues, is_same_name};
 use crate::query::stage_scan::StageFile;
 use crate::read::FileDefaults;
-pub(crate) use compile::target_columns;
-pub use defaults::DefaultValue;
-pub(crate) use defaults::zero_text;
-pub(crate) use rules::LoadRules;
 
 /// What a transform is compiled from.
 #[derive(Debug, Clone, Copy)]

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
-use stevedore_common::Result;
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::schema::{Column, TableSchema, inferred_type_property};
-use stevedore_common::types::SqlType;
 use stevedore_decode::findings::Findings;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::Result;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::schema::{Column, TableSchema, inferred_type_property};
+use stevedore_types::sql_type::SqlType;
 
 use crate::query::from_datafusion;
 use crate::query::functions::cast_with_epochs;

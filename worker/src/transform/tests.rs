@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray, RecordBatch, StringArray};
 use arrow::datatypes::{Field, Schema};
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
 
 use super::{Folders, LoadedBatch, Transform, TransformRequest};
 use crate::query::stage_scan::StageFile;
@@ -26,7 +26,7 @@ async fn compile(
     sql: &str,
     table: &TableSchema,
     field_ids: &[i32],
-) -> stevedore_common::Result<Transform> {
+) -> stevedore_types::Result<Transform> {
     compile_with(fixture, kind, sql, table, field_ids, &Folders::default()).await
 }
 
@@ -37,7 +37,7 @@ async fn compile_with(
     table: &TableSchema,
     field_ids: &[i32],
     folders: &Folders,
-) -> stevedore_common::Result<Transform> {
+) -> stevedore_types::Result<Transform> {
     let format = FileFormat::defaults(kind);
     let settings = HashMap::new();
     let request = TransformRequest {
@@ -90,7 +90,7 @@ fn apply_of(transform: &Transform, batch: DecodedBatch, path: &str) -> (Vec<Stri
     let file = StageFile {
         name: path.into(),
         last_modified_ms: 1_600_000_000_000,
-        folders: stevedore_common::location::folders::folder_values(path),
+        folders: stevedore_types::location::folders::folder_values(path),
     };
     let LoadedBatch { batch, errors, .. } = transform.apply(batch, &file).unwrap();
     assert_eq!(&batch.schema(), transform.schema());
@@ -328,7 +328,7 @@ async fn a_select_reads_folders_and_its_where_says_which_files_are_wanted() {
     assert_eq!(apply_of(&transform, rows(), "month=01/f"), (vec!["1|01|2".to_owned()], vec![]));
     assert_eq!(apply_of(&transform, rows(), "month=02/f"), (vec![], vec![]));
     let file = |path: &str| {
-        let folders = stevedore_common::location::folders::folder_values(path);
+        let folders = stevedore_types::location::folders::folder_values(path);
         Arc::new(StageFile { name: path.into(), last_modified_ms: 0, folders })
     };
     let files = ["month=1/f", "month=02/f", "month=01/f", "f"].map(file);

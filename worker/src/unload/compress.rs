@@ -6,8 +6,8 @@ use brotli::CompressorWriter;
 use bzip2::write::BzEncoder;
 use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
 use liblzma::write::XzEncoder;
-use stevedore_common::file_format::Compression;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::Compression;
+use stevedore_types::{Error, Result};
 
 const XZ_LEVEL: u32 = 3;
 const ZSTD_LEVEL: i32 = 3;

@@ -4,9 +4,9 @@
 //! else. Where the options give no way to write it, the statement fails: with an error that names the column, the
 //! value and the option.
 
-use stevedore_common::file_format::{EmptyFieldAs, FileFormat, FormatKind, QuoteStyle};
-use stevedore_common::{Error, Result};
 use stevedore_decode::errors::cut;
+use stevedore_types::file_format::{EmptyFieldAs, FileFormat, FormatKind, QuoteStyle};
+use stevedore_types::{Error, Result};
 
 /// What a text is of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

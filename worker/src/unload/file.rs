@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::storage::StoreWriter;
-use stevedore_common::{Error, Result};
+use stevedore_storage::StoreWriter;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
 
 use super::parquet::ParquetEncoder;
 use super::text::TextEncoder;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
-use stevedore_common::Result;
+use stevedore_types::Result;
 use tokio::sync::mpsc;
 
 use super::file::OpenFile;

@@ -20,23 +20,21 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use file::extension;
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::ids::AttemptKey;
-use stevedore_common::storage::{ListOptions, Store, Stores, UNFINISHED};
-use stevedore_common::unloaded_file::UnloadedFile;
-use stevedore_common::{Error, Result};
 use stevedore_decode::spec::CastOptions;
 use stevedore_proto::v1::UnloadSource;
+use stevedore_storage::{ListOptions, Store, Stores, UNFINISHED};
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::ids::AttemptKey;
+use stevedore_types::unloaded_file::UnloadedFile;
+use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::query::functions;
-use crate::query::{QueryEngine, ScanProgress};
+use crate::query::{QueryEngine, ScanProgress, functions};
 use crate::read::WorkerResources;
 use crate::storage_access::storage_spec;
-
-use file::extension;
 
 /// A further lane begins for each so many bytes of rows.
 const LANE_BYTES: u64 = 32 << 20;

@@ -9,9 +9,9 @@ use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
-use stevedore_common::file_format::Compression;
-use stevedore_common::{Error, Result};
 use stevedore_encode::{ColumnWriter, FileLayout, PageOptions};
+use stevedore_types::file_format::Compression;
+use stevedore_types::{Error, Result};
 
 use super::Target;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, UInt32Array};
 use arrow::compute::take_record_batch;
-use stevedore_common::storage::UNFINISHED;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_storage::UNFINISHED;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::Target;
 use crate::query::functions::kernel;

@@ -4,8 +4,8 @@ use std::io::Read as _;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray as _, BinaryArray, Float64Array, Int32Array, StringArray};
-use stevedore_common::file_format::{BinaryFormat, Compression, EmptyFieldAs, QuoteStyle};
-use stevedore_common::types::SqlType;
+use stevedore_types::file_format::{BinaryFormat, Compression, EmptyFieldAs, QuoteStyle};
+use stevedore_types::sql_type::SqlType;
 
 use super::compress::Compressor;
 use super::text::TextEncoder;

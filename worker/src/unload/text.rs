@@ -11,12 +11,12 @@ use arrow::array::{
 };
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type, SchemaRef};
 use base64::Engine as _;
-use stevedore_common::file_format::{BinaryFormat, FileFormat, FormatKind};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::{CastContext, natural_type};
 use stevedore_decode::spec::CastOptions;
 use stevedore_decode::variant::JsonWriter;
+use stevedore_types::file_format::{BinaryFormat, FileFormat, FormatKind};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::compress::Compressor;
 use super::delimited::{Delimited, Value};

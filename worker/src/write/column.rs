@@ -6,9 +6,9 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::take;
 use arrow::datatypes::FieldRef;
 use parquet::basic::Encoding;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{ColumnEncoder, ColumnEncoders, EncodedChunk, EncodedColumn};
 use stevedore_encode::{ColumnWriter, FileLayout, Page, RawPages, is_compatible, is_text_in_dictionary};
+use stevedore_types::{Error, Result};
 
 use super::stats::{NanCounts, count_nans};
 use super::storage_arrays::to_storage;

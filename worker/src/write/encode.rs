@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::{ArrayRef, RecordBatch};
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{ColumnEncoder, StoredColumn};
 use stevedore_encode::{FileLayout, Page, RawPages};
+use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 

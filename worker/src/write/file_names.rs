@@ -1,7 +1,7 @@
 //! The names of data files: `<job>-<slice>-<attempt>-<n>-<uuid>.parquet`, all in one folder, so that the
 //! files of a job can be listed by prefix and no two attempts ever share one.
 
-use stevedore_common::ids::AttemptKey;
+use stevedore_types::ids::AttemptKey;
 use uuid::Uuid;
 
 /// Hands out names for the files of one attempt.
@@ -39,7 +39,7 @@ pub(crate) fn is_written_by_worker(location: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::ids::{Attempt, JobId, SliceIndex, SliceKey};
+    use stevedore_types::ids::{Attempt, JobId, SliceIndex, SliceKey};
 
     use super::*;
 

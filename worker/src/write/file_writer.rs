@@ -15,8 +15,8 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{StoredColumn, StoredGroup};
+use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::WrittenFile;

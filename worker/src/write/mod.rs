@@ -27,26 +27,25 @@ mod storage_arrays;
 mod table_writer;
 mod upload;
 
-pub use encode::Encoders;
-pub use file_names::FileNames;
-pub(crate) use file_names::is_written_by_worker;
-pub(crate) use partition_values::TransformedField;
-pub(crate) use storage_arrays::{foreign_types, to_storage};
-pub use table_writer::{TableWriter, WriteTarget};
-
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
-use stevedore_common::{Error, Result};
+pub use encode::Encoders;
+pub use file_names::FileNames;
+pub(crate) use file_names::is_written_by_worker;
+pub(crate) use partition_values::TransformedField;
 use stevedore_decode::parquet::{StoredGroup, StoredLayout};
+use stevedore_types::{Error, Result};
+pub(crate) use storage_arrays::{foreign_types, to_storage};
+pub use table_writer::{TableWriter, WriteTarget};
 
 /// A data file that is durable and in no snapshot yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrittenFile {
     /// Absolute location.
     pub location: String,
-    /// The Iceberg data file as JSON (`stevedore_common::data_file_json`).
+    /// The Iceberg data file as JSON (`stevedore_iceberg::data_file_json`).
     pub json: String,
     /// Rows.
     pub rows: u64,

@@ -11,7 +11,7 @@ use parquet::arrow::ArrowSchemaConverter;
 use parquet::basic::{LogicalType, Type as PhysicalType};
 use parquet::errors::ParquetError;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 /// `arrow_schema` is the Arrow form of `schema`, with field ids.
 pub(super) fn parquet_schema(schema: &Schema, arrow_schema: &ArrowSchema) -> Result<SchemaDescriptor> {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -22,7 +22,7 @@ use iceberg::spec::{
     Transform, Type,
 };
 use iceberg::transform::{BoxedTransformFunction, create_transform_function};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 const MICROS_PER_HOUR: i64 = 3_600_000_000;

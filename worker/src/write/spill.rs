@@ -20,8 +20,8 @@ use arrow::ipc::writer::StreamWriter;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result};
 use stevedore_encode::Packer;
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::memory::{Account, bytes_of};

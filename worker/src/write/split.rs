@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use stevedore_common::{Error, Result};
 use stevedore_encode::{Packer, scatter};
+use stevedore_types::{Error, Result};
 
 use super::column;
 use super::memory::bytes_of;

@@ -14,10 +14,10 @@ use parquet::basic::Type as PhysicalType;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::statistics::Statistics;
 use parquet::schema::types::ColumnDescriptor;
-use stevedore_common::data_file_json;
-use stevedore_common::row_lineage::is_reserved;
-use stevedore_common::schema::FIELD_ID;
-use stevedore_common::{Error, Result};
+use stevedore_iceberg::data_file_json;
+use stevedore_iceberg::row_lineage::is_reserved;
+use stevedore_types::schema::FIELD_ID;
+use stevedore_types::{Error, Result};
 
 /// Columns with statistics beyond their size, as Iceberg's own default has it: a row of manifests with
 /// thousands of columns would cost more to plan than it saves.

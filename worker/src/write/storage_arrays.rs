@@ -14,7 +14,7 @@ use arrow::compute::{CastOptions, cast_with_options, take};
 use arrow::datatypes::{DataType, FieldRef, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType};
 use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::Schema;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 /// The storage types of columns which hold less than their SQL types, by place: those that other engines have made.

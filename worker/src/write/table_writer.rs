@@ -9,19 +9,18 @@ use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{PartitionSpec, PartitionSpecRef, Schema, SchemaRef, Struct, StructType};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use stevedore_common::buffers::BufferPool;
-use stevedore_common::ids::AttemptKey;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parquet::{StoredGroup, StoredLayout};
 use stevedore_encode::{FileLayout, PageOptions};
+use stevedore_storage::buffers::BufferPool;
+use stevedore_types::ids::AttemptKey;
+use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::column::TableEncoders;
 use super::file_writer::FileWriter;
 use super::parquet_schema::parquet_schema;
 use super::partition::PartitionedFiles;
-use super::upload;
-use super::{BatchSink, Encoders, FileNames, WrittenFile};
+use super::{BatchSink, Encoders, FileNames, WrittenFile, upload};
 
 /// Small enough that most of a file is written while the rest is still encoded.
 const ROW_GROUP_ROWS: usize = 512 << 10;

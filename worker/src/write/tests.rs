@@ -18,9 +18,9 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::basic::Encoding;
 use proptest::prelude::*;
-use stevedore_common::ids::{Attempt, AttemptKey, JobId, SliceIndex, SliceKey};
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
+use stevedore_types::ids::{Attempt, AttemptKey, JobId, SliceIndex, SliceKey};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
-use stevedore_common::buffers::{BufferPool, PooledBuffer};
-use stevedore_common::{Error, Result};
+use stevedore_storage::buffers::{BufferPool, PooledBuffer};
+use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
@@ -301,7 +301,7 @@ mod tests {
         let path = Path::from("f");
         let (mut sink, upload) = start(store.clone(), path.clone(), false, &part_buffers(false));
         tokio::task::spawn_blocking(move || sink.write_all(&vec![1; PART_BYTES + 1]).unwrap()).await.unwrap();
-        assert_eq!(upload.finished().await.unwrap_err().kind(), stevedore_common::ErrorKind::Cancelled);
+        assert_eq!(upload.finished().await.unwrap_err().kind(), stevedore_types::ErrorKind::Cancelled);
         assert!(store.head(&path).await.is_err());
     }
 }

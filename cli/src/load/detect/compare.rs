@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, Result};
 
 use super::notes::with_flags;
 use super::report::{FileReport, FoundHeader};

@@ -8,17 +8,17 @@ mod compare;
 mod notes;
 mod report;
 
+use compare::{Expected, HeaderChoice};
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::file_format::FormatKind;
-use stevedore_common::{Error, ErrorKind, Result};
+use report::FileReport;
+use stevedore_types::file_format::FormatKind;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::files::Files;
 use super::format::FormatOptions;
 use super::scratch::Scratch;
 use super::{Header, Load, rows_of, tell};
 use crate::client::Client;
-use compare::{Expected, HeaderChoice};
-use report::FileReport;
 
 /// Files that the format is chosen from.
 const FIRST_FILES: usize = 4;

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 use super::compare::HeaderChoice;
 use super::report::FileReport;
@@ -29,7 +29,7 @@ pub(super) fn with_flags(text: &str) -> String {
 }
 
 pub(super) fn with_flags_in_hint(error: Error) -> Error {
-    match error.hint_text().filter(|_| error.kind() == stevedore_common::ErrorKind::BadData).map(with_flags) {
+    match error.hint_text().filter(|_| error.kind() == stevedore_types::ErrorKind::BadData).map(with_flags) {
         Some(hint) => error.hint(hint),
         None => error,
     }

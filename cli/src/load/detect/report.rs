@@ -1,6 +1,6 @@
 //! One row of `infer_format`.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::load::format::FormatOptions;
 

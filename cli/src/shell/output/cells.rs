@@ -7,7 +7,7 @@ use arrow::datatypes::{Field, Schema};
 use arrow::json::WriterBuilder as JsonBuilder;
 use arrow::json::writer::LineDelimited;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 const TIMESTAMP: &str = "%Y-%m-%d %H:%M:%S%.f";
 
@@ -77,5 +77,5 @@ pub(super) fn json_texts(name: &str, array: &ArrayRef) -> Result<Vec<String>> {
 
 /// Control characters as escapes, so that a value cannot command the terminal.
 pub(super) fn printable(text: &str, one_line: bool) -> String {
-    stevedore_common::printable::printable(text, if one_line { &[] } else { &['\n'] }).into_owned()
+    stevedore_types::printable::printable(text, if one_line { &[] } else { &['\n'] }).into_owned()
 }

@@ -10,7 +10,7 @@ use std::io::Write;
 use arrow::array::RecordBatch;
 use arrow::datatypes::Schema;
 use arrow::util::display::FormatOptions;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::cells::texts;
 

@@ -5,7 +5,7 @@ use std::io::{BufWriter, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use tempfile::NamedTempFile;
 
 /// What a new file may be used for, less what the umask forbids.

@@ -5,7 +5,7 @@ use std::io::Write;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, SchemaRef};
 use console::{measure_text_width, truncate_str};
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::cells::{cells, printable};
 use super::layout::{FRAME, Wanted, fit};

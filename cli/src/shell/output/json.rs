@@ -4,7 +4,7 @@ use std::io::Write;
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use serde_json::value::RawValue;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::cells::{cannot_show, json_texts};
 

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::Schema;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::cells::{cells, printable};
 

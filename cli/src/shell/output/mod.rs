@@ -20,17 +20,17 @@ use std::io::Write;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
+pub(crate) use cells::cells;
 use clap::ValueEnum;
+use delimited::Delimited;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use stevedore_common::Result;
+use json::write_json;
+use stevedore_types::Result;
+use table::TableText;
 
 use self::parquet::ParquetFile;
 use super::Options;
-pub(crate) use cells::cells;
-use delimited::Delimited;
-use json::write_json;
-use table::TableText;
 
 /// How rows are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -93,7 +93,7 @@ impl<'a> Writer<'a> {
         let null = options.null.as_deref();
         let delimited = |kind: Delimited, out: &'a mut (dyn Write + Send)| {
             kind.write_header(schema, null, out)?;
-            Ok::<_, stevedore_common::Error>(Kind::Delimited(kind, out))
+            Ok::<_, stevedore_types::Error>(Kind::Delimited(kind, out))
         };
         let kind = match options.format {
             _ if schema.fields().is_empty() => Kind::Nothing,

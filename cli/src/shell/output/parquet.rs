@@ -8,7 +8,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 /// Bytes of a row group that are held until it is written.
 const ROW_GROUP: usize = 64 << 20;

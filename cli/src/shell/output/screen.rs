@@ -10,7 +10,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use stevedore_common::Result;
+use stevedore_types::Result;
 use tokio::time::{Instant, timeout_at};
 
 use super::grid::{Grid, write_records};

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use stevedore_common::printable::printable;
+use stevedore_types::printable::printable;
 
 use super::Format;
 

@@ -10,8 +10,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use stevedore_common::error::ResultExt as _;
-use stevedore_common::{Error, Result};
+use stevedore_types::error::ResultExt as _;
+use stevedore_types::{Error, Result};
 
 /// With values under 64 KiB a leaf (16 of them, and up to ten updates before it is rewritten) stays
 /// under a quarter of this, so that it never becomes a blob.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::eraftpb::{Entry, HardState};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::{LogStart, LogStore, LogWrite, check_continuity, entry_weight, outside};
 use crate::identity::Identity;

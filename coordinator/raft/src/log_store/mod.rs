@@ -6,7 +6,7 @@
 //! node. Every implementation passes `conformance`.
 
 use raft::eraftpb::{Entry, HardState};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::identity::Identity;
 

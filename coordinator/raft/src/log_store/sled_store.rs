@@ -9,7 +9,7 @@ use std::path::Path;
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, HardState};
 use sled::Batch;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::{DurableDb, LogStart, LogStore, LogWrite, check_continuity, entry_weight, open_sled, outside};
 use crate::MAX_VALUE_BYTES;

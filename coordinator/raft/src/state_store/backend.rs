@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::log_store::{DurableDb, open_sled};
 

@@ -12,12 +12,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result};
 use stevedore_state::view::{KeyValue as Pair, ReadView, WriteBatch};
+use stevedore_types::{Error, Result};
 
-use super::StateMeta;
 use super::backend::KeyValue;
-use super::values;
+use super::{StateMeta, values};
 
 #[derive(Debug)]
 struct Versions {

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
-use stevedore_common::{Error, Result};
 use stevedore_state::view::{KeyValue as Pair, ReadView, WriteBatch};
+use stevedore_types::{Error, Result};
 
 mod backend;
 mod generation;

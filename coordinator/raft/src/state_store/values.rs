@@ -6,7 +6,7 @@
 use std::ops::Bound;
 
 use bytes::{BufMut as _, Bytes};
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::backend::{KeyValue, Writes};
 

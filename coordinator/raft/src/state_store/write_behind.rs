@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::backend::{KeyValue, Writes};
 

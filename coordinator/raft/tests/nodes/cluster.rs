@@ -1,9 +1,10 @@
 //! Several nodes: elections, losses, partitions, snapshots, linearizable reads, membership.
 
-use crate::support::{Cluster, bytes, count_of, status_where};
-use stevedore_common::ErrorKind;
-use stevedore_common::ids::NodeId;
 use stevedore_raft::{Event, MembershipChange, ProposeError, Role, Start};
+use stevedore_types::ErrorKind;
+use stevedore_types::ids::NodeId;
+
+use crate::support::{Cluster, bytes, count_of, status_where};
 
 const ALL: [u64; 3] = [1, 2, 3];
 

@@ -16,17 +16,19 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::support::{Counting, count_of};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use stevedore_common::ids::NodeId;
 use stevedore_raft::log_store::MemoryLogStore;
 use stevedore_raft::{
     NodeConfig, NodeCore, ProposeError, Proposed, Role, SnapshotFolder, SnapshotPieces, Start, StateStore,
     Stores, Transport,
 };
 use stevedore_state::view::ReadView;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use stevedore_types::ids::NodeId;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::oneshot::{self};
+
+use crate::support::{Counting, count_of};
 
 struct Chance(u64);
 
@@ -82,7 +84,7 @@ struct Machine {
 struct Read {
     node: u64,
     answered_before: Vec<String>,
-    answer: oneshot::Receiver<stevedore_common::Result<u64>>,
+    answer: oneshot::Receiver<stevedore_types::Result<u64>>,
 }
 
 struct Simulation {
@@ -182,7 +184,7 @@ impl Simulation {
     }
 
     /// Runs one node after its inputs; a node that fails is gone.
-    fn run(&mut self, id: u64, input: impl FnOnce(&mut NodeCore<Counting>) -> stevedore_common::Result<()>) {
+    fn run(&mut self, id: u64, input: impl FnOnce(&mut NodeCore<Counting>) -> stevedore_types::Result<()>) {
         let machine = self.machines.get_mut(&id).unwrap();
         let Some(node) = &mut machine.node else { return };
         let outcome = input(node).and_then(|()| node.cycle()).and_then(|()| match node.take_snapshot_job() {

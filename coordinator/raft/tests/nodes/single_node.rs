@@ -4,19 +4,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use crate::support::{Counting, TOO_NEW, bytes, config, count_of, status_where};
 use bytes::Bytes;
-use stevedore_common::ErrorKind;
-use stevedore_common::ids::NodeId;
 use stevedore_raft::{
     Event, MAX_COMMAND_BYTES, NoTransport, NodeConfig, ProposeError, RaftHandle, RaftNode, Start,
 };
+use stevedore_types::ErrorKind;
+use stevedore_types::ids::NodeId;
+
+use crate::support::{Counting, TOO_NEW, bytes, config, count_of, status_where};
 
 fn on_disk(folder: &Path) -> NodeConfig {
     NodeConfig { data_dir: Some(folder.to_owned()), ..config(1, &[1]) }
 }
 
-fn start(config: NodeConfig, start: Start) -> stevedore_common::Result<RaftHandle> {
+fn start(config: NodeConfig, start: Start) -> stevedore_types::Result<RaftHandle> {
     RaftNode::start(config, start, Counting, Arc::new(NoTransport))
 }
 

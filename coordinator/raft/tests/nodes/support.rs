@@ -3,8 +3,6 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use stevedore_common::Result;
-use stevedore_common::ids::NodeId;
 use stevedore_raft::log_store::MemoryLogStore;
 use stevedore_raft::memory_network::MemoryNetwork;
 use stevedore_raft::{
@@ -12,6 +10,8 @@ use stevedore_raft::{
     Stores,
 };
 use stevedore_state::view::{ReadView, WriteBatch};
+use stevedore_types::Result;
+use stevedore_types::ids::NodeId;
 
 /// Counts how often each command was applied; `fail` breaks an invariant, `panic` panics.
 #[derive(Default)]
@@ -33,13 +33,13 @@ impl StateMachine for Counting {
     fn check(&self, view: &dyn ReadView) -> Result<()> {
         match count_of(view, TOO_NEW.as_bytes()) {
             0 => Ok(()),
-            _ => Err(stevedore_common::Error::not_supported("the state is of a newer version")),
+            _ => Err(stevedore_types::Error::not_supported("the state is of a newer version")),
         }
     }
 
     fn apply(&mut self, view: &dyn ReadView, index: u64, command: &[u8]) -> Result<Applied> {
         match command {
-            b"fail" => return Err(stevedore_common::Error::internal("an invariant does not hold")),
+            b"fail" => return Err(stevedore_types::Error::internal("an invariant does not hold")),
             b"panic" => panic!("the state machine panicked"),
             _ => {}
         }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use stevedore_common::privilege::Privilege;
-use stevedore_common::secret::Secret;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::secret::Secret;
 
 use super::{CreateMode, ObjectRef};
 

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::secret::Secret;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::secret::Secret;
 
 use crate::connection::{ConnectionOptions, StorageType};
 

@@ -3,7 +3,7 @@
 //! Owns: what a statement says, after parsing and checking of everything that needs no catalog:
 //! options are typed, names normalised (unquoted ones in lower case), queries rendered for a worker.
 //! Comes in: from [`crate::parse`]. Goes out: to the coordinator, which binds names to objects.
-//! Must never hold catalog state. Secrets are kept in [`Secret`](stevedore_common::secret::Secret), so printing a statement is safe.
+//! Must never hold catalog state. Secrets are kept in [`Secret`](stevedore_types::secret::Secret), so printing a statement is safe.
 
 mod account;
 mod copy;
@@ -17,6 +17,8 @@ mod task;
 mod unload;
 mod view;
 
+use std::fmt;
+
 pub use account::{
     AlterUser, CreateToken, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsShown, Identified,
 };
@@ -27,7 +29,12 @@ pub use query::{
     AnalyzedQuery, AnalyzedTransform, ColumnRef, FunctionArg, RelationRef, RelationTarget, StageSource,
     StreamOptions, TableFunction, TimeTravel, TransformItem,
 };
+use serde::{Deserialize, Serialize};
 pub use stage::{AlterStage, CreateStage, GetFiles, ListFiles, PresignFile, PutFiles};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::ids::JobId;
+use stevedore_types::schema::{Column, ColumnChange};
+use stevedore_types::{Error, Result};
 pub use stream::{CreateStream, StreamStart};
 pub use table::{CreateTable, Insert, InsertSource, OptimizeWhat, PartitionField, PartitionTransform};
 pub use task::{
@@ -36,14 +43,6 @@ pub use task::{
 };
 pub use unload::Unload;
 pub use view::CreateView;
-
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::ids::JobId;
-use stevedore_common::schema::{Column, ColumnChange};
-use stevedore_common::{Error, Result};
 
 use crate::connection::ConnectionOptions;
 

@@ -1,6 +1,6 @@
 //! Queries as a worker runs them, and the relations they read.
 
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::{FileFormatRef, LocationRef, ObjectRef};
 

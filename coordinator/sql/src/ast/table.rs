@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::schema::Column;
+use stevedore_types::schema::Column;
 
 use super::{AnalyzedQuery, CreateMode, ObjectRef};
 

@@ -1,6 +1,6 @@
 //! Scheduled tasks and notification integrations.
 
-use stevedore_common::secret::Secret;
+use stevedore_types::secret::Secret;
 
 use super::CreateMode;
 

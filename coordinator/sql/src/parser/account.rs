@@ -1,8 +1,8 @@
 //! Users, roles, GRANT and REVOKE.
 
-use stevedore_common::privilege::Privilege;
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{

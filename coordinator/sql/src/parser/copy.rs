@@ -1,6 +1,6 @@
 //! COPY INTO.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, ObjectRef, Statement, ValidationMode};

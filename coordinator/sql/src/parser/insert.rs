@@ -1,6 +1,6 @@
 //! INSERT: of values, of a query's rows, of the rows in files.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{Insert, InsertSource, ObjectRef, Statement};

@@ -1,7 +1,7 @@
 //! KILL.
 
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, Result};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::Statement;

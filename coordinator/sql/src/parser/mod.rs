@@ -23,9 +23,8 @@ mod unsupported;
 mod view;
 
 pub(crate) use stage::read_stage_source;
+use stevedore_types::{Error, Result};
 pub(crate) use table::read_type;
-
-use stevedore_common::{Error, Result};
 
 use crate::ast::{CreateMode, ObjectRef, Statement, check_catalog};
 use crate::lexer::{Tok, Token};

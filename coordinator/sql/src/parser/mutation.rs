@@ -4,7 +4,7 @@
 //! one SELECT over the target, so that they mean what they mean in a query. What is wrong with them is
 //! told where it stands.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef, Statement};

@@ -1,9 +1,9 @@
 //! Options: `NAME = value` lists, with or without commas, and what FILE_FORMAT, CONNECTION,
 //! PATTERN, FILES and the copy options mean.
 
-use stevedore_common::file_format::{FileFormat, FormatKind, OptionValue};
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{

@@ -1,6 +1,6 @@
 //! What a statement sets in its session: settings, variables; and settings of one statement alone.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::{Parser, parse_statement};
 use crate::ast::Statement;

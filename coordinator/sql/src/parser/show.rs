@@ -1,6 +1,6 @@
 //! SHOW and DESC.
 
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::Parser;
 use crate::ast::Statement;

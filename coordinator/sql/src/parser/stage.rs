@@ -1,6 +1,6 @@
 //! Stages, LIST, REMOVE, PRESIGN, PUT, GET, and locations inside queries.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{
@@ -428,7 +428,7 @@ impl<'a> Parser<'a> {
 
     fn parallel(
         &self,
-        value: &stevedore_common::file_format::OptionValue,
+        value: &stevedore_types::file_format::OptionValue,
         token: Option<&Token>,
     ) -> Result<u32> {
         let n = value.as_u64("PARALLEL").map_err(|e| self.at_token(e, token))?;

@@ -1,6 +1,6 @@
 //! CREATE STREAM.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::{Parser, read_object_ref};
 use crate::ast::{CreateStream, Statement, StreamStart};

@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use stevedore_common::schema::{Column, ColumnChange};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::schema::{Column, ColumnChange};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{CreateTable, ObjectRef, OptimizeWhat, PartitionField, PartitionTransform, Statement};

@@ -1,8 +1,8 @@
 //! Scheduled tasks and notification integrations.
 
-use stevedore_common::file_format::OptionValue;
-use stevedore_common::secret::Secret;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::OptionValue;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
 
 use super::{Parser, parse_statement};
 use crate::ast::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{CreateToken, Statement};

@@ -1,6 +1,6 @@
 //! BEGIN, COMMIT and ROLLBACK of a transaction.
 
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::Parser;
 use crate::ast::{Statement, TransactionControl};

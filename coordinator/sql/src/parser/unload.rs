@@ -1,6 +1,6 @@
 //! COPY INTO a stage or location.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{AnalyzedQuery, Statement, Unload};

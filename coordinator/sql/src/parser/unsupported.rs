@@ -1,6 +1,6 @@
 //! What the dialect has and this build does not: recognised by its first words, answered by name.
 
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::Parser;
 use crate::ast::Statement;

@@ -1,6 +1,6 @@
 //! CREATE, ALTER and DROP VIEW.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Parser;
 use crate::ast::{CreateView, Statement};

@@ -18,27 +18,26 @@ mod table_functions;
 mod transform;
 mod values;
 
-pub(crate) use mutation::{Item, Pieces, TARGET, analyze_mutation};
-pub(crate) use rewrite::rewritten_functions;
-pub use scan_filter::ScanFilter;
-pub(crate) use suffix::{inside, time_travel};
-pub(crate) use transform::analyze_transform;
-
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use metered::Metered;
+pub(crate) use mutation::{Item, Pieces, TARGET, analyze_mutation};
+use prepare::{Prepared, prepare};
+use rewrite::Rewriter;
+pub(crate) use rewrite::rewritten_functions;
+use row_by_row::is_row_by_row;
+pub use scan_filter::ScanFilter;
 use sqlparser::ast::{Expr, Query, SetExpr, Visitor};
 use sqlparser::parser::{Parser as LibParser, ParserError};
 use sqlparser::tokenizer::Token as LibToken;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use stevedore_walk::walk;
+pub(crate) use suffix::{inside, time_travel};
+pub(crate) use transform::analyze_transform;
 
 use crate::ast::AnalyzedQuery;
 use crate::lexer::{Tok, Token};
 use crate::parser::shown;
-use metered::Metered;
-use prepare::{Prepared, prepare};
-use rewrite::Rewriter;
-use row_by_row::is_row_by_row;
 
 /// How deep queries and expressions may nest. The library's own default: its parser tries some
 /// readings twice at each level, so that a larger limit would let small texts take long.

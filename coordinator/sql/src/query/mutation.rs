@@ -6,7 +6,7 @@ use sqlparser::ast::{
     Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectNamePart, Query, Select, SelectItem,
     SetExpr, TableAlias, TableFactor, Visitor, VisitorMut,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
 use super::names::{is_rendered, number_repeats, place_of};

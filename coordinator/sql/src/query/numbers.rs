@@ -3,7 +3,7 @@
 //! A number with an exponent is a DOUBLE, whatever its digits.
 
 use sqlparser::ast::{Expr, UnaryOperator, Value, ValueWithSpan, Values};
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::rewrite::{call, string};
 

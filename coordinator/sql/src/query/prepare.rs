@@ -14,8 +14,8 @@
 //! dropping and printing a tree take stack.
 
 use sqlparser::tokenizer::{Location, Span, Token as LibToken, TokenWithSpan};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::mutation::TARGET;
 use super::suffix::{self, Found, Suffix};

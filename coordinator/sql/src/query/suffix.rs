@@ -1,6 +1,6 @@
 //! What may stand between the name of a relation and its alias: `AT (…)` of a table, `WITH …` of a stream.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::render_constant;
 use crate::ast::{StreamOptions, TimeTravel};

@@ -3,7 +3,7 @@
 //! Comes in: a call with constant arguments. Goes out: nothing, or what is wrong with it; who answers the
 //! call finds its arguments as they should be.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::ast::FunctionArg;
 use crate::connection::StorageType;

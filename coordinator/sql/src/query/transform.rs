@@ -6,8 +6,8 @@ use sqlparser::ast::{
     CastKind, DataType, Distinct, Expr, Function, GroupByExpr, Ident, ObjectNamePart, Query, Select,
     SelectItem, SetExpr, SetOperator, TableFactor, Visitor,
 };
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 use stevedore_walk::walk;
 
 use super::names::quoted;

@@ -10,7 +10,7 @@ use sqlparser::ast::{
     Expr, GroupByExpr, Query, Select, SelectFlavor, SelectItem, SetExpr, SetOperator, SetQuantifier, Values,
     Visitor,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use stevedore_walk::walk;
 
 use super::names::quoted;

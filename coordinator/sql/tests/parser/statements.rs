@@ -1,6 +1,5 @@
 //! Every statement of the dialect but queries: what it says, and what is said about mistakes.
 
-use stevedore_common::file_format::{Compression, FormatKind};
 use stevedore_sql::ast::{
     AlterTaskAction, ColumnMatchMode, ConnectionRef, ConnectionSpec, CopyInto, CopyOptions, CopySource,
     CreateMode, CreateStage, CreateTable, FileFormatRef, GivenName, Granted, GrantedOn, Identified,
@@ -9,6 +8,7 @@ use stevedore_sql::ast::{
 };
 use stevedore_sql::connection::StorageType;
 use stevedore_sql::{parse, parse_script};
+use stevedore_types::file_format::{Compression, FormatKind};
 
 fn ok(sql: &str) -> Statement {
     parse(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))

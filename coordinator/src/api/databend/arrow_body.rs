@@ -6,7 +6,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{Fields, Schema};
 use arrow::ipc::writer::StreamWriter;
 use serde_json::Value;
-use stevedore_common::Result;
+use stevedore_types::Result;
 
 use super::types::sent_columns;
 

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use stevedore_common::{Error, Result};
 use stevedore_sql::MAX_STATEMENT_BYTES;
 use stevedore_sql::ast::{CopySource, LocationRef, Statement};
 use stevedore_sql::placeholders::{Placeholder, open_ended, placeholders};
 use stevedore_sql::variables::text_literal;
+use stevedore_types::{Error, Result};
 
 /// The folder of the user's stage in which drivers put a file for one load.
 pub(super) const LOAD_FOLDER: &str = "client/load/";

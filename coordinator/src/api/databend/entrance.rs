@@ -10,8 +10,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::HeaderMap;
 use http::uri::Authority;
-use stevedore_common::http_port::Remote;
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_server::http_port::Remote;
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::Door;

@@ -16,10 +16,10 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use http::Uri;
 use serde_json::json;
-use stevedore_common::ids::derived_id;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::storage::ReadAhead;
-use stevedore_common::{Error, Result};
+use stevedore_storage::ReadAhead;
+use stevedore_types::ids::derived_id;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 

@@ -9,8 +9,8 @@ use axum::response::IntoResponse;
 use futures::FutureExt;
 use http::{StatusCode, Uri};
 use serde_json::{Value, json};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::accounts::Rights;
+use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::Door;

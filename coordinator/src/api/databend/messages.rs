@@ -9,7 +9,7 @@ use futures::StreamExt;
 use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use stevedore_common::{Error, ErrorKind, Result};
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
 

@@ -24,7 +24,7 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post, put};
 use http::{StatusCode, Uri};
-use stevedore_common::Error;
+use stevedore_types::Error;
 use tokio_util::sync::CancellationToken;
 
 use self::entrance::Reach;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::pages::Query;

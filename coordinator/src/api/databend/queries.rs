@@ -12,7 +12,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
-use stevedore_common::Error;
+use stevedore_types::Error;
 use tokio::task::spawn_blocking;
 
 use super::Door;

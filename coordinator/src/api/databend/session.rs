@@ -10,12 +10,12 @@ use std::time::Duration;
 use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use stevedore_common::ids::TransactionId;
-use stevedore_common::{Error, Result};
 use stevedore_sql::variables::Variables;
 use stevedore_state::accounts::ActiveRoles;
 use stevedore_state::transactions::{self, TransactionPhase};
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::TransactionId;
+use stevedore_types::{Error, Result};
 
 use super::entrance::{Call, check_id};
 use crate::api::sessions::{ClientSession, own_session_id};

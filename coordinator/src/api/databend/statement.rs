@@ -9,8 +9,8 @@ use std::time::Duration;
 use arrow::datatypes::SchemaRef;
 use futures::FutureExt;
 use serde_json::Value;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{self, TransactionControl};
+use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::entrance::Call;

@@ -10,7 +10,7 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use chrono::DateTime;
 use chrono_tz::Tz;
 use serde_json::Value;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::types::{VARIANT, sent_columns};
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
-use stevedore_common::types::{EXTENSION_NAME, JSON_EXTENSION};
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION};
+use stevedore_types::{Error, Result};
 
 /// A VARIANT is sent as the bytes of its JSON. Nothing else has this type.
 pub(super) const VARIANT: DataType = DataType::LargeBinary;

@@ -5,9 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use arrow_flight::sql::SqlInfo;
-use arrow_flight::sql::SqlInfo as I;
 use arrow_flight::sql::metadata::SqlInfoDataBuilder;
+use arrow_flight::sql::{SqlInfo, SqlInfo as I};
 use stevedore_sql::MAX_STATEMENT_BYTES;
 
 const FLAGS: [(SqlInfo, bool); 19] = [

@@ -5,13 +5,13 @@ use arrow_flight::FlightData;
 use arrow_flight::sql::server::PeekableFlightDataStream;
 use arrow_flight::sql::{CommandStatementIngest, TableExistsOption, TableNotExistOption};
 use futures::TryStreamExt;
-use stevedore_common::{Error, Result};
+use stevedore_status::{error_of_status, status_of};
+use stevedore_types::{Error, Result};
 use tonic::Status;
 
 use super::{FlightSql, unsupported};
 use crate::api::sessions::ClientSession;
 use crate::engine::{CATALOG, IngestMode, IngestRequest};
-use stevedore_status::{error_of_status, status_of};
 
 impl FlightSql {
     /// Writes a client's rows to a table. Answers how many.

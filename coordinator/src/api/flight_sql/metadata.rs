@@ -12,8 +12,8 @@ use arrow_flight::sql::{
     CommandGetXdbcTypeInfo, Nullable, Searchable, SqlInfo, SqlSupportedTransaction,
     SqlTransactionIsolationLevel, XdbcDataType,
 };
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
 
 use super::{CATALOG, abilities};

@@ -25,9 +25,12 @@ use arrow_flight::{FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, Tic
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
-use stevedore_common::ids::TransactionId;
-use stevedore_common::{Error, Result};
+pub use service::{FlightSqlServer, Locations};
+use stevedore_sql::ast;
 use stevedore_state::accounts::{Principal, Who};
+use stevedore_status::status_of;
+use stevedore_types::ids::TransactionId;
+use stevedore_types::{Error, Result};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -40,10 +43,6 @@ use crate::engine::{
     TransactionRef,
 };
 use crate::sign_in::{Caller, Credential, SignIn};
-use stevedore_sql::ast;
-use stevedore_status::status_of;
-
-pub use service::{FlightSqlServer, Locations};
 
 type DoGetStream = Pin<Box<dyn Stream<Item = std::result::Result<FlightData, Status>> + Send + 'static>>;
 

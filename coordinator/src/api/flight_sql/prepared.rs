@@ -15,12 +15,12 @@ use arrow_flight::sql::server::PeekableFlightDataStream;
 use arrow_flight::{IpcMessage, SchemaAsIpc};
 use futures::TryStreamExt;
 use parking_lot::Mutex;
-use stevedore_common::{Error, Result};
+use stevedore_status::status_of;
+use stevedore_types::{Error, Result};
 use tonic::{Request, Status};
 use uuid::Uuid;
 
 use crate::engine::StatementHandle;
-use stevedore_status::status_of;
 
 const MOST_BOUND: usize = 10_000;
 /// Most rows of parameters that one call may bind.

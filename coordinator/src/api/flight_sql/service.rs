@@ -25,7 +25,9 @@ use arrow_flight::{
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use prost::Message;
-use stevedore_common::{Error, Result as StevedoreResult};
+use stevedore_state::transactions::MOST_STATEMENTS;
+use stevedore_status::status_of;
+use stevedore_types::{Error, Result as StevedoreResult};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -47,8 +49,6 @@ use crate::config::Peer;
 use crate::engine::{StatementHandle, StatementKind, TransactionRef};
 use crate::peers::Peers;
 use crate::sign_in::{Caller, basic_text};
-use stevedore_state::transactions::MOST_STATEMENTS;
-use stevedore_status::status_of;
 
 /// The longest name of a user, bytes: with it the token stays within what a session's id may have.
 const MOST_USER: usize = 96;

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::worker_group::WorkerGroup;
 use stevedore_state::command::Envelope;
 use stevedore_state::result::CommandResult;
 use stevedore_state::tasks::{Run, RunEnd, RunState, TaskDefinition};
 use stevedore_state::{MemoryState, read};
+use stevedore_types::worker_group::WorkerGroup;
 
 use super::*;
 

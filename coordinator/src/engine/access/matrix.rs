@@ -8,10 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::privilege::Privilege as P;
-use stevedore_common::worker_group::WorkerGroup;
 use stevedore_sql::ast::Statement;
 use stevedore_state::MemoryState;
 use stevedore_state::accounts::{
@@ -23,6 +19,10 @@ use stevedore_state::command::{Command, Envelope, NewTable, TableContents};
 use stevedore_state::result::CommandResult;
 use stevedore_state::streams::{self, NewStream, StreamCommand};
 use stevedore_state::tasks::{self, TaskCommand, TaskDefinition};
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::privilege::Privilege as P;
+use stevedore_types::worker_group::WorkerGroup;
 use uuid::Uuid;
 
 use super::{Check, Verdict, needs_to_run};

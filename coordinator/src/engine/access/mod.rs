@@ -13,14 +13,14 @@ mod views;
 
 use std::sync::Arc;
 
-use stevedore_common::ids::JobId;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{GrantedOn, ObjectRef, Statement};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Rights, Seen, Who};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams, tasks};
+use stevedore_types::ids::JobId;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, ErrorKind, Result};
 
 pub(crate) use self::needs::{Need, Needs, On};
 use self::needs::{is_operators, needs};

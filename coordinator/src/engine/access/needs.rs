@@ -1,7 +1,6 @@
 //! What each statement needs: which privilege on which object. It is said here and nowhere else, and there is no default:
 //! a new statement does not compile before it is said of it.
 
-use stevedore_common::privilege::Privilege;
 use stevedore_sql::ast::{
     AlterTaskAction, AnalyzedQuery, Change, ConnectionRef, ConnectionSpec, CopyInto, CreateMode, FunctionArg,
     GivenName, Granted, GrantedOn, LocationRef, MergeAction, Mutation, ObjectRef, RelationRef,
@@ -9,6 +8,7 @@ use stevedore_sql::ast::{
 };
 use stevedore_sql::connection::StorageType;
 use stevedore_state::accounts::Grantee;
+use stevedore_types::privilege::Privilege;
 
 use crate::engine::names::{grantee_of, location_of};
 use crate::engine::session::settings::WAREHOUSE;

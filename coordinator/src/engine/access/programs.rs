@@ -3,9 +3,9 @@
 //!
 //! An administrator's token still manages other users: after `stevedore login` the command line has nothing else.
 
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{CreateMode, Statement};
 use stevedore_state::accounts::{Principal, Who};
+use stevedore_types::{Error, Result};
 
 /// Refuses a statement that its user must have signed in for with the password.
 ///

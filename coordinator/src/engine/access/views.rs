@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use stevedore_common::Result;
 use stevedore_sql::ast::{ObjectRef, RelationTarget};
 use stevedore_sql::view::{ViewQuery, not_in_a_view};
 use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Principal, Rights, Who};
 use stevedore_state::view::ReadView;
+use stevedore_types::Result;
 
 use super::Needs;
 use crate::engine::core::Engine;

@@ -1,6 +1,6 @@
 //! The tables of `system` and `information_schema`, and the columns of table functions.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::answers::{CONNECTIONS, FILE_FORMATS, JOBS, SETTINGS, STAGES, TASKS, VIEWS, WAREHOUSES};
 use crate::results::ColumnKind::{self, BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};

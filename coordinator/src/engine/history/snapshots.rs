@@ -4,11 +4,11 @@ use arrow::array::{Array, TimestampMicrosecondArray};
 use chrono::{DateTime, SecondsFormat};
 use futures::StreamExt;
 use iceberg::spec::TableMetadata;
-use stevedore_common::ids::TableId;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::TimeTravel;
 use stevedore_state::catalog::Table;
+use stevedore_types::ids::TableId;
+use stevedore_types::{Error, Result};
 
 use crate::committer::METADATA_SUFFIX;
 use crate::engine::core::Engine;
@@ -106,7 +106,7 @@ impl Engine {
         let spec = v1::QuerySpec {
             sql: format!("SELECT __cast({time}, 'TIMESTAMP') AS at"),
             settings: handle.settings.clone().into_iter().collect(),
-            traceparent: stevedore_common::telemetry::current_traceparent().unwrap_or_default(),
+            traceparent: stevedore_server::telemetry::current_traceparent().unwrap_or_default(),
             ..v1::QuerySpec::default()
         };
         let (_, mut batches) = self.workers.run(&handle.group()?, &spec).await.map_err(context)?;

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema};
 use iceberg::spec::{Operation, SnapshotRef, TableMetadata};
-use stevedore_common::ids::TransactionId;
-use stevedore_common::schema::TableSchema;
-use stevedore_common::{Error, Result, row_lineage};
+use stevedore_iceberg::row_lineage;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::streams::Stream;
 use stevedore_state::transactions;
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::TransactionId;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, Result};
 
 use crate::committer::INSERTED_ROWS;
 use crate::committer::options::retention;
@@ -22,7 +23,7 @@ use crate::engine::core::Engine;
 pub(crate) fn with_change_columns(table: &TableSchema) -> Schema {
     let mut fields = table.to_arrow().fields().to_vec();
     let types = [DataType::Utf8, DataType::Boolean, DataType::Utf8];
-    let more = row_lineage::CHANGE_COLUMNS.into_iter().zip(types);
+    let more = stevedore_types::schema::CHANGE_COLUMNS.into_iter().zip(types);
     fields.extend(more.map(|(name, ty)| Arc::new(Field::new(name, ty, true))));
     Schema::new(fields)
 }

@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stevedore_common::Result;
-use stevedore_common::privilege::Privilege;
 use stevedore_sql::ast::GrantsShown;
 use stevedore_state::accounts::{
     self, BUILT_IN_ROLES, Grantee, Object, Rights, missing_grantee, role_exists, with_their_roles,
@@ -12,6 +10,8 @@ use stevedore_state::accounts::{
 use stevedore_state::catalog::quoted_name;
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams, tasks};
+use stevedore_types::Result;
+use stevedore_types::privilege::Privilege;
 
 use super::like::Like;
 use crate::engine::columns::answers::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};

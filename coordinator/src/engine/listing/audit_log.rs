@@ -1,9 +1,9 @@
 //! `system.audit_log`: the newest records of all coordinators.
 
 use futures::future::join_all;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::{ErrorKind, Result};
 use stevedore_state::accounts::{self, Object, Rights};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{ErrorKind, Result};
 
 use crate::audit::{Newest, Record};
 use crate::config::Peer;

@@ -1,10 +1,10 @@
 //! LIST, and places in stages.
 
 use futures::StreamExt;
-use stevedore_common::Result;
-use stevedore_common::privilege::Privilege;
 use stevedore_sql::ast::{ListFiles, LocationRef};
 use stevedore_state::accounts::Who;
+use stevedore_types::Result;
+use stevedore_types::privilege::Privilege;
 
 use crate::audit::Entry;
 use crate::engine::access::Needs;
@@ -58,7 +58,7 @@ impl Engine {
             _ => stage.map(|stage| stage.creator),
         };
         let mut files = source.list()?;
-        let row = move |path: &str, version: &stevedore_common::file_identity::FileVersion| {
+        let row = move |path: &str, version: &stevedore_types::file_identity::FileVersion| {
             vec![
                 Value::from(source.name_of(path)),
                 version.size.into(),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use arrow::array::AsArray;
 use futures::TryStreamExt;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::QuerySpec;
+use stevedore_types::{Error, Result};
 
 use crate::engine::core::Engine;
 use crate::engine::session::handle::StatementHandle;

@@ -2,8 +2,8 @@
 
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::Operation;
-use stevedore_common::{Error, Result};
 use stevedore_state::view::ReadView;
+use stevedore_types::{Error, Result};
 
 use super::system_tables::all_tables;
 use crate::engine::core::Engine;

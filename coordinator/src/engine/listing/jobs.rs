@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::Result;
-use stevedore_common::clock::{Clock, SystemClock};
-use stevedore_common::ids::JobId;
 use stevedore_proto::v1;
 use stevedore_state::accounts::{AskedBy, Rights};
 use stevedore_state::jobs::{self, Job, JobPhase, JobSpec, SliceState};
 use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::clock::{Clock, SystemClock};
+use stevedore_types::ids::JobId;
 
 use super::like::Like;
 use crate::engine::columns::answers::JOBS;

@@ -1,7 +1,7 @@
 //! The patterns of SHOW … LIKE.
 
 use regex::Regex;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 /// LIKE with `%` and `_`, in any case.
 pub(crate) struct Like(Option<Regex>);

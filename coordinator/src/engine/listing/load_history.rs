@@ -7,14 +7,14 @@ use std::collections::{BTreeSet, VecDeque};
 
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
-use stevedore_common::Result;
-use stevedore_common::file_identity::FileVersion;
-use stevedore_common::ids::{JobId, TableId};
-use stevedore_common::privilege::Privilege;
 use stevedore_sql::ScanFilter;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, FileStatus, HistoryCursor, HistoryEntry, HistoryFile, SkipReason};
+use stevedore_types::Result;
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::privilege::Privilege;
 
 use crate::engine::columns::system::{COPY_HISTORY, LOAD_HISTORY};
 use crate::engine::rows::{MOST_ROWS, PAGE, Rows};

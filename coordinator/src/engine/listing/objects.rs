@@ -1,13 +1,13 @@
 //! Connections, stages, file formats, settings and variables as rows.
 
-use stevedore_common::Result;
-use stevedore_common::location::signatures;
 use stevedore_sql::connection::{masked_params, shown_value};
 use stevedore_state::accounts::whole;
 use stevedore_state::catalog::{
     self, Connection, NamedFileFormat, Stage, StageFormat, StageKind, StageSource,
 };
 use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::location::signatures;
 
 use super::like::Like;
 use crate::engine::columns::answers::{

@@ -1,9 +1,9 @@
 //! SHOW and DESC of databases, tables and their columns.
 
-use stevedore_common::Result;
-use stevedore_common::schema::{Column, TableSchema};
 use stevedore_sql::ast::ObjectRef;
 use stevedore_state::catalog;
+use stevedore_types::Result;
+use stevedore_types::schema::{Column, TableSchema};
 
 use super::like::Like;
 use super::views::{create_view_statement, schema_of_view};

@@ -2,8 +2,8 @@
 
 use arrow::array::RecordBatch;
 use iceberg::spec::{Snapshot, TableMetadata};
-use stevedore_common::{Error, Result};
 use stevedore_state::catalog::Table;
+use stevedore_types::{Error, Result};
 
 use crate::committer::{JOB_ID, JOB_IDS};
 use crate::engine::columns::system::SNAPSHOTS;

@@ -1,10 +1,10 @@
 //! Streams as rows, and `stream_status('s')`.
 
 use arrow::array::RecordBatch;
-use stevedore_common::Result;
 use stevedore_sql::ast::{FunctionArg, ObjectRef, TableFunction};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams};
+use stevedore_types::Result;
 
 use super::like::Like;
 use crate::engine::columns::answers::SHOW_STREAMS;

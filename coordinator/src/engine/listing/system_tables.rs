@@ -6,16 +6,16 @@
 
 use arrow::array::RecordBatch;
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::privilege::Privilege;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_sql::completion::keywords;
 use stevedore_state::accounts::{Object, Seen};
 use stevedore_state::catalog::views::View;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::view::ReadView;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::members::member_row;
 use super::tables::VIEW;

@@ -2,12 +2,12 @@
 
 use arrow::datatypes::Schema;
 use iceberg::spec::{TableMetadata, Transform};
-use stevedore_common::Result;
-use stevedore_common::schema::{Column, TableSchema};
 use stevedore_sql::ast::{self, PartitionTransform};
 use stevedore_state::accounts::Who;
 use stevedore_state::catalog::{self, Table, quoted_name};
 use stevedore_state::streams;
+use stevedore_types::Result;
+use stevedore_types::schema::{Column, TableSchema};
 
 use super::views::{all_views, schema_of_view};
 use crate::engine::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};

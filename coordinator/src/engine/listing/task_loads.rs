@@ -1,10 +1,10 @@
 //! What the COPY statements of a task run did not load, from the records of their jobs.
 
-use stevedore_common::Result;
-use stevedore_common::ids::JobId;
 use stevedore_state::jobs::{self, FileStatus, FileStatusKind, Job, JobKind, JobPhase, SkipReason};
 use stevedore_state::tasks::{Run, statement_id};
 use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::ids::JobId;
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;

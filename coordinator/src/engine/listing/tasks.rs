@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use arrow::array::RecordBatch;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeZone};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TaskId;
-use stevedore_common::secret::MASK;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{FunctionArg, GivenName, TableFunction};
 use stevedore_sql::mask_signatures;
 use stevedore_state::tasks::{self, NotificationIntegration, Run, RunState, Task};
 use stevedore_state::view::ReadView;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TaskId;
+use stevedore_types::secret::MASK;
+use stevedore_types::{Error, Result};
 
 use super::like::Like;
 use super::task_loads::NotLoaded;

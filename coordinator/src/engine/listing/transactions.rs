@@ -1,8 +1,8 @@
 //! `system.transactions`.
 
-use stevedore_common::Result;
 use stevedore_state::transactions::{self, ClientTransaction};
 use stevedore_state::view::ReadView;
+use stevedore_types::Result;
 
 use crate::engine::rows::MOST_ROWS;
 use crate::results::Value;

@@ -1,12 +1,12 @@
 //! Views as rows, and the CREATE VIEW that makes one like another.
 
-use stevedore_common::Result;
-use stevedore_common::schema::{Column, TableSchema};
 use stevedore_sql::variables::text_literal;
 use stevedore_state::accounts::{self, Object};
 use stevedore_state::catalog::views::{self, View, ViewColumn, ViewDefinition};
 use stevedore_state::catalog::{self, quoted_name};
 use stevedore_state::view::ReadView;
+use stevedore_types::Result;
+use stevedore_types::schema::{Column, TableSchema};
 
 use super::like::Like;
 use crate::engine::columns::answers::VIEWS;

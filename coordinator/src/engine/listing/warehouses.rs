@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::worker_group::WorkerGroup;
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::accounts::{Object, Rights};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::worker_groups;
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::worker_group::WorkerGroup;
 
 use super::like::Like;
 use crate::engine::columns::answers::WAREHOUSES;

@@ -4,11 +4,11 @@ use arrow::array::RecordBatch;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::StreamExt;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{FileFormatRef, FunctionArg, ListFiles, LocationRef, Statement, TableFunction};
 use stevedore_state::catalog;
 use stevedore_state::view::ReadView;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
 
 use super::load_history::Reader;
 use super::relations::{choose_folder_columns, ipc_stream, rows_target};

@@ -4,8 +4,8 @@
 use arrow::array::RecordBatch;
 use arrow::compute::{cast, concat_batches};
 use futures::TryStreamExt;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ScanFilter;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use super::relations::rows_target;
 use crate::engine::core::Engine;

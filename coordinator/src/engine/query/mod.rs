@@ -15,11 +15,11 @@ use dashmap::DashMap;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use stevedore_common::schema::TableSchema;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::AnalyzedQuery;
 use stevedore_state::accounts::Rights;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -297,7 +297,7 @@ pub(super) fn query_plan(
         parameters: handle.parameters.clone(),
         field_ids,
         settings: handle.settings.clone(),
-        traceparent: stevedore_common::telemetry::current_traceparent(),
+        traceparent: stevedore_server::telemetry::current_traceparent(),
         new_table,
         overwrite: false,
         started_on_ms: 0,

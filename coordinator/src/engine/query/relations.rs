@@ -6,7 +6,6 @@ use arrow::array::RecordBatch;
 use arrow::ipc::writer::StreamWriter;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{
     AnalyzedQuery, ObjectRef, RelationRef, RelationTarget as SqlTarget, StreamOptions, TimeTravel,
@@ -14,6 +13,7 @@ use stevedore_sql::ast::{
 use stevedore_state::accounts::Seen;
 use stevedore_state::catalog::Stage;
 use stevedore_state::view::ReadView;
+use stevedore_types::{Error, Result};
 
 use super::load_history::Reader;
 use crate::engine::columns::system::{columns_of, is_virtual_database};
@@ -185,7 +185,7 @@ impl Engine {
             sql,
             relations: specs,
             settings: handle.settings.clone().into_iter().collect(),
-            traceparent: stevedore_common::telemetry::current_traceparent().unwrap_or_default(),
+            traceparent: stevedore_server::telemetry::current_traceparent().unwrap_or_default(),
             parameters: handle.parameter_bytes()?.into_iter().collect(),
             check: None,
             portion: None,

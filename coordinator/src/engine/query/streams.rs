@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use arrow::array::RecordBatch;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::ids::StreamId;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::StreamOptions;
 use stevedore_state::command::Command;
 use stevedore_state::streams::{Stream, StreamCommand, StreamMove};
 use stevedore_state::transactions::TransactionCommand;
 use stevedore_state::view::ReadView;
+use stevedore_types::ids::StreamId;
+use stevedore_types::{Error, Result};
 
 use crate::engine::core::Engine;
 use crate::engine::history::snapshots::pinned_metadata;

@@ -7,12 +7,12 @@ use arrow::datatypes::{DataType, SchemaRef};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
-use stevedore_common::ids::{TransactionId, derived_id};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
 use stevedore_sql::session::Session;
 use stevedore_sql::variables::Variables;
 use stevedore_state::accounts::{AskedBy, Who};
+use stevedore_types::ids::{TransactionId, derived_id};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::identity::{self, IDENTIFY_AS};

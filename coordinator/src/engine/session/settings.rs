@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result, scan_optimizations};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result, scan_optimizations};
 
 use super::identity::{DATABEND, IDENTIFY_AS};
 use super::tuning::only_tunes;

@@ -3,9 +3,9 @@
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Field};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_sql::variables::{Variables, text_literal};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::results::Value;
 

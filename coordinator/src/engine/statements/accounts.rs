@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::privilege::Privilege;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{AlterUser, CreateUser, Grant, Granted, GrantedOn, Identified};
 use stevedore_state::accounts::{
     self, AccountCommand, Grantee, Kind, Object, PasswordHash, Principal, Rights, UserChange,
@@ -11,6 +9,8 @@ use stevedore_state::accounts::{
 };
 use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
 
 use crate::engine::core::{Engine, Execution, SessionChange};
 use crate::engine::names::{grantee_of, mode_flags};

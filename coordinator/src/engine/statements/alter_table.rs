@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use stevedore_common::schema::{Column, ColumnChange};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::ObjectRef;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, FieldIds, TableChange, TableChangeKind};
 use stevedore_state::result::{CommandResult, TableCommitOutcome};
 use stevedore_state::streams;
+use stevedore_types::schema::{Column, ColumnChange};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::committer::{Committer, Prepared, check_column_name, options};
 use crate::engine::core::{Engine, Execution};

@@ -1,11 +1,11 @@
 //! Databases, connections and file formats: CREATE and DROP.
 
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::CreateMode;
 use stevedore_sql::connection::ConnectionOptions;
 use stevedore_state::command::Command;
 use stevedore_state::sealing::connection_owner;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::{Error, Result};
 
 use crate::engine::core::{Engine, Execution};
 use crate::engine::formats::built_in_format;

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use iceberg::spec::Transform;
-use stevedore_common::ids::JobId;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{CreateTable, PartitionTransform};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::{Command, NewTable, TableContents};
 use stevedore_state::jobs::{self, JobKind, JobSpec};
+use stevedore_types::ids::JobId;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use crate::audit::Entry;

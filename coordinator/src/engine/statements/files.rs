@@ -6,12 +6,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::secret::{Sealed, Secret};
-use stevedore_common::storage::Presigned;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::PresignFile;
 use stevedore_state::accounts;
+use stevedore_storage::Presigned;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::secret::{Sealed, Secret};
+use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::audit::Entry;
 use crate::engine::columns::answers::PRESIGNED;

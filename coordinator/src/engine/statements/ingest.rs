@@ -13,16 +13,16 @@ use arrow::datatypes::Schema;
 use arrow_flight::{FlightData, FlightDescriptor};
 use futures::{Stream, StreamExt, TryFutureExt};
 use prost::Message;
-use stevedore_common::ids::{AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
-use stevedore_common::privilege::Privilege;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{CreateMode, CreateTable, ObjectRef};
 use stevedore_state::catalog;
 use stevedore_state::command::{Command, JobEnding};
 use stevedore_state::jobs::{self, JobKind, JobSpec, SliceState};
+use stevedore_types::ids::{AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -261,7 +261,7 @@ impl Engine {
         let mut plan = IngestPlan {
             field_ids: Vec::new(),
             settings: handle.settings.clone(),
-            traceparent: stevedore_common::telemetry::current_traceparent(),
+            traceparent: stevedore_server::telemetry::current_traceparent(),
             new_table: None,
         };
         let warehouse = self.stores.warehouse().store();
@@ -486,7 +486,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use arrow::datatypes::{DataType, Field};
-    use stevedore_common::types::SqlType;
+    use stevedore_types::sql_type::SqlType;
 
     use super::*;
 

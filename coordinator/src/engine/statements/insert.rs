@@ -1,10 +1,10 @@
 //! INSERT: a job whose rows a query makes.
 
 use arrow::datatypes::DataType;
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{Insert, InsertSource, Statement};
 use stevedore_state::jobs::{JobKind, JobSpec};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use crate::engine::columns::answers::INSERT;
 use crate::engine::core::{Engine, Execution};

@@ -1,11 +1,11 @@
 //! Notification integrations: the webhooks that are told of failed tasks.
 
-use stevedore_common::secret::{MASK, Secret};
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{CreateMode, NotificationOptions, WebhookOptions};
 use stevedore_state::command::Command;
 use stevedore_state::sealing::SecretPlace;
 use stevedore_state::tasks::{TaskCommand, Webhook};
+use stevedore_types::secret::{MASK, Secret};
+use stevedore_types::{Error, ErrorKind, Result};
 use url::Url;
 
 use crate::engine::core::{Engine, Execution};
@@ -20,7 +20,7 @@ impl Engine {
         &self,
         integration: &str,
         url: &Secret<String>,
-    ) -> Result<(stevedore_common::secret::Sealed, String)> {
+    ) -> Result<(stevedore_types::secret::Sealed, String)> {
         let parsed = Url::parse(url.expose())
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())

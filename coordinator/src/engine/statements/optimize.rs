@@ -3,9 +3,9 @@
 //! What the leader does to tables by itself (`upkeep`), at once and thoroughly. Any coordinator can: files are written
 //! together by a job, old snapshots go by a commit of the table's metadata.
 
-use stevedore_common::{ErrorKind, Result};
 use stevedore_sql::ast::{ObjectRef, OptimizeWhat};
 use stevedore_state::catalog::Table;
+use stevedore_types::{ErrorKind, Result};
 
 use crate::context::Context;
 use crate::engine::columns::answers::OPTIMIZE_TABLE;

@@ -2,9 +2,9 @@
 //!
 //! Work that somebody may not see gets the same answer as work that does not exist.
 
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, Result};
 use stevedore_status::progress::percent;
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use crate::engine::columns::answers::PROCESSES;
 use crate::engine::core::{Engine, Execution};

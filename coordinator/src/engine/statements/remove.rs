@@ -5,10 +5,10 @@
 
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::storage::Store;
-use stevedore_common::{ErrorKind, Result};
 use stevedore_sql::ast::ListFiles;
+use stevedore_storage::Store;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
 use crate::engine::columns::answers::REMOVED;

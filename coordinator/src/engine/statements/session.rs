@@ -1,8 +1,8 @@
 //! Statements that change the session: USE, SET, UNSET and SET VARIABLE.
 
 use futures::StreamExt;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::AnalyzedQuery;
+use stevedore_types::{Error, Result};
 
 use crate::engine::core::{Engine, Execution, SessionChange};
 use crate::engine::session::handle::StatementHandle;

@@ -2,9 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::location::{Location, signatures};
-use stevedore_common::privilege::Privilege;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{
     AlterStage, ConnectionRef, ConnectionSpec, CreateStage, FileFormatRef, LocationRef,
 };
@@ -14,6 +11,9 @@ use stevedore_state::command::{Command, StageChange};
 use stevedore_state::result::CommandResult;
 use stevedore_state::sealing::stage_owner;
 use stevedore_state::view::ReadView;
+use stevedore_types::location::{Location, signatures};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
 
 use crate::audit::Entry;
 use crate::engine::access::Needs;

@@ -1,11 +1,11 @@
 //! CREATE STREAM, DROP STREAM and CONSUME STREAM.
 
-use stevedore_common::schema::TableSchema;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{CreateStream, ObjectRef, StreamOptions, StreamStart, TimeTravel};
 use stevedore_state::catalog::quoted_name;
 use stevedore_state::command::Command;
 use stevedore_state::streams::{self, NewStream, StreamCommand};
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, Result};
 
 use crate::engine::core::{Engine, Execution};
 use crate::engine::history::snapshots::{AT_TIME, shown};

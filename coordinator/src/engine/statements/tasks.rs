@@ -5,9 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, Statement, TaskOptions, TaskSchedule,
 };
@@ -15,6 +12,9 @@ use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Schedule, Task, TaskCommand, TaskDefinition};
 use stevedore_state::view::ReadView;
 use stevedore_state::worker_groups::require_worker_group;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::engine::core::{Engine, Execution};
 use crate::engine::listing::warehouses::awaits;
@@ -323,7 +323,7 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::ids::TaskId;
+    use stevedore_types::ids::TaskId;
 
     use super::*;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::CreateToken;
 use stevedore_state::accounts::{self, AccountCommand, NewToken};
 use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
+use stevedore_types::{Error, Result};
 
 use crate::engine::columns::answers::NEW_TOKEN;
 use crate::engine::core::{Engine, Execution};

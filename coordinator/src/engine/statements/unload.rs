@@ -5,12 +5,12 @@
 
 use futures::StreamExt;
 use iceberg::spec::TableMetadata;
-use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
-use stevedore_common::ids::JobId;
-use stevedore_common::storage::ListOptions;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_sql::ast::{LocationRef, Unload};
 use stevedore_state::jobs::{JobKind, JobSpec};
+use stevedore_storage::ListOptions;
+use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::engine::columns::answers::{UNLOADED, UNLOADED_FILES};
 use crate::engine::core::{Engine, Execution};

@@ -1,13 +1,13 @@
 //! CREATE, RENAME and DROP of views. A worker plans the query before the catalog has the view.
 
 use arrow::datatypes::Schema;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{CreateView, ObjectRef};
 use stevedore_sql::view::select_all;
 use stevedore_state::MAX_COMMAND_BYTES;
 use stevedore_state::catalog::views::{ViewChange, ViewColumn, ViewCommand, ViewDefinition};
 use stevedore_state::command::Command;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::engine::columns::system::is_virtual_database;
 use crate::engine::core::{Engine, Execution};

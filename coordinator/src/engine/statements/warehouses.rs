@@ -2,12 +2,12 @@
 //!
 //! Must never forget a group of which a worker lives: the state cannot know it.
 
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::command::Command;
 use stevedore_state::worker_groups::require_worker_group;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation, dangerous, decode, decode_header};
 use serde_json::{Map, Value};
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 use super::Issued;
 use crate::config::IssuerConfig;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use jsonwebtoken::{DecodingKey, Header};
 use parking_lot::Mutex;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
 
 use super::source::{PublicKey, Source};
 
@@ -141,7 +141,7 @@ impl Keys {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use jsonwebtoken::Algorithm;
-    use stevedore_common::ErrorKind;
+    use stevedore_types::ErrorKind;
 
     use super::*;
 

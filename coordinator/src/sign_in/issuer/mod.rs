@@ -15,9 +15,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_state::accounts;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, ErrorKind, Result};
 
 use self::claims::{Claims, Refusal};
 use self::keys::Keys;

@@ -7,8 +7,8 @@ use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use stevedore_common::storage::egress::{EgressPolicy, root_cause};
-use stevedore_common::{Error, Result};
+use stevedore_storage::egress::{EgressPolicy, root_cause};
+use stevedore_types::{Error, Result};
 use url::{Host, Url};
 
 use crate::config::IssuerConfig;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::privilege::Privilege;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::privilege::Privilege;
 use uuid::Uuid;
 
 use super::{Grantee, NewToken, Object, PasswordHash, define, grants, tokens};

@@ -3,24 +3,24 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
+use super::grants::require_role;
 use super::{
     ACCOUNT_ADMIN, BUILT_IN_ROLES, Grantee, Object, PUBLIC, PasswordHash, Role, User, UserChange, grants,
-    grants::require_role, has_users, is_administrator, missing_grantee, owners, role, role_exists, roles,
-    tokens, user, users, with_their_roles,
+    has_users, is_administrator, missing_grantee, owners, role, role_exists, roles, tokens, user, users,
+    with_their_roles,
 };
 use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::objects::check_name;
 use crate::catalog::views;
 use crate::event::Event;
-use crate::keys;
 use crate::result::CommandResult;
-use crate::tasks;
+use crate::{keys, tasks};
 
 /// The longest name of a user, bytes: it stands in the headers of calls.
 const MOST_USER_NAME: usize = 96;

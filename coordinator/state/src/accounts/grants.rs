@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::Error;
-use stevedore_common::privilege::Privilege;
+use stevedore_types::Error;
+use stevedore_types::privilege::Privilege;
 
 use super::define::{check_administrator_left, put_role, put_user};
 use super::{

@@ -20,20 +20,18 @@ mod tokens;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::privilege::Privilege;
-
+pub(crate) use command::run;
 pub use command::{AccountCommand, UserChange};
+pub(crate) use define::end_all_sessions;
+pub(crate) use grants::own;
 pub use object::{Kind, Object};
 pub use read::*;
 pub use rights::{ActiveRoles, Principal, Rights, Who};
 pub use seen::{Seen, whole};
+use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::privilege::Privilege;
 pub use tokens::{AccessToken, LONGEST_LIFE_MS, NewToken, access_token, access_tokens};
-
-pub(crate) use command::run;
-pub(crate) use define::end_all_sessions;
-pub(crate) use grants::own;
 
 /// The role that may do everything.
 pub const ACCOUNT_ADMIN: &str = "account_admin";
@@ -59,7 +57,7 @@ impl PasswordHash {
 
 impl fmt::Debug for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(stevedore_common::secret::MASK)
+        f.write_str(stevedore_types::secret::MASK)
     }
 }
 

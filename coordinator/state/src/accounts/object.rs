@@ -1,10 +1,10 @@
 //! Objects that somebody may have a privilege on, and which privileges there are for each.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Result;
-use stevedore_common::ids::{ConnectionId, DatabaseId, FileFormatId, StageId, StreamId, TableId, TaskId};
-use stevedore_common::privilege::Privilege;
-use stevedore_common::worker_group::WorkerGroup;
+use stevedore_types::Result;
+use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId, StreamId, TableId, TaskId};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::worker_group::WorkerGroup;
 
 use crate::catalog::views::{self, ViewId};
 use crate::keys::Key;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use super::{ACCOUNT_ADMIN, BUILT_IN_ROLES, Grant, Grantee, Object, Owned, Role, User};

@@ -4,21 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::DatabaseId;
-use stevedore_common::ids::JobId;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{DatabaseId, JobId};
+use stevedore_types::privilege::Privilege;
+use stevedore_types::{Error, Result};
 
 use super::{
     ACCOUNT_ADMIN, AskedBy, Grant, Grantee, Object, PUBLIC, User, has_users, owner, role_exists, user,
     with_their_roles,
 };
-use crate::catalog;
 use crate::catalog::objects::DEFAULT_DATABASE;
-use crate::jobs;
-use crate::keys;
 use crate::view::ReadView;
+use crate::{catalog, jobs, keys};
 
 /// Who asks for something. It is never taken from what a client carries: whoever lets the client in says it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

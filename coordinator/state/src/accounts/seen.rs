@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use stevedore_common::Result;
-use stevedore_common::privilege::Privilege;
+use stevedore_types::Result;
+use stevedore_types::privilege::Privilege;
 
 use super::{Object, Rights};
 use crate::catalog::{Connection, Database, Stage};

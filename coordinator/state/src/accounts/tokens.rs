@@ -1,8 +1,8 @@
 //! Access tokens: what programs show in the place of a user's password. Only the hash of each is here.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
 
 use super::define::new_stamp;
 use super::{Grantee, missing_grantee, user};

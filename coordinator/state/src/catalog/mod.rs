@@ -10,14 +10,13 @@ pub mod views;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::file_format::{FileFormat, OptionValue};
-use stevedore_common::ids::{ConnectionId, DatabaseId, FileFormatId, StageId, TableId};
-use stevedore_common::secret::Sealed;
-use uuid::Uuid;
-
 pub use read::*;
+use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_format::{FileFormat, OptionValue};
+use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId, TableId};
+use stevedore_types::secret::Sealed;
+use uuid::Uuid;
 
 /// A name as it is written in a statement: in quotes where it needs them.
 pub fn quoted_name(name: &str) -> String {

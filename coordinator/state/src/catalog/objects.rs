@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::Error;
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::ids::{ConnectionId, DatabaseId, FileFormatId, StageId};
-use stevedore_common::secret::Sealed;
+use stevedore_types::Error;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId};
+use stevedore_types::secret::Sealed;
 
 use crate::accounts::{self, Object};
 use crate::apply::{Outcome, WriteSet, next, refuse};
@@ -14,9 +14,8 @@ use crate::catalog::{
 };
 use crate::command::{Command, StageChange};
 use crate::event::Event;
-use crate::keys;
 use crate::result::CommandResult;
-use crate::{sealing, streams};
+use crate::{keys, sealing, streams};
 
 pub(crate) const DEFAULT_DATABASE: &str = "default";
 const RESERVED_DATABASES: [&str; 2] = ["system", "information_schema"];

@@ -1,7 +1,7 @@
 //! Reads of the catalog.
 
-use stevedore_common::Result;
-use stevedore_common::ids::{DatabaseId, TableId};
+use stevedore_types::Result;
+use stevedore_types::ids::{DatabaseId, TableId};
 
 use crate::catalog::objects::missing;
 use crate::catalog::{Cluster, Connection, Database, NamedFileFormat, Stage, Table};

@@ -3,8 +3,8 @@
 //! Whatever changes what a running load rests on (DROP, REPLACE, TRUNCATE, INSERT OVERWRITE) bumps
 //! the table's epoch and aborts its live loads in the same command.
 
-use stevedore_common::Error;
-use stevedore_common::ids::{DatabaseId, JobId, TableId};
+use stevedore_types::Error;
+use stevedore_types::ids::{DatabaseId, JobId, TableId};
 
 use crate::accounts::{self, Object};
 use crate::apply::{Outcome, WriteSet, next, refuse};
@@ -12,11 +12,9 @@ use crate::catalog::objects::check_name;
 use crate::catalog::{self, Database, Table, views};
 use crate::command::{NewTable, TableChange, TableChangeKind, TableContents};
 use crate::event::Event;
-use crate::jobs;
-use crate::keys;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::streams::define::check_no_stream;
-use crate::transactions;
+use crate::{jobs, keys, transactions};
 
 pub(crate) fn require_database(writes: &WriteSet<'_>, name: &str) -> Outcome<Database> {
     match catalog::database(writes.view(), name)? {

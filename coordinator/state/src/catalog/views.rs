@@ -4,10 +4,10 @@
 //! their names. Must never look into a query: the engine checks it, when the view is made and each time it is read.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::DatabaseId;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::DatabaseId;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::objects::check_name;
 use super::tables::require_database;

@@ -3,7 +3,7 @@
 //! Everything is taken apart by name: a new command, field or kind does not compile before somebody has said here which
 //! level it is of.
 
-use stevedore_common::file_format::FileFormat;
+use stevedore_types::file_format::FileFormat;
 
 use super::{
     Command, GroupCommit, JobCommit, ListedFile, NewSlice, NewTable, StageChange, TableChange,

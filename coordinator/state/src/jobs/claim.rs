@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::file_identity::{FileEntry, FileVersion, StoreIdentity};
-use stevedore_common::ids::{FileIndex, JobId};
-use stevedore_common::{Error, Result};
+use stevedore_types::file_identity::{FileEntry, FileVersion, StoreIdentity};
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::{Error, Result};
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::Table;

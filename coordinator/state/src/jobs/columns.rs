@@ -10,9 +10,9 @@
 //! Must never: share an id that the table's metadata knows already (its column was dropped, or renamed), let a slice
 //! run while some are still to be reopened.
 
-use stevedore_common::Error;
-use stevedore_common::ids::{JobId, SliceIndex, SliceKey, TableId};
-use stevedore_common::schema::{Column, new_iceberg_field};
+use stevedore_types::Error;
+use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
+use stevedore_types::schema::{Column, new_iceberg_field};
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::{self, Table, tables};
@@ -21,9 +21,8 @@ use crate::jobs::create::{put, require, wrong_phase};
 use crate::jobs::lease::discard;
 use crate::jobs::plan::put_slice;
 use crate::jobs::{self, Job, JobColumns, JobPhase, MAX_NEW_COLUMNS, SliceState};
-use crate::keys;
 use crate::result::{ColumnsOutcome, CommandResult};
-use crate::{streams, transactions};
+use crate::{keys, streams, transactions};
 
 const MAX_NAME_BYTES: usize = 1024;
 const MAX_RECORD_BYTES: usize = 60 * 1024;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::Error;
-use stevedore_common::ids::JobId;
+use stevedore_types::Error;
+use stevedore_types::ids::JobId;
 
 use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::{self, Table, tables};
@@ -16,8 +16,7 @@ use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::{abort, leave_loading};
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec};
 use crate::result::{CommandResult, CommitOutcome, CommitSummary};
-use crate::streams;
-use crate::transactions;
+use crate::{streams, transactions};
 
 /// Running → Committing. A load that brings columns commits without this step: until then its slices may have to run
 /// again.

@@ -1,19 +1,15 @@
 //! Creating a job, and what the other steps share: reading and writing its record.
 
-use stevedore_common::Error;
-use stevedore_common::file_identity::StoreIdentity;
-use stevedore_common::ids::{JobId, SliceIndex};
+use stevedore_types::Error;
+use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::ids::{JobId, SliceIndex};
 
 use crate::apply::{Outcome, WriteSet, next, refuse};
-use crate::catalog;
 use crate::command::NewSlice;
 use crate::event::Event;
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec, plan};
-use crate::keys;
-use crate::ledger;
 use crate::result::CommandResult;
-use crate::transactions;
-use crate::worker_groups;
+use crate::{catalog, keys, ledger, transactions, worker_groups};
 
 const MAX_SPEC_BYTES: usize = 60 * 1024;
 const MAX_KEY_BYTES: usize = 512;

@@ -1,7 +1,7 @@
 //! The data files that a job's accepted slices have reported.
 
-use stevedore_common::ids::SliceIndex;
-use stevedore_common::{Error, Result};
+use stevedore_types::ids::SliceIndex;
+use stevedore_types::{Error, Result};
 
 use crate::jobs::{Job, SliceState, slice};
 use crate::keys::{self, Key};

@@ -1,16 +1,15 @@
 //! How jobs end. Ending is one small command whatever the number of files: the claims of an ended
 //! job mean nothing from then on, or «loaded», and are made explicit later.
 
-use stevedore_common::Error;
-use stevedore_common::ids::JobId;
+use stevedore_types::Error;
+use stevedore_types::ids::JobId;
 
 use crate::apply::{Outcome, WriteSet};
 use crate::command::JobEnding;
 use crate::jobs::create::{put, require};
 use crate::jobs::{self, Job, JobKind, JobPhase};
-use crate::keys;
 use crate::result::CommandResult;
-use crate::transactions;
+use crate::{keys, transactions};
 
 const MAX_ERROR_CHARS: usize = 4000;
 

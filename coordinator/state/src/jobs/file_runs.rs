@@ -3,7 +3,7 @@
 //! A slice of ten thousand small files so takes a few bytes in a command and in the state, whose entries are small.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use stevedore_common::ids::FileIndex;
+use stevedore_types::ids::FileIndex;
 
 use super::SliceFile;
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::command::GroupCommit;

@@ -6,9 +6,9 @@
 //! others nothing is known. Files that were listed and not taken come with the reason. The history goes
 //! as far back as the details of jobs are kept, and begins anew with TRUNCATE.
 
-use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{FileIndex, JobId};
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{FileIndex, JobId};
 
 use crate::catalog::Table;
 use crate::jobs::{self, FileStatus, FileStatusKind, Job, SkipReason};

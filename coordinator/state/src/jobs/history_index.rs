@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::ids::{JobId, TableId};
+use stevedore_types::ids::{JobId, TableId};
 
 use crate::apply::{Outcome, WriteSet};
 use crate::jobs::{self, Job, SkippedFiles};

@@ -3,8 +3,8 @@
 //! Only the current attempt of a slice may report. Whatever ends it without acceptance (release,
 //! failure, steal) throws away in the same command what it had staged.
 
-use stevedore_common::Error;
-use stevedore_common::ids::{Attempt, AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
+use stevedore_types::Error;
+use stevedore_types::ids::{Attempt, AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{put, require, wrong_phase};

@@ -27,23 +27,22 @@ pub(crate) mod trim;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::file_identity::{FileVersion, StoreIdentity};
-use stevedore_common::ids::{Attempt, FileIndex, JobId, SliceIndex, TableId, TransactionId, WorkerId};
-use stevedore_common::schema::Column;
-use stevedore_common::worker_group::WorkerGroup;
-
-use crate::accounts::AskedBy;
-use crate::result::CommitSummary;
-use crate::streams::StreamMove;
-
 pub use claim::{ClaimRule, preview_claim};
 pub use data_files::*;
 pub use history::*;
 pub use notes::{MAX_NOTE_CHARS, MAX_NOTES};
 pub use read::*;
+use serde::{Deserialize, Serialize};
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::{FileVersion, StoreIdentity};
+use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, TableId, TransactionId, WorkerId};
+use stevedore_types::schema::Column;
+use stevedore_types::worker_group::WorkerGroup;
+
+use crate::accounts::AskedBy;
+use crate::result::CommitSummary;
+use crate::streams::StreamMove;
 
 /// Failures of a slice after which it is cut into its files, or its only file aborts the job.
 pub const MAX_SLICE_FAILURES: u32 = 5;

@@ -5,8 +5,8 @@
 //! plan for other workers. Each part of a file goes into one slice in any case; whoever finds that slices came between
 //! is refused, and plans what is left then.
 
-use stevedore_common::Error;
-use stevedore_common::ids::{Attempt, JobId, SliceIndex, SliceKey};
+use stevedore_types::Error;
+use stevedore_types::ids::{Attempt, JobId, SliceIndex, SliceKey};
 
 use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::command::NewSlice;

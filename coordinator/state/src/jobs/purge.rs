@@ -1,8 +1,8 @@
 //! PURGE: what became of the files of a committed job, recorded file by file, so that whoever takes
 //! over goes on where the other stopped.
 
-use stevedore_common::Error;
-use stevedore_common::ids::{FileIndex, JobId};
+use stevedore_types::Error;
+use stevedore_types::ids::{FileIndex, JobId};
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{put, require, wrong_phase};

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{FileIndex, JobId, SliceIndex, SliceKey, TableId};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{FileIndex, JobId, SliceIndex, SliceKey, TableId};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 
 use crate::jobs::file_runs::FileRuns;
 use crate::jobs::{

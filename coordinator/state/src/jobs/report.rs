@@ -1,8 +1,8 @@
 //! Reports: chunks staged under the current attempt of a slice; the last one accepts the slice,
 //! if its sums agree with what was staged.
 
-use stevedore_common::Error;
-use stevedore_common::ids::AttemptKey;
+use stevedore_types::Error;
+use stevedore_types::ids::AttemptKey;
 
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{put, require, require_spec, wrong_phase};

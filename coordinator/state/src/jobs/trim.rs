@@ -1,8 +1,8 @@
 //! Trimming: the records of jobs that ended long ago go, a bounded number at a time. What the ledger
 //! needs of them is explicit by then: only settled jobs are trimmed.
 
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::JobId;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::JobId;
 
 use crate::apply::{Outcome, WriteSet};
 use crate::jobs::{self, Job};

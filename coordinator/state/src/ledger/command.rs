@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Error;
-use stevedore_common::file_identity::StoreIdentity;
-use stevedore_common::ids::{FileIndex, JobId, TableId};
+use stevedore_types::Error;
+use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::ids::{FileIndex, JobId, TableId};
 
 use super::file_links::FileLinks;
 use super::{LedgerEntry, LoadedBy, Rejection, linked_stores};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Result;
-use stevedore_common::ids::TableId;
+use stevedore_types::Result;
+use stevedore_types::ids::TableId;
 
 use crate::apply::WriteSet;
 use crate::keys;

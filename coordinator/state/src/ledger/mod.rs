@@ -16,20 +16,19 @@ mod store_ledger;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::file_identity::FileVersion;
-use stevedore_common::ids::{FileIndex, JobId};
-
-use crate::jobs::{self, FileStatusKind, Job, JobPhase};
-use crate::view::ReadView;
-
 pub use command::LedgerChange;
 pub use read::*;
+use serde::{Deserialize, Serialize};
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::ids::{FileIndex, JobId};
 pub(crate) use store_ledger::OtherNames;
 use store_ledger::linked_stores;
 pub use store_ledger::{Rejection, StoreLedger, known_stores};
+
+use crate::jobs::{self, FileStatusKind, Job, JobPhase};
+use crate::view::ReadView;
 
 /// A ledger entry as stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Reads of the ledger.
 
-use stevedore_common::Result;
-use stevedore_common::file_identity::StoreIdentity;
-use stevedore_common::ids::TableId;
+use stevedore_types::Result;
+use stevedore_types::file_identity::StoreIdentity;
+use stevedore_types::ids::TableId;
 
 use crate::catalog::Table;
 use crate::keys;

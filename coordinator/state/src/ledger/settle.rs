@@ -1,15 +1,13 @@
 //! Making ledger entries explicit, and clearing away what TRUNCATE left behind. Both change nothing
 //! that a reader could tell.
 
-use stevedore_common::ids::{FileIndex, JobId, TableId};
+use stevedore_types::ids::{FileIndex, JobId, TableId};
 
 use crate::apply::{Outcome, WriteSet, refuse};
-use crate::catalog;
-use crate::jobs;
 use crate::jobs::create::{require, wrong_phase};
-use crate::keys;
 use crate::ledger::{KnownJobs, LedgerEntry, resolve};
 use crate::result::CommandResult;
+use crate::{catalog, jobs, keys};
 
 const MAX_LIMIT: u32 = 5000;
 

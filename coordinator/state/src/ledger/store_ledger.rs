@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Result;
-use stevedore_common::file_identity::{FileVersion, StoreIdentity};
-use stevedore_common::ids::TableId;
-use stevedore_common::uploaded_file::UPLOAD_FOLDER;
+use stevedore_types::Result;
+use stevedore_types::file_identity::{FileVersion, StoreIdentity};
+use stevedore_types::ids::TableId;
+use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 
 use super::file_links::FileLinks;
 use super::{LedgerEntry, resolve, store_number};

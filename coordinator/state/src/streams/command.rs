@@ -1,7 +1,7 @@
 //! The commands on streams.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::ids::TableId;
+use stevedore_types::ids::TableId;
 
 use super::{StreamMove, define};
 use crate::apply::{Outcome, WriteSet};

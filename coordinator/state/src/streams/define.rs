@@ -1,7 +1,7 @@
 //! CREATE and DROP STREAM, and the moving of offsets.
 
-use stevedore_common::Error;
-use stevedore_common::ids::{DatabaseId, StreamId};
+use stevedore_types::Error;
+use stevedore_types::ids::{DatabaseId, StreamId};
 
 use super::{NewStream, Stream, StreamMove, stream, streams_of, unmoved};
 use crate::accounts::{self, Object};

@@ -9,12 +9,11 @@ pub(crate) mod command;
 pub(crate) mod define;
 mod read;
 
-use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{DatabaseId, StreamId, TableId};
-
 pub use command::{NewStream, StreamCommand};
 pub use read::*;
+use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{DatabaseId, StreamId, TableId};
 
 /// A stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,12 @@
 //! Reads of streams.
 
-use stevedore_common::ids::{DatabaseId, StreamId, TableId};
-use stevedore_common::row_lineage::CHANGE_COLUMNS;
-use stevedore_common::{Error, Result};
+use stevedore_types::ids::{DatabaseId, StreamId, TableId};
+use stevedore_types::schema::CHANGE_COLUMNS;
+use stevedore_types::{Error, Result};
 
 use super::{Stream, StreamMove};
-use crate::catalog;
-use crate::keys;
 use crate::view::ReadView;
+use crate::{catalog, keys};
 
 /// A stream by its names.
 ///

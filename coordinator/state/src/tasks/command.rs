@@ -1,9 +1,9 @@
 //! The commands on tasks, runs and notification integrations.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{TaskId, TaskRun};
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{TaskId, TaskRun};
 use uuid::Uuid;
 
 use super::{TaskDefinition, Webhook, define, integrations, runs};

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TaskId;
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TaskId;
 
 use super::{Task, TaskDefinition, integration, missing_task, task, tasks};
 use crate::accounts::{self, Object};
@@ -13,9 +13,8 @@ use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::quoted_name;
 use crate::event::Event;
-use crate::keys;
 use crate::result::CommandResult;
-use crate::worker_groups;
+use crate::{keys, worker_groups};
 
 pub(crate) fn put_task(writes: &mut WriteSet<'_>, task: &Task) -> Outcome<()> {
     writes.put(keys::task(&task.name), task)?;

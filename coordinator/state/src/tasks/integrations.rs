@@ -1,14 +1,13 @@
 //! DDL on notification integrations.
 
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 use super::{NotificationIntegration, Webhook, integration, tasks};
 use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::objects::{check_name, missing};
 use crate::event::Event;
-use crate::keys;
 use crate::result::CommandResult;
-use crate::sealing;
+use crate::{keys, sealing};
 
 const KIND: &str = "notification integration";
 

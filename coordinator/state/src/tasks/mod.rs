@@ -15,16 +15,15 @@ pub(crate) mod runs;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{TaskId, TaskRun, derived_id};
-use stevedore_common::secret::Sealed;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
-use uuid::Uuid;
-
 pub use command::{RunEnd, TaskCommand, Tick};
 pub use read::*;
+use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{TaskId, TaskRun, derived_id};
+use stevedore_types::secret::Sealed;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
 
 /// When a task runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Reads of tasks, runs and notification integrations.
 
-use stevedore_common::Result;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TaskRun;
+use stevedore_types::Result;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TaskRun;
 
 use super::{Notification, NotificationIntegration, Run, Task};
 use crate::keys;

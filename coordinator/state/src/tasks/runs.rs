@@ -1,8 +1,8 @@
 //! Runs: how they begin, go on and end.
 
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{TaskId, TaskRun};
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{TaskId, TaskRun};
 use uuid::Uuid;
 
 use super::command::{RunEnd, Tick};

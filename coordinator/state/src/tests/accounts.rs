@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use stevedore_common::privilege::Privilege as P;
+use stevedore_types::privilege::Privilege as P;
 
 use super::*;
 use crate::accounts::*;

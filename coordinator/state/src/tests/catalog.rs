@@ -1,5 +1,5 @@
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::secret::Sealed;
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::secret::Sealed;
 
 use super::*;
 use crate::catalog::{StageFormat, StageKind, StageSource};

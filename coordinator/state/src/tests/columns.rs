@@ -1,4 +1,4 @@
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 

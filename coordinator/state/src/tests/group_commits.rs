@@ -1,6 +1,6 @@
 //! Several jobs in one version of their table: all of them, or none and the reason.
 
-use stevedore_common::ids::StreamId;
+use stevedore_types::ids::StreamId;
 
 use super::*;
 use crate::streams::{NewStream, StreamCommand, StreamMove};

@@ -1,6 +1,6 @@
 //! Coordinators: ids and names are one coordinator's, and who was removed stays known.
 
-use stevedore_common::ids::NodeId;
+use stevedore_types::ids::NodeId;
 
 use super::*;
 use crate::members::{Description, MAX_MEMBERS, MemberCommand};

@@ -46,19 +46,18 @@ mod worker_groups;
 
 use std::collections::BTreeMap;
 
-use stevedore_common::feature_level::KNOWN_LEVEL;
-use stevedore_common::file_identity::{FileEntry, FileVersion, StoreIdentity};
-use stevedore_common::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, TableId, WorkerId};
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, ErrorKind};
+use stevedore_types::feature_level::KNOWN_LEVEL;
+use stevedore_types::file_identity::{FileEntry, FileVersion, StoreIdentity};
+use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, JobId, SliceIndex, SliceKey, TableId, WorkerId};
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, ErrorKind};
 use uuid::Uuid;
 
 use crate::command::*;
 use crate::jobs::*;
 use crate::ledger::LedgerEntry;
-use crate::read;
 use crate::result::*;
-use crate::{Event, MemoryState};
+use crate::{Event, MemoryState, read};
 
 /// A state that is driven command by command and keeps its log.
 struct World {

@@ -1,7 +1,7 @@
 //! Random logs over a few tables, files, jobs and workers. Whatever the order, the rules hold.
 
 use proptest::prelude::*;
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 

@@ -6,7 +6,7 @@ use crate::restore::{self, RestoredFile, RestoredLoad, TableVersion};
 use crate::streams::StreamMove;
 
 impl World {
-    fn restored(&mut self, batch: stevedore_common::Result<crate::WriteBatch>) {
+    fn restored(&mut self, batch: stevedore_types::Result<crate::WriteBatch>) {
         self.state.write(&batch.unwrap());
     }
 }

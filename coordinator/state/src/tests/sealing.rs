@@ -1,6 +1,6 @@
 //! The keys that secrets are sealed with: a change that nothing is lost in, whoever is slow.
 
-use stevedore_common::secret::Sealed;
+use stevedore_types::secret::Sealed;
 
 use super::*;
 use crate::catalog::{StageKind, StageSource};

@@ -1,6 +1,6 @@
 //! Streams: names, offsets that move in the commit of their reader or not at all, and of two readers one.
 
-use stevedore_common::ids::StreamId;
+use stevedore_types::ids::StreamId;
 
 use super::*;
 use crate::streams::{NewStream, Stream, StreamCommand, StreamMove};

@@ -1,7 +1,7 @@
 //! Scheduled tasks: ticks that are taken once, graphs, failures, and random logs over all of it.
 
 use proptest::prelude::*;
-use stevedore_common::ids::TaskRun;
+use stevedore_types::ids::TaskRun;
 
 use super::*;
 use crate::tasks::*;
@@ -235,7 +235,7 @@ fn graphs_have_one_root_and_no_circles() {
 fn a_task_that_keeps_failing_is_suspended_and_told_of() {
     let mut world = World::new();
     let webhook = Webhook {
-        url: stevedore_common::secret::Sealed { key_id: "k".into(), data: "x".into() },
+        url: stevedore_types::secret::Sealed { key_id: "k".into(), data: "x".into() },
         shown_url: "https://host/******".into(),
         method: "POST".into(),
         authorization_header: None,

@@ -2,7 +2,7 @@
 //! each has happened as a whole or not at all.
 
 use proptest::prelude::*;
-use stevedore_common::ids::TransactionId;
+use stevedore_types::ids::TransactionId;
 
 use super::properties::{config, replay};
 use super::transactions::txn_id;

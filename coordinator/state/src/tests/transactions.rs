@@ -1,5 +1,5 @@
-use stevedore_common::ids::TransactionId;
-use stevedore_common::types::SqlType;
+use stevedore_types::ids::TransactionId;
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::transactions::{

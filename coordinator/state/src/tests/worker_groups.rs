@@ -1,6 +1,6 @@
 //! Worker groups: known from their first worker on, kept while anything names them.
 
-use stevedore_common::worker_group::WorkerGroup;
+use stevedore_types::worker_group::WorkerGroup;
 
 use super::tasks::{create, definition};
 use super::*;

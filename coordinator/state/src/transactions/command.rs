@@ -1,9 +1,9 @@
 //! The commands on transactions.
 
 use serde::{Deserialize, Serialize};
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{JobId, TableId, TransactionId};
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{JobId, TableId, TransactionId};
 
 use super::{ClientTransaction, MOST_OPEN, TableChangeShape, TransactionPhase, commit, end, put, require};
 use crate::apply::{Counters, Outcome, WriteSet, next, refuse};

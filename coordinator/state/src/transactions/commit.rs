@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use stevedore_common::Error;
-use stevedore_common::ids::TransactionId;
+use stevedore_types::Error;
+use stevedore_types::ids::TransactionId;
 
 use super::command::{JobPreparation, entry_of};
 use super::end::{close, leave_session, undo};
@@ -17,9 +17,8 @@ use crate::command::TableCommit;
 use crate::jobs::commit::finish;
 use crate::jobs::create::{self, require_spec, wrong_phase};
 use crate::jobs::{self, JobPhase};
-use crate::keys;
 use crate::result::TransactionOutcome;
-use crate::streams;
+use crate::{keys, streams};
 
 /// Puts a job's rows into its transaction's version of the table.
 pub(crate) fn prepare(

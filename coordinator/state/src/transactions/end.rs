@@ -1,8 +1,8 @@
 //! How transactions end without a commit.
 
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::TransactionId;
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::TransactionId;
 
 use super::{ClientTransaction, TransactionPhase, put, require, running_job, transaction, transaction_jobs};
 use crate::apply::{Outcome, WriteSet};

@@ -13,10 +13,13 @@ pub(crate) mod commit;
 mod end;
 mod read;
 
+pub use command::{JobPreparation, TransactionCommand};
+pub(crate) use end::{forget, lost_job};
+pub use read::*;
 use serde::{Deserialize, Serialize};
-use stevedore_common::Error;
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{JobId, TableId, TransactionId};
+use stevedore_types::Error;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{JobId, TableId, TransactionId};
 use uuid::Uuid;
 
 use crate::apply::{Outcome, WriteSet, refuse};
@@ -25,10 +28,6 @@ use crate::command::TableContents;
 use crate::jobs::JobSpec;
 use crate::keys;
 use crate::streams::StreamMove;
-
-pub use command::{JobPreparation, TransactionCommand};
-pub(crate) use end::{forget, lost_job};
-pub use read::*;
 
 /// Transactions that may be open at a time: each of them costs a look whenever a table changes.
 pub const MOST_OPEN: usize = 1_000;

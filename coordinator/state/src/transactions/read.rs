@@ -1,17 +1,16 @@
 //! Reads of transactions.
 
-use stevedore_common::clock::UnixMillis;
-use stevedore_common::ids::{JobId, TableId, TransactionId};
-use stevedore_common::{Error, Result};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::ids::{JobId, TableId, TransactionId};
+use stevedore_types::{Error, Result};
 
 use super::{
     ClientTransaction, TableVersion, TransactionJob, TransactionPhase, TransactionTable, aborted, over,
     unknown,
 };
 use crate::catalog::{self, Table};
-use crate::jobs;
-use crate::keys;
 use crate::view::ReadView;
+use crate::{jobs, keys};
 
 /// A transaction.
 ///

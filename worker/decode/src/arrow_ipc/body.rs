@@ -11,7 +11,7 @@ use arrow::buffer::{Buffer, MutableBuffer};
 use arrow::datatypes::{DataType, Field, Schema, UnionMode};
 use arrow::ipc::{self, CompressionType, MetadataVersion};
 use bytes::Bytes;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::message::{damaged, has_union_validity, parse};
 

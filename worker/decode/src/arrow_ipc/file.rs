@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arrow::datatypes::SchemaRef;
 use arrow::ipc;
 use bytes::Bytes;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::message::{
     BatchMessage, Dictionaries, Frame, Kind, MAX_METADATA, damaged, frame, head, parse, schema,

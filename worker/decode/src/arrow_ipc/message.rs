@@ -8,7 +8,7 @@ use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::reader::read_dictionary;
 use arrow::ipc::{self, MessageHeader, MetadataVersion};
 use bytes::Bytes;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::body;
 use super::file::memory_of;

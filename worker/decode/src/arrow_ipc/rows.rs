@@ -5,8 +5,8 @@ use std::sync::Arc;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::reader::read_record_batch;
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 
 use super::body::{check_claims, unpack, wanted_buffers};
 use super::file::batch;

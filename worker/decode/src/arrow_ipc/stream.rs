@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
 use bytes::{Bytes, BytesMut};
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::file::batch;
 use super::message::{BatchMessage, Dictionaries, Frame, Kind, damaged, frame, head, parse, schema};

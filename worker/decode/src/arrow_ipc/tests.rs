@@ -11,9 +11,9 @@ use arrow::ipc::writer::{FileWriter, IpcWriteOptions, StreamWriter};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use bytes::Bytes;
 use proptest::prelude::*;
-use stevedore_common::error::Result;
-use stevedore_common::file_format::{FileFormat, FormatKind, MissingFieldAs};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::Result;
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::spec::{ColumnSource, DecodeSpec, OutputColumn};

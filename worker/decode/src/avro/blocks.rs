@@ -1,7 +1,7 @@
 //! Cuts the bytes after the header into blocks, and puts small blocks together.
 
 use bytes::{Bytes, BytesMut};
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::header::{AvroHeader, Long, read_long};
 use crate::spec::DecodeSpec;

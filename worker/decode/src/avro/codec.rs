@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 /// Memory that an xz block may ask for.
 const XZ_MEMORY: u64 = 128 << 20;

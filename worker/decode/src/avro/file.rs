@@ -6,9 +6,9 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use arrow_avro::reader::{Reader, ReaderBuilder};
-use stevedore_common::error::{Error, Result};
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::types::{EXTENSION_NAME, SqlType};
+use stevedore_types::error::{Error, Result};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::sql_type::{EXTENSION_NAME, SqlType};
 
 use super::blocks::BlockGroup;
 use super::codec::BlockCodec;

@@ -1,7 +1,7 @@
 //! The header: from the first bytes of a file to its schema, codec and sync marker.
 
 use serde_json::Value;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::codec::BlockCodec;
 use crate::columnar::Calendars;

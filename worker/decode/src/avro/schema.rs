@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use serde_json::{Map, Value, json};
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use crate::cast::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
 

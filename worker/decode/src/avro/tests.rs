@@ -9,9 +9,9 @@ use arrow::util::display::array_value_to_string;
 use arrow_avro::writer::AvroWriter;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use stevedore_common::error::{ErrorKind, Result};
-use stevedore_common::file_format::{FileFormat, FormatKind, OptionValue};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{ErrorKind, Result};
+use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::sql_type::SqlType;
 
 use super::header::write_long;
 use super::*;

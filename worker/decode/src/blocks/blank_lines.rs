@@ -3,9 +3,8 @@
 //! Editors and spreadsheets leave them there. Since nobody knows where a file ends before it does, empty lines stay with
 //! what follows them when a block is cut, and with what precedes them when a file is read in parts.
 
-use crate::csv::dialect::{CarriageReturn, Dialect};
-
 use super::record_ends::ends_record;
+use crate::csv::dialect::{CarriageReturn, Dialect};
 
 /// Empty lines beyond this many bytes are records wherever they stand, so that no more is held for them.
 const MOST_BYTES: usize = 4096;

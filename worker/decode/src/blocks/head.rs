@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use stevedore_common::Result;
-use stevedore_common::file_format::FileFormat;
+use stevedore_types::Result;
+use stevedore_types::file_format::FileFormat;
 
 use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::Header;

@@ -19,16 +19,15 @@ mod record_ends;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stevedore_common::file_format::{FileFormat, Parts};
-use stevedore_common::{Error, Result};
+use head::Head;
+use record_ends::{RecordEnds, ends_record};
+use stevedore_types::file_format::{FileFormat, Parts};
+use stevedore_types::{Error, Result};
 
 use crate::charset::BOM;
 use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::Header;
 use crate::limits::TextLimits;
-
-use head::Head;
-use record_ends::{RecordEnds, ends_record};
 
 /// Whole records, in file order.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,8 @@
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use arrow::compute;
 use arrow::datatypes::{Float32Type, Float64Type};
-use stevedore_common::error::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::error::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, convert_plain, show};
 use crate::parse::lossless::{float_is, is_same_number, would_change};

@@ -1,7 +1,7 @@
 //! Which types can be cast to which.
 
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 
 /// Whether values of one type can ever be cast to another.
 ///

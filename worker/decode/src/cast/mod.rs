@@ -23,13 +23,12 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, Field, Int64Type, TimeUnit};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
-
 pub use matrix::check;
 pub(crate) use matrix::{dropped_fields, matched_by_position};
 pub use source::natural_type;
 pub(crate) use source::{INTERVAL_EXTENSION, UUID_EXTENSION};
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 pub(crate) use wide_decimal::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
 
 use crate::errors;

@@ -9,8 +9,8 @@ use arrow::array::{
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, FieldRef, Fields, Float32Type};
-use stevedore_common::error::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::error::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::matrix::tuple_plan;
 use super::source::tuple_fields;

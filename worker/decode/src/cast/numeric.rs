@@ -10,8 +10,8 @@ use arrow::datatypes::{
     DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, UInt8Type,
     UInt16Type, UInt32Type, UInt64Type,
 };
-use stevedore_common::error::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::error::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_cast, show, wrong_layout};
 use crate::parse::decimal::Digits;
@@ -226,7 +226,7 @@ macro_rules! to_integer {
             SqlType::UInt32 => to_integer!(@ $array, $source, UInt32Type, $rejects, $convert),
             SqlType::UInt64 => to_integer!(@ $array, $source, UInt64Type, $rejects, $convert),
             other => {
-                return Err(stevedore_common::Error::internal(format!("{other} is no integer type")));
+                return Err(stevedore_types::Error::internal(format!("{other} is no integer type")));
             }
         }
     };

@@ -12,8 +12,8 @@ use arrow::datatypes::{
     DataType, Date32Type, Date64Type, Field, Fields, IntervalMonthDayNano, TimeUnit,
     TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType, TimestampSecondType,
 };
-use stevedore_common::error::Result;
-use stevedore_common::types::{EXTENSION_NAME, SqlType};
+use stevedore_types::error::Result;
+use stevedore_types::sql_type::{EXTENSION_NAME, SqlType};
 
 use super::{Env, Reject, arrow_error, numeric, reject_new_nulls, temporal, wide_decimal};
 use crate::names::name_unnamed;

@@ -12,8 +12,8 @@ use arrow::datatypes::{
     TimestampMicrosecondType as Micros,
 };
 use chrono::{DateTime, Offset, TimeZone};
-use stevedore_common::error::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::error::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_cast, numeric, wrong_layout};
 use crate::parse::datetime::{DAYS, INSTANTS, OUT_OF_YEARS, Zone};

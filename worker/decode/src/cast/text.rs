@@ -9,8 +9,8 @@ use arrow::array::{
 };
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{DataType, Date32Type, Field, TimestampMicrosecondType};
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, as_strings, nulls_with, temporal, variant};
 use crate::errors::cut;

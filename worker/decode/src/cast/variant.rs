@@ -9,14 +9,13 @@ use arrow::array::{
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Field, Fields};
-use stevedore_common::error::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::error::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, as_strings, nested, text};
 use crate::errors::cut;
-use crate::variant::MAX_NESTING;
-use crate::variant::canonical_into;
 use crate::variant::scan::{self, Kind};
+use crate::variant::{MAX_NESTING, canonical_into};
 
 pub(super) fn from_variant(
     array: &ArrayRef,

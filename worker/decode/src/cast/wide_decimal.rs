@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, StringArray};
 use arrow::compute;
 use arrow::datatypes::{DataType, Field};
-use stevedore_common::error::Result;
+use stevedore_types::error::Result;
 
 use super::{Reject, arrow_error, reject_new_nulls};
 

@@ -11,7 +11,7 @@ use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Field, FieldRef, TimeUnit, TimestampMicrosecondType,
     TimestampMillisecondType, TimestampSecondType,
 };
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::map_fields;
 

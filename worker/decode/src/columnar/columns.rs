@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef};
-use stevedore_common::error::Result;
-use stevedore_common::types::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
+use stevedore_types::error::Result;
+use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 
 use super::calendar::hybrid_leaves;
 use super::settled_field;

@@ -1,7 +1,7 @@
 //! The rows of a part that its library gives all at once, handed out batch by batch.
 
 use arrow::array::RecordBatch;
-use stevedore_common::error::Result;
+use stevedore_types::error::Result;
 
 use super::{ColumnPlan, PartRows, guarded};
 use crate::spec::DecodedBatch;

@@ -10,8 +10,8 @@ use arrow::array::{
 use arrow::datatypes::{
     DataType, Decimal128Type, Field, FieldRef, TimeUnit, TimestampMicrosecondType, UnionFields,
 };
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::{EXTENSION_NAME, JSON_EXTENSION};
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION};
 
 use crate::spec::CastOptions;
 use crate::variant;

@@ -16,6 +16,8 @@ mod plan;
 mod precision;
 mod rows;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 pub(crate) use calendar::{Calendars, FIRST_GREGORIAN, change_leaves, gregorian_day, to_gregorian};
 pub use columns::FileColumn;
 pub(crate) use columns::{columns_in_sql, map_fields};
@@ -23,10 +25,7 @@ pub(crate) use held::HeldRows;
 pub(crate) use layout::{NANOSECONDS_AS, settled_field};
 pub(crate) use part_rows::PartRows;
 pub(crate) use plan::{ColumnPlan, Output, Source, is_text, shares_any};
-
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 /// Runs library code that may panic on damaged input; `what` is the part of the file that it reads.
 pub(crate) fn guarded<T>(what: impl Fn() -> String, run: impl FnOnce() -> Result<T>) -> Result<T> {

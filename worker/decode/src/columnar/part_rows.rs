@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::Schema;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 /// The rows of a part: how many it has, how many were given, and the bytes that they stand for.
 #[derive(Debug, Clone, Copy)]

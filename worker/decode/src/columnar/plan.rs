@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use stevedore_common::error::{Error, ErrorKind, Result};
-use stevedore_common::merged_type::reads_exactly;
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, ErrorKind, Result};
+use stevedore_types::merged_type::reads_exactly;
+use stevedore_types::sql_type::SqlType;
 
 use super::columns::FileColumn;
 use crate::cast;

@@ -6,19 +6,18 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBa
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, Schema};
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 
 use super::calendar::to_gregorian;
 use super::layout::settle;
 use super::plan::{ColumnPlan, Output, Source, is_text};
 use super::precision::{exceeds_double, rows_with_nanoseconds};
 use crate::cast::{self, CastContext};
-use crate::errors;
 use crate::findings::Finding;
 use crate::parse::lossless::CUT_NANOSECONDS;
 use crate::spec::{DecodedBatch, RowError};
-use crate::variant;
+use crate::{errors, variant};
 
 /// A rejected value: its row in the batch, its column, the message.
 type Rejected = (usize, usize, String);

@@ -2,7 +2,7 @@
 //!
 //! Most fields are a slice of the block; only those with quotes or escapes inside are rewritten.
 
-use stevedore_common::file_format::{EmptyFieldAs, FileFormat};
+use stevedore_types::file_format::{EmptyFieldAs, FileFormat};
 
 use super::dialect::Dialect;
 use super::tokens::{MISSING, Tokens};

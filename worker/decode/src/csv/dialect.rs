@@ -14,7 +14,7 @@
 //! - A physical line ends at each last byte of the record delimiter, wherever it stands.
 
 use memchr::{memchr, memchr2, memchr3};
-use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 /// What a record delimiter has before its last byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

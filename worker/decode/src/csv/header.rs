@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::cells::{CsvCells, FieldRules};
 use super::dialect::Dialect;

@@ -15,8 +15,12 @@ pub(crate) mod tokens;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use cells::{CsvCells, FieldRules};
+use dialect::Dialect;
+use header::{Header, Layout};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+use tokens::{Problem, Tokeniser, Tokens};
 
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
@@ -24,10 +28,6 @@ use crate::findings::Finding;
 use crate::parse::columns::{Builder, Marks};
 use crate::spec::DecodeSpec;
 use crate::text::{BlockDecoder, EachBatch};
-use cells::{CsvCells, FieldRules};
-use dialect::Dialect;
-use header::{Header, Layout};
-use tokens::{Problem, Tokeniser, Tokens};
 
 /// Fields whose offsets are held at once: they stay in the cache while their columns are parsed.
 const FIELDS_AT_ONCE: usize = 1 << 15;

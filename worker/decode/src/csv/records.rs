@@ -8,8 +8,8 @@
 use std::sync::Arc;
 
 use arrow::array::{ListBuilder, RecordBatch, StringBuilder};
-use stevedore_common::file_format::{FileFormat, FormatKind};
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
 
 use super::cells::{CsvCells, FieldRules};
 use super::dialect::Dialect;

@@ -411,10 +411,11 @@ impl<'a> Tokeniser<'a> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use proptest::prelude::*;
+    use stevedore_types::file_format::{FileFormat, FormatKind};
+
     use super::*;
     use crate::csv::dialect::CarriageReturn;
-    use proptest::prelude::*;
-    use stevedore_common::file_format::{FileFormat, FormatKind};
 
     type Rows = Vec<(u64, Vec<(usize, u32)>)>;
 

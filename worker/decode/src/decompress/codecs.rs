@@ -3,8 +3,8 @@
 use brotli::enc::StandardAlloc;
 use brotli::{BrotliDecompressStream, BrotliResult, BrotliState};
 use liblzma::stream::{Action, Stream};
-use stevedore_common::file_format::Compression;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::Compression;
+use stevedore_types::{Error, Result};
 use zstd::stream::raw::{Decoder as ZstdDecoder, InBuffer, Operation, OutBuffer};
 
 use super::Step;

@@ -11,12 +11,12 @@ pub(crate) mod sniff;
 pub mod tar;
 mod zip;
 
-use stevedore_common::file_format::Compression;
-use stevedore_common::{Error, Result};
+use codecs::Codec;
+use stevedore_types::file_format::Compression;
+use stevedore_types::{Error, Result};
+use zip::ZipEnvelope;
 
 use crate::limits::DecompressLimits;
-use codecs::Codec;
-use zip::ZipEnvelope;
 
 /// The largest piece that is handed out.
 pub const PIECE: usize = 256 << 10;

@@ -1,7 +1,7 @@
 //! The codec of a file by its first bytes, and the start of what they decompress to.
 
-use stevedore_common::file_format::Compression;
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::Compression;
+use stevedore_types::{Error, Result};
 
 use super::Decompressor;
 use crate::limits::DecompressLimits;

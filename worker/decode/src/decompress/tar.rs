@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::sniff;
 

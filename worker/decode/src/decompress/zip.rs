@@ -3,7 +3,7 @@
 //! Before the file: its local header, after those of folders. After it: perhaps a data descriptor and more
 //! folders, then the central directory, which is kept (it is small) and checked at the end: one file, its size, its CRC.
 
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 const LOCAL_HEADER: [u8; 4] = *b"PK\x03\x04";
 const DIRECTORY_ENTRY: [u8; 4] = *b"PK\x01\x02";

@@ -13,7 +13,7 @@
 //! `max_record_bytes` is an error of the file.
 
 use bytes::Bytes;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::bits::{Chunk, escaped, prefix_xor};
 use crate::blocks::{LARGEST_BLOCK, PIECE, TextBlock, last_line};

@@ -282,8 +282,9 @@ pub(crate) fn for_each_entry<'a>(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     #[test]
     fn valid_and_invalid_texts() {

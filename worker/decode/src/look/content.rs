@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
-use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
 
 use crate::charset::{decode_legacy, likely_encoding};
 use crate::decompress::{sniff, tar};

@@ -1,14 +1,16 @@
 //! The options of CSV and TSV text, in the order in which they depend on each other: line ends, delimiter and quotes,
 //! comments, title, header, values.
 
-use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::content::Text;
 use super::records::{self, Record};
 use super::separators::{self, Separation};
 use super::table_top::{self, FirstRecord};
-use super::{Confidence, Detection, FoundHeader, Look, MOST_RECORDS};
-use super::{cells, escapes, guesses, says, set, spaces, title, unfit, values};
+use super::{
+    Confidence, Detection, FoundHeader, Look, MOST_RECORDS, cells, escapes, guesses, says, set, spaces,
+    title, unfit, values,
+};
 
 /// Detects the options that `asked` leaves open.
 pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {

@@ -1,6 +1,6 @@
 //! What a format that fails on a file should have set, in words for its error.
 
-use stevedore_common::file_format::{Compression, FileFormat};
+use stevedore_types::file_format::{Compression, FileFormat};
 
 use super::{Look, option_text};
 

@@ -1,6 +1,6 @@
 //! Backslashes outside quotes: escapes, as MySQL, PostgreSQL and Redshift write them, or data, as in Windows paths.
 
-use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::records::Record;
 use super::says;

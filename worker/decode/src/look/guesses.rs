@@ -1,6 +1,6 @@
 //! Notes on what detection skips or cannot be sure of. Each names the option that overrides the guess.
 
-use stevedore_common::file_format::FileFormat;
+use stevedore_types::file_format::FileFormat;
 
 use super::option_text;
 use super::records::Record;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
-use stevedore_common::file_format::FormatKind;
+use stevedore_types::file_format::FormatKind;
 
 use super::unfit::Unfit;
 

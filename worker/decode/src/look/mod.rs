@@ -26,13 +26,11 @@ mod title;
 mod unfit;
 mod values;
 
-use stevedore_common::Result;
-use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
-
-pub use difference::difference;
-pub use unfit::Unfit;
-
 use content::{Content, Text};
+pub use difference::difference;
+use stevedore_types::Result;
+use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
+pub use unfit::Unfit;
 
 /// Bytes of a file that are worth looking at.
 pub const HEAD_BYTES: usize = 256 << 10;

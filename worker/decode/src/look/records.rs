@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use stevedore_common::file_format::FileFormat;
+use stevedore_types::file_format::FileFormat;
 
 use crate::csv::dialect::{Dialect, Ending};
 use crate::errors::cut;
@@ -136,7 +136,7 @@ pub(super) fn records<'a>(format: &FileFormat, text: &'a str, is_whole: bool, mo
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::file_format::FormatKind;
+    use stevedore_types::file_format::FormatKind;
 
     use super::*;
 

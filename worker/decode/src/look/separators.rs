@@ -3,13 +3,12 @@
 //! Each candidate takes the first records apart. The right one gives records of one width whose cells look like
 //! names and values; a wrong one leaves other separators and halves of quotes in them.
 
-use stevedore_common::file_format::FileFormat;
+use stevedore_types::file_format::FileFormat;
 
 use super::cells::{Class, class};
-use super::escapes;
 use super::records::{Cell, Record, Records, records};
-use super::spaces;
 use super::table_top::lines_above_header;
+use super::{escapes, spaces};
 
 /// Separators in the order in which they win a tie.
 const SEPARATORS: &[&str] =
@@ -223,7 +222,7 @@ pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Sep
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::file_format::FormatKind;
+    use stevedore_types::file_format::FormatKind;
 
     use super::*;
 

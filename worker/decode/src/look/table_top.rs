@@ -213,7 +213,7 @@ fn own_texts<'a>(record: &Record<'a>) -> Vec<Cow<'a, str>> {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::file_format::{FileFormat, FormatKind};
+    use stevedore_types::file_format::{FileFormat, FormatKind};
 
     use super::*;
     use crate::look::records::records;

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 
-use stevedore_common::Error;
-use stevedore_common::file_format::FileFormat;
+use stevedore_types::Error;
+use stevedore_types::file_format::FileFormat;
 
 use super::cells::{Class, class, is_date_word};
 use super::records::Record;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use stevedore_common::file_format::{DateOrder, DecimalSeparator, FileFormat};
+use stevedore_types::file_format::{DateOrder, DecimalSeparator, FileFormat};
 
 use super::cells::{Class, class, day_and_month, decimal_comma};
 use super::records::Record;

@@ -1,6 +1,6 @@
 //! The values of one field over a run of records.
 
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::records::{Records, Span};
 use super::whole_row::{write_record, write_sorted};

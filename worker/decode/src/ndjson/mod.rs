@@ -12,9 +12,11 @@ mod whole_row;
 
 use std::sync::Arc;
 
-use stevedore_common::file_format::{FormatKind, NullFieldAs};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use cells::{JsonCells, Sampled};
+use records::{Names, Problem, Records};
+use stevedore_types::file_format::{FormatKind, NullFieldAs};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::batches::{BatchAssembler, BatchPlan};
 use crate::blocks::TextBlock;
@@ -23,8 +25,6 @@ use crate::json::floats::FLOATS_ONLY;
 use crate::parse::columns::Marks;
 use crate::spec::{ColumnSource, DecodeSpec};
 use crate::text::{BlockDecoder, EachBatch};
-use cells::{JsonCells, Sampled};
-use records::{Names, Problem, Records};
 
 /// Spans that are held at once, as many as stay in the cache.
 const SPANS_AT_ONCE: usize = 1 << 14;

@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use stevedore_common::case_variants::unnumbered;
+use stevedore_types::case_variants::unnumbered;
 
 use super::shape::Shape;
 use crate::blocks::TextBlock;

@@ -10,8 +10,8 @@ use orc_rust::projection::ProjectionMask;
 use orc_rust::reader::ChunkReader;
 use orc_rust::schema::{ArrowSchemaOptions, RootDataType, TimestampPrecision};
 use orc_rust::stripe::{Stripe, StripeMetadata};
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 
 use super::ranges::{Fetched, Noted, WithFooter};
 use super::stripe::StripeDecoder;

@@ -27,10 +27,11 @@ mod tail;
 mod timezone;
 mod types;
 
-pub use crate::columnar::FileColumn;
 pub use file::{OrcFile, StripeTask, file_schema};
 pub use stripe::StripeDecoder;
 pub use tail::{MAGIC, OrcMetadata, TAIL_BYTES, Tail, read_tail};
+
+pub use crate::columnar::FileColumn;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::io::Read;
 use bytes::Bytes;
 use orc_rust::compression::{Compression, Decompressor};
 use orc_rust::reader::metadata::read_metadata;
-use stevedore_common::error::Error;
+use stevedore_types::error::Error;
 
 use super::message::{field, write_number};
 use super::ranges::Fetched;

@@ -10,7 +10,7 @@ use orc_rust::proto::column_encoding::Kind as Encoding;
 use orc_rust::proto::stream::Kind as StreamKind;
 use orc_rust::schema::DataType as OrcType;
 use orc_rust::stripe::Stripe;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::decimals;
 use super::file::{OrcFile, StripeTask, damaged, part};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use orc_rust::compression::Compression;
 use orc_rust::reader::metadata::{FileMetadata, read_metadata};
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::footer::Footer;
 use super::postscript::{Postscript, plain};

@@ -8,9 +8,9 @@ use arrow::util::display::array_value_to_string;
 use bytes::Bytes;
 use orc_rust::ArrowWriterBuilder;
 use proptest::prelude::*;
-use stevedore_common::error::{ErrorKind, Result};
-use stevedore_common::file_format::{FileFormat, FormatKind, MissingFieldAs};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{ErrorKind, Result};
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};

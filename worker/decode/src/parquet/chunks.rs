@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use ::parquet::errors::{ParquetError, Result};
 use ::parquet::file::metadata::ColumnChunkMetaData;
 use ::parquet::file::reader::{ChunkReader, Length};
-use bytes::{Buf, Bytes, buf::Reader};
-use stevedore_common::error::{Error, Result as OurResult};
+use bytes::buf::Reader;
+use bytes::{Buf, Bytes};
+use stevedore_types::error::{Error, Result as OurResult};
 
 use super::footer_shape::kind;
 use super::page_headers::{self, PageHeader, PageLimits};

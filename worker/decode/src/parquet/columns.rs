@@ -9,9 +9,9 @@ use ::parquet::errors::ParquetError;
 use ::parquet::file::metadata::{FileMetaData, ParquetMetaData};
 use ::parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
-use stevedore_common::error::{Error, Result};
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::types::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
+use stevedore_types::error::{Error, Result};
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 
 use super::writer;
 use crate::cast;

@@ -7,7 +7,7 @@ use ::parquet::arrow::arrow_reader::ArrowReaderMetadata;
 use ::parquet::file::metadata::ParquetMetaData;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::chunks::{BlockingRanges, GroupBytes};
 use super::columns::resolve;

@@ -25,8 +25,8 @@ use arrow::array::{
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use bytes::Bytes;
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 
 use super::batch_memory::GroupReader;
 use super::bounds::{Comparable, Footers, PartBounds, Segments};

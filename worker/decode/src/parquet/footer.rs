@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ::parquet::basic::Compression;
 use ::parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use bytes::Bytes;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::{footer_shape, writer};
 use crate::columnar::guarded;

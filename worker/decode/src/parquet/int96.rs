@@ -8,7 +8,7 @@ use ::parquet::basic::{Encoding, Type as PhysicalType};
 use ::parquet::column::page::{Page, PageIterator, PageMetadata, PageReader};
 use ::parquet::errors::{ParquetError, Result};
 use ::parquet::schema::types::ColumnDescPtr;
-use stevedore_common::Error;
+use stevedore_types::Error;
 
 use super::value_counts::{page_encoding, values_of};
 use crate::columnar::{ColumnPlan, Source};

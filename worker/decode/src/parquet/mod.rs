@@ -40,7 +40,6 @@ mod value_counts;
 mod writer;
 mod years;
 
-pub use crate::columnar::FileColumn;
 pub use bounds::{ColumnBounds, PartBounds};
 pub use chunks::{BlockingRanges, ChunkRead, GroupBytes};
 pub use columns::file_schema;
@@ -53,6 +52,8 @@ pub use stored::{
     ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedChunk, EncodedColumn, Extremes, Facts, LEAST_ROWS,
     StoredChunk, StoredColumn, StoredGroup, StoredLayout, StoredPlan, StoredTarget,
 };
+
+pub use crate::columnar::FileColumn;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::filter_record_batch;
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 use super::batch_memory::GroupReader;
 use super::chunks::GroupBytes;

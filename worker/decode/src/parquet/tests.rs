@@ -14,12 +14,12 @@ use arrow::datatypes::*;
 use arrow::util::display::array_value_to_string;
 use bytes::Bytes;
 use proptest::prelude::*;
-use stevedore_common::error::{ErrorKind, Result};
-use stevedore_common::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::error::{ErrorKind, Result};
+use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
-use stevedore_common::types::SqlType;
 
 mod batch_memory;
 mod filter;
@@ -480,7 +480,7 @@ proptest! {
         }
         let file = Bytes::from(bytes);
         match decode(&file, &spec(vec![column("id", Some("INT")), column("name", None), whole_row()])) {
-            Err(error) => prop_assert_ne!(error.kind(), stevedore_common::ErrorKind::Internal, "{}", error),
+            Err(error) => prop_assert_ne!(error.kind(), stevedore_types::ErrorKind::Internal, "{}", error),
             Ok(batches) => {
                 for decoded in &batches {
                     prop_assert_eq!(decoded.batch.num_columns(), 3);

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
-use stevedore_common::file_format::BinaryFormat;
+use stevedore_types::file_format::BinaryFormat;
 
 use super::Reason;
 

@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use chrono::{Offset, TimeZone};
-use stevedore_common::{Error, Result as AnyResult};
+use stevedore_types::{Error, Result as AnyResult};
 
 use super::decimal::Digits;
 use super::epoch::{NO_TIME, calendar_day};
@@ -371,9 +371,10 @@ fn timestamp_slowly(text: &[u8], zone: Zone, epochs: &Epochs) -> Result<i64, Rea
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use chrono::{Datelike, NaiveDate};
     use proptest::prelude::*;
+
+    use super::*;
 
     fn micros(text: &str) -> i64 {
         chrono::NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M:%S%.f")

@@ -193,8 +193,9 @@ fn short(text: &[u8], scale: u32) -> Option<i128> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     #[test]
     fn decimals_round_half_away_from_zero_and_know_their_precision() {

@@ -126,9 +126,10 @@ fn calendar_time(value: i64) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use proptest::prelude::*;
+
     use super::*;
     use crate::cast::temporal::{push_date, push_timestamp};
-    use proptest::prelude::*;
 
     fn date(value: i64) -> String {
         date_from_integer(value).map_or("-".to_owned(), |days| {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize};
 
-use stevedore_common::file_format::EpochUnit;
+use stevedore_types::file_format::EpochUnit;
 
 use super::Reason;
 use super::datetime::{INSTANTS, MICROS_PER_DAY, OUT_OF_YEARS, Zone};

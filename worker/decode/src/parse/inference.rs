@@ -1,9 +1,9 @@
 //! Which types hold a text unchanged. Inference applies the checks of LOSSLESS, so a load accepts every value that the
 //! type was inferred from.
 
-use stevedore_common::file_format::DecimalSeparator;
-use stevedore_common::merged_type::MOST_DIGITS;
-use stevedore_common::types::SqlType;
+use stevedore_types::file_format::DecimalSeparator;
+use stevedore_types::merged_type::MOST_DIGITS;
+use stevedore_types::sql_type::SqlType;
 
 use super::datetime::Zone;
 use super::decimal::Digits;

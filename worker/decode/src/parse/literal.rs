@@ -5,7 +5,7 @@
 //! is doubled or has a backslash before it, and control characters may be `\t`, `\n` and so on. Numbers, booleans and
 //! NULL are bare. A VARIANT inside is its JSON as a text. What the values of elements may be is not checked here.
 
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::Reason;
 use super::decimal::Digits;

@@ -25,7 +25,7 @@ pub(crate) const SKIPPED_TIME: Reason =
     "this local time does not exist in the session's time zone; set timezone to the zone of the data";
 
 /// `INT would make it 3`; with a remedy if schema evolution `inferred` the type.
-pub(crate) fn would_change(ty: &stevedore_common::types::SqlType, changed: &str, inferred: bool) -> String {
+pub(crate) fn would_change(ty: &stevedore_types::sql_type::SqlType, changed: &str, inferred: bool) -> String {
     let remedy = match inferred {
         true => {
             ", and schema evolution inferred that type; declare the column with a wider type, or cast the value in the \
@@ -153,9 +153,10 @@ pub(crate) fn is_same_number(one: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use proptest::prelude::*;
+
     use super::*;
     use crate::parse::number::parse_float;
-    use proptest::prelude::*;
 
     #[test]
     fn integers_and_decimals_keep_their_digits_only() {

@@ -8,8 +8,8 @@
 use std::borrow::Cow;
 
 use arrow::datatypes::{Date32Type, TimestampMicrosecondType};
-use stevedore_common::file_format::{DateOrder, DecimalSeparator, FileFormat};
-use stevedore_common::types::SqlType;
+use stevedore_types::file_format::{DateOrder, DecimalSeparator, FileFormat};
+use stevedore_types::sql_type::SqlType;
 
 use super::datetime::{
     INVALID_DATE, INVALID_TIMESTAMP, MICROS_PER_DAY, days_from_date, digits, instant, is_skipped, time_of_day,
@@ -268,11 +268,12 @@ impl ValueText for OrderedTimestamp {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use arrow::datatypes::Float64Type;
+    use proptest::prelude::*;
+
     use super::*;
     use crate::parse::datetime::Zone;
     use crate::parse::values::{DecimalText, FloatText};
-    use arrow::datatypes::Float64Type;
-    use proptest::prelude::*;
 
     #[test]
     fn a_comma_begins_the_fraction_and_points_stand_between_thousands() {

@@ -196,8 +196,9 @@ pub(crate) fn digits_only(text: &[u8]) -> Result<(), Reason> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     #[test]
     fn integers_round_half_away_from_zero_and_know_their_range() {

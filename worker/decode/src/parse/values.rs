@@ -14,10 +14,9 @@ use arrow::datatypes::{
     ArrowPrimitiveType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type,
     Int64Type, TimestampMicrosecondType, UInt8Type, UInt16Type, UInt32Type, UInt64Type,
 };
-use stevedore_common::file_format::{DateOrder, DecimalSeparator};
-use stevedore_common::types::SqlType;
+use stevedore_types::file_format::{DateOrder, DecimalSeparator};
+use stevedore_types::sql_type::SqlType;
 
-use super::Reason;
 use super::datetime::{
     Zone, has_nanoseconds, has_time, is_skipped, loose_date, parse_date, parse_timestamp_with, time_of_day,
 };
@@ -28,7 +27,7 @@ use super::lossless::{
 };
 use super::notation::{CommaNumber, Notation, OrderedDate, OrderedTimestamp};
 use super::number::{Float, Integer, parse_float, parse_integer};
-use super::short;
+use super::{Reason, short};
 use crate::Padded;
 
 /// What a parser makes of a text.

@@ -4,8 +4,8 @@
 //! record: an open quote would go on in the next one. So the rows count only if each file's first one begins on its first line.
 
 use bytes::Bytes;
-use stevedore_common::error::Error;
-use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_types::error::Error;
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::{BlockDecoder, TextInput};
 use crate::blocks::TextBlock;

@@ -12,8 +12,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stevedore_common::file_format::{Compression, FileFormat, FormatKind};
-use stevedore_common::{Error, Result};
+use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
+use stevedore_types::{Error, Result};
 
 pub use self::joined::decode_joined;
 use self::utf8_check::Utf8Check;

@@ -9,11 +9,11 @@ use arrow::datatypes::{DataType, Decimal128Type, Float32Type, TimestampMicroseco
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use bytes::Bytes;
 use proptest::prelude::*;
-use stevedore_common::file_format::{
+use stevedore_types::file_format::{
     BinaryFormat, Compression, EmptyFieldAs, EncodingErrorMode, FileFormat, FormatKind, MissingFieldAs,
     NullFieldAs,
 };
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::spec::{ColumnSource, OutputColumn};
@@ -640,7 +640,7 @@ fn where_the_table_takes_new_columns_nullable_fields_may_be_missing_and_unknown_
         for (block, piece) in [(1, 1), (1 << 20, 1 << 20)] {
             let error = decode_with(&spec, text.as_bytes(), block, piece).unwrap_err();
             assert!(error.message().starts_with(told), "{error}");
-            assert_eq!(error.kind(), stevedore_common::ErrorKind::InvalidInput);
+            assert_eq!(error.kind(), stevedore_types::ErrorKind::InvalidInput);
         }
     }
     // More names than are remembered.

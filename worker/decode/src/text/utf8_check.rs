@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use encoding_rs::Encoding;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use crate::findings::Finding;
 use crate::spec::DecodeSpec;
@@ -79,7 +79,7 @@ impl Utf8Check {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_common::file_format::{FileFormat, FormatKind};
+    use stevedore_types::file_format::{FileFormat, FormatKind};
 
     use super::*;
 

@@ -11,8 +11,8 @@ use arrow::array::{
 use arrow::buffer::NullBuffer;
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, Fields, Float32Type, Float64Type, Int64Type, UInt64Type};
-use stevedore_common::error::{Error, Result};
-use stevedore_common::types::SqlType;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::sql_type::SqlType;
 
 use super::canonical::push_escaped;
 use crate::cast;

@@ -14,6 +14,8 @@ mod min_max;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use canonical::CANONICAL;
+pub(super) use canonical::{canonical_argument, canonical_array};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{DFSchema, JoinConstraint};
@@ -23,11 +25,9 @@ use datafusion::logical_expr::{
     BinaryExpr, Distinct, Expr, Filter, LogicalPlan, Operator, Projection, ident,
 };
 use datafusion::optimizer::AnalyzerRule;
+use expressions::{is_canonical, make_canonical};
 
 use super::rewriting::{keeping_name, rewrite_expressions};
-use canonical::CANONICAL;
-pub(super) use canonical::{canonical_argument, canonical_array};
-use expressions::{is_canonical, make_canonical};
 
 #[derive(Debug)]
 pub(super) struct FloatOrder;

@@ -12,7 +12,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::kernel::scalar_of;
 use crate::query::error::{division_by_zero, to_datafusion};

@@ -23,8 +23,8 @@ use datafusion::logical_expr::{
     Signature,
 };
 use regex::Regex;
-use stevedore_common::Error;
 use stevedore_decode::spec::DecodeSpec;
+use stevedore_types::Error;
 
 use super::text::cached;
 use crate::query::error::to_datafusion;

@@ -11,10 +11,10 @@ use arrow::array::{
 };
 use arrow::compute;
 use arrow::datatypes::{DataType, Date32Type, FieldRef, Float64Type, Int64Type, TimestampMicrosecondType};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::parse::datetime::Zone;
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::kernel;
 use crate::query::normalize::natural_field;

@@ -16,12 +16,12 @@ use datafusion::logical_expr::{
     Cast as CastExpr, ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility,
 };
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::check_field;
 use stevedore_decode::parse::epoch_unit::Epochs;
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::kernel;
 use crate::query::error::to_datafusion;

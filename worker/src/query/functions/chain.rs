@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility,
 };
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::checked::{Arithmetic, Checked};
 

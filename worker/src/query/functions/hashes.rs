@@ -10,8 +10,8 @@ use base64::engine::general_purpose::STANDARD;
 use md5::Md5;
 use sha2::{Digest as _, Sha224, Sha256, Sha384, Sha512};
 use siphasher::sip::SipHasher13;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 use twox_hash::{XxHash32, XxHash64};
 
 use super::call::Call;

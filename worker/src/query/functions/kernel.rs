@@ -5,10 +5,10 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, new_null_array};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;
-use stevedore_common::Result;
-use stevedore_common::types::SqlType;
 use stevedore_decode::cast::{self, CastContext};
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::Result;
+use stevedore_types::sql_type::SqlType;
 
 use crate::query::storage_types::convert;
 

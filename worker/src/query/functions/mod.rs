@@ -31,19 +31,18 @@ mod vector;
 
 use std::collections::HashMap;
 
-use chrono::{DateTime, Utc};
-use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
-use stevedore_common::{Error, Result};
-use stevedore_decode::spec::CastOptions;
-
 pub(crate) use arithmetic::{DIV, DIVIDE, divides_as_double};
 pub(crate) use bounded::bounded;
 pub(crate) use cast::{CAST, TRY_CAST, cast_of_fields, cast_with_epochs};
 pub(crate) use chain::{flatten, is_variant, type_of};
 pub(crate) use checked::Arithmetic;
+use chrono::{DateTime, Utc};
+use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 pub(crate) use dates::LOCAL_TIME;
 pub(crate) use map::MAP;
 pub(crate) use numbers::NUMBER;
+use stevedore_decode::spec::CastOptions;
+use stevedore_types::{Error, Result};
 pub(crate) use variant::{VARIANT_GET, VARIANT_TEXT};
 
 /// The settings of casts: `timezone` and `numeric_cast_option`.

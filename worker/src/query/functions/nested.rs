@@ -6,9 +6,9 @@ use arrow::array::{Array, ArrayRef, AsArray, UInt64Array, make_array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::{cast, take};
 use arrow::datatypes::{DataType, Field};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::variant::PathStep;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::variant::{self, Step};
 

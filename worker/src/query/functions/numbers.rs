@@ -1,7 +1,7 @@
 //! Text that is computed with: `__number`, a DOUBLE that is the number of the text and no other.
 
 use arrow::datatypes::Float64Type;
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::definition::{Definition, Kind};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array, ListBuilder, StringBuilder};
 use regex::{Captures, Regex, RegexBuilder};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::call::{Call, Column};
 use super::definition::{Definition, Inputs, Kind};

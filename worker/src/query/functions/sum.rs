@@ -19,8 +19,8 @@ use datafusion::logical_expr::{
     SetMonotonicity, Signature,
 };
 use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_op::PrimitiveGroupsAccumulator;
-use stevedore_common::Error;
-use stevedore_common::types::SqlType;
+use stevedore_types::Error;
+use stevedore_types::sql_type::SqlType;
 
 use super::checked::within_precision;
 use crate::query::error::to_datafusion;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Date32Array, Int64Array, RecordBatch, StringArray};
 use futures::TryStreamExt;
-use stevedore_common::types::SqlType;
 use stevedore_proto::v1::QuerySpec;
+use stevedore_types::sql_type::SqlType;
 
 use crate::query::test_support::{Fixture, rows_relation, text_rows};
 

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use arrow::array::{ArrayRef, ListBuilder, StringBuilder};
 use arrow::datatypes::Float64Type;
 use glob::Pattern;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};

@@ -10,9 +10,9 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use stevedore_common::types::{MAX_VECTOR_DIMENSION, SqlType};
-use stevedore_common::{Error, Result};
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::sql_type::{MAX_VECTOR_DIMENSION, SqlType};
+use stevedore_types::{Error, Result};
 
 use super::kernel;
 use crate::query::error::to_datafusion;

@@ -3,9 +3,9 @@
 use std::fs::File;
 
 use rustix::fs::{Advice, fadvise};
-use stevedore_common::ErrorKind;
-use stevedore_common::location::Location;
-use stevedore_common::storage::{StoragePolicy, StorageSpec};
+use stevedore_storage::{StoragePolicy, StorageSpec};
+use stevedore_types::ErrorKind;
+use stevedore_types::location::Location;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! JSON files that have no field of their table.
 
-use stevedore_common::file_format::MissingFieldAs;
+use stevedore_types::file_format::MissingFieldAs;
 
 use super::*;
 

@@ -7,13 +7,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::stream::{self, BoxStream, StreamExt};
-use stevedore_common::file_format::MissingFieldAs;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::try_cast;
 use stevedore_decode::parse::epoch_unit::{Epochs, InferredUnit};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, OutputColumn};
 use stevedore_proto::v1::FileTask;
+use stevedore_types::file_format::MissingFieldAs;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::{Input, Ready};
 use crate::read::{Consumer, FileEvent, read_files};

@@ -1,6 +1,6 @@
 //! ON_ERROR = skip_file and its kin: the same tables and reports, whether files are held or read twice.
 
-use stevedore_common::storage::Store;
+use stevedore_storage::Store;
 
 use super::super::copy::Input;
 use super::super::errors::{FileState, SkipRule};

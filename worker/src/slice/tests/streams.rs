@@ -1,10 +1,12 @@
 //! Statements on a table, and what a stream on it reads: rows are followed over every rewrite.
 
-use iceberg::spec::{DataFile, NestedField, Operation, PrimitiveType, Type, UnboundPartitionSpec};
-use iceberg::spec::{Transform, deserialize_data_file_from_json};
-use stevedore_common::row_lineage::{JOB_ID, ROW_LINEAGE};
-use stevedore_common::storage::Warehouse;
+use iceberg::spec::{
+    DataFile, NestedField, Operation, PrimitiveType, Transform, Type, UnboundPartitionSpec,
+    deserialize_data_file_from_json,
+};
+use stevedore_iceberg::row_lineage::{JOB_ID, ROW_LINEAGE};
 use stevedore_proto::v1::{MutationSource, Relation, StreamScan, TableScan, relation};
+use stevedore_storage::Warehouse;
 
 use super::*;
 use crate::query::test_history::History;
@@ -281,7 +283,7 @@ async fn rows_are_compared_in_a_bit_each_and_not_beyond_the_memory_of_queries() 
     assert_eq!(table.try_changes(counts, before, false).await.unwrap(), ["11000"]);
     table.fixture.limit_queries(8 << 10);
     let error = table.try_changes(counts, before, false).await.unwrap_err();
-    assert_eq!(error.kind(), stevedore_common::ErrorKind::ResourceExhausted);
+    assert_eq!(error.kind(), stevedore_types::ErrorKind::ResourceExhausted);
     assert!(error.to_string().contains("rows of a stream that are compared"), "{error}");
     // What failed holds nothing.
     assert_eq!(table.select("SELECT count(*) FROM s").await, ["18000"]);

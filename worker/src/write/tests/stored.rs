@@ -7,11 +7,11 @@ use parquet::basic::{Compression, Encoding};
 use parquet::file::metadata::{KeyValue, ParquetMetaData, ParquetMetaDataWriter};
 use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::schema::types::ColumnPath;
-use stevedore_common::file_format::{FileFormat, FormatKind};
 use stevedore_decode::parquet::{
     ColumnDefaults, Footer, ParquetFile, RowGroupTask, StoredColumn, StoredTarget, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::*;
 
@@ -416,7 +416,7 @@ async fn columns_that_a_file_lacks_are_null_or_have_their_default() {
     let mut writer = table.writer(0);
     let file = foreign_file(&batch, Compression::SNAPPY);
     let mut load = table.load(&file, writer.stored_layout().unwrap(), |spec| {
-        spec.format.missing_field_as = stevedore_common::file_format::MissingFieldAs::FieldDefault;
+        spec.format.missing_field_as = stevedore_types::file_format::MissingFieldAs::FieldDefault;
         spec.columns[1].has_default = true;
     });
     // The third column is not among those that the statement names.

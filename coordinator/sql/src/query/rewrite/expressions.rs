@@ -10,8 +10,8 @@ use sqlparser::ast::{
     TableFactor, UnaryOperator, Value, ValueWithSpan, Visitor, WindowType,
 };
 use sqlparser::tokenizer::Span;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::relations::STREAM_STATUS;
 use super::{Rewriter, functions};

@@ -11,12 +11,15 @@ mod subqueries;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
+use expressions::{Qualifiers, literal};
+pub(super) use expressions::{call, is_status_name, position_of, string};
+pub(crate) use functions::rewritten_functions;
 use sqlparser::ast::{
     Expr, Ident, LimitClause, Offset, OffsetRows, Query, Select, SelectItem, SelectItemQualifiedWildcardKind,
     SetExpr, Statement, TableFactor, Value, VisitMut, VisitorMut,
 };
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
 use super::names::{fold, fold_alias, fold_joins, fold_wildcard, quoted};
@@ -24,10 +27,6 @@ use super::prepare::Prepared;
 use super::suffix::{Found, Suffix};
 use super::{numbers, values};
 use crate::ast::{ObjectRef, RelationRef, StageSource};
-use expressions::{Qualifiers, literal};
-
-pub(super) use expressions::{call, is_status_name, position_of, string};
-pub(crate) use functions::rewritten_functions;
 
 /// Rewrites one query.
 pub(super) struct Rewriter {

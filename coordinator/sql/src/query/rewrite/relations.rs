@@ -5,16 +5,15 @@ use sqlparser::ast::{
     Expr, FunctionArg as LibArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart,
     TableAlias, TableAliasColumnDef, TableFactor, TableFunctionArgs, UnaryOperator, Value,
 };
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 
 use super::Rewriter;
 use crate::ast::{FunctionArg, ObjectRef, RelationRef, RelationTarget, TableFunction};
 use crate::query::mutation::TARGET;
 use crate::query::names::{fold, fold_alias, place_of, quoted};
 use crate::query::prepare::STAGE;
-use crate::query::read_by;
 use crate::query::suffix::{Found, Suffix};
-use crate::query::table_functions;
+use crate::query::{read_by, table_functions};
 
 /// Table functions of the dialect.
 const OWN_FUNCTIONS: &[&str] = &[

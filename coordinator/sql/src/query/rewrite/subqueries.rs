@@ -9,7 +9,7 @@ use sqlparser::ast::{
 };
 use sqlparser::dialect::GenericDialect;
 use sqlparser::parser::Parser;
-use stevedore_common::{Error, Result};
+use stevedore_types::{Error, Result};
 use stevedore_walk::walk_mut;
 
 use super::call;

@@ -1,15 +1,15 @@
 //! What a COPY says, bound to the objects that it names.
 
 use futures::{StreamExt, stream};
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::schema::{Column, TableSchema, new_iceberg_field};
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{ErrorMode, OnError as StateOnError};
 use stevedore_state::streams;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::schema::{Column, TableSchema, new_iceberg_field};
+use stevedore_types::{Error, Result};
 
 use super::evolution::evolution_plan;
 use crate::audit::Entry;
@@ -164,7 +164,7 @@ pub(crate) fn copy_plan(
         on_error: on_error_of(options.on_error()),
         return_failed_only: options.return_failed_only(),
         settings: handle.settings.clone(),
-        traceparent: stevedore_common::telemetry::current_traceparent(),
+        traceparent: stevedore_server::telemetry::current_traceparent(),
         evolution: None,
     }
 }

@@ -1,9 +1,9 @@
 //! Schema evolution as statements see it: whether a COPY brings columns, and which, before it runs.
 
-use stevedore_common::file_format::FileFormat;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{CopyInto, CopyOptions, CopySource};
 use stevedore_state::catalog::Table;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::{Error, Result};
 
 use crate::committer::options::takes_new_columns;
 use crate::planner::plan::EvolutionPlan;

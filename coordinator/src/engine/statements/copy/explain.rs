@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use futures::TryStreamExt;
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::ids::FileIndex;
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::storage_type::StorageType;
-use stevedore_common::worker_group::WorkerGroup;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{ColumnRef, CopyInto, CopySource, TransformItem};
 use stevedore_state::jobs::{ClaimRule, SkipReason};
 use stevedore_state::result::ClaimOutcome;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::ids::FileIndex;
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::worker_group::WorkerGroup;
+use stevedore_types::{Error, Result};
 
 use super::bind::{BoundCopy, copy_plan};
 use super::evolution::evolution_plan;

@@ -1,13 +1,13 @@
 //! Whether a table has loaded a client's local files: as uploads, or because the server read them in place.
 
-use stevedore_common::file_identity::FileVersion;
-use stevedore_common::location::Location;
-use stevedore_common::privilege::Privilege;
-use stevedore_common::uploaded_file::{upload_path, upload_prefix};
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1::{LocalFile, LocalFileStatus};
 use stevedore_state::ledger::{LedgerEntry, LoadedBy, StoreLedger};
 use stevedore_state::view::ReadView;
+use stevedore_types::file_identity::FileVersion;
+use stevedore_types::location::Location;
+use stevedore_types::privilege::Privilege;
+use stevedore_types::uploaded_file::{upload_path, upload_prefix};
+use stevedore_types::{Error, Result};
 
 use crate::audit::Entry;
 use crate::engine::access::Needs;

@@ -7,10 +7,10 @@ mod local_files;
 mod result;
 mod validate;
 
-use stevedore_common::ids::JobId;
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::CopyInto;
 use stevedore_state::jobs::{JobKind, JobSpec};
+use stevedore_types::ids::JobId;
+use stevedore_types::{Error, Result};
 
 use self::bind::BoundCopy;
 use crate::engine::columns::answers::INSERT;

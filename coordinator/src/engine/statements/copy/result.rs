@@ -2,9 +2,9 @@
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use stevedore_common::ids::FileIndex;
-use stevedore_common::{Error, Result};
 use stevedore_state::jobs::{self, ErrorMode, FileStatus, FileStatusKind, Job};
+use stevedore_types::ids::FileIndex;
+use stevedore_types::{Error, Result};
 
 use crate::engine::columns::answers::COPY_INTO;
 use crate::engine::core::{Engine, Execution};

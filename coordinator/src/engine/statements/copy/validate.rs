@@ -5,13 +5,13 @@
 //! write anything: no job is made.
 
 use arrow::datatypes::SchemaRef;
-use stevedore_common::file_identity::FileEntry;
-use stevedore_common::schema::Column;
-use stevedore_common::{Error, Result};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{CopyInto, ValidationMode};
 use stevedore_state::jobs::ClaimRule;
 use stevedore_state::result::ClaimOutcome;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::schema::Column;
+use stevedore_types::{Error, Result};
 
 use super::bind::BoundCopy;
 use crate::engine::core::{Engine, Execution};

@@ -1,8 +1,8 @@
 //! The query of a DELETE, UPDATE or MERGE INTO: a row for each change.
 
-use stevedore_common::schema::{Column, TableSchema};
-use stevedore_common::{Error, Result};
 use stevedore_sql::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
 
 use crate::engine::names::target_columns;
 
@@ -164,8 +164,8 @@ impl Merge<'_> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_common::types::SqlType;
     use stevedore_sql::ast::Statement;
+    use stevedore_types::sql_type::SqlType;
 
     use super::*;
 

@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use arrow::datatypes::DataType;
 use iceberg::spec::TableMetadataRef;
-use stevedore_common::ids::JobId;
-use stevedore_common::schema::TableSchema;
-use stevedore_common::{Error, ErrorKind, Result};
 use stevedore_proto::v1::QuerySpec;
 use stevedore_sql::ast::{Change, MergeAction, Mutation, ObjectRef};
 use stevedore_state::catalog::Table;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec};
 use stevedore_state::streams;
+use stevedore_types::ids::JobId;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::timeout;
 
 use self::changes_sql::{SourceRows, changes_sql};

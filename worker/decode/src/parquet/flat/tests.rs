@@ -13,7 +13,7 @@ use arrow::array::{
 use arrow::compute::{cast, concat, filter, nullif};
 use bytes::Bytes;
 use proptest::prelude::*;
-use stevedore_common::file_format::{FileFormat, FormatKind};
+use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::*;
 

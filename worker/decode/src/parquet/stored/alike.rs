@@ -9,14 +9,13 @@ use ::parquet::basic::{Compression, ConvertedType, LogicalType, TimeUnit, Type a
 use ::parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use ::parquet::schema::types::{BasicTypeInfo, ColumnDescriptor, Type};
 use arrow::datatypes::DataType;
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
+use super::TableColumn;
 use crate::cast;
 use crate::columnar::{FIRST_GREGORIAN, FileColumn, is_text};
 use crate::parse::datetime::{DAYS, INSTANTS, Zone};
 use crate::spec::DecodeSpec;
-
-use super::TableColumn;
 
 /// A column that may be copied.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use arrow::datatypes::{
     Int8Type, Int16Type, Int32Type, Int64Type, TimeUnit, TimestampMicrosecondType, UInt8Type, UInt16Type,
     UInt32Type,
 };
-use stevedore_common::error::{Error, Result};
+use stevedore_types::error::{Error, Result};
 
 /// Longer bounds are cut.
 const LONGEST_BOUND: usize = 64;

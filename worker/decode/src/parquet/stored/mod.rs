@@ -26,7 +26,7 @@ use ::parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, TypePtr};
 use arrow::array::{Array, ArrayRef, AsArray, make_array, new_null_array};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::DataType;
-use stevedore_common::error::Result;
+use stevedore_types::error::Result;
 
 use self::alike::{Alike, Described, Verified, alike, is_laid_out_alike};
 pub use self::chunks::{EncodedChunk, EncodedColumn, StoredChunk, StoredColumn, StoredGroup};

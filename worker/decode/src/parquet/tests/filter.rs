@@ -233,7 +233,7 @@ proptest! {
         damaged[index.start + place.index(index.len())] = byte;
         match selected(&damaged.into(), &paged_spec(), &AtLeast(least), true) {
             // The file is read again without its index then.
-            Err(error) => prop_assert_eq!(error.kind(), stevedore_common::ErrorKind::BadData),
+            Err(error) => prop_assert_eq!(error.kind(), stevedore_types::ErrorKind::BadData),
             Ok(found) => {
                 let all: Vec<u64> = (least.cast_unsigned()..5_000).collect();
                 let found = found.numbers();

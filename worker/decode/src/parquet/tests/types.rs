@@ -273,6 +273,6 @@ fn encrypted_files_are_refused_by_name() {
         writer.close().unwrap();
         let error = metadata(&bytes.into()).unwrap_err();
         assert!(error.message().contains(expected), "{error}");
-        assert_eq!(error.kind(), stevedore_common::ErrorKind::Unsupported, "{error}");
+        assert_eq!(error.kind(), stevedore_types::ErrorKind::Unsupported, "{error}");
     }
 }

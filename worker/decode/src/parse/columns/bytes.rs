@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BinaryArray, StringArray};
 use arrow::buffer::{Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
-use stevedore_common::Result;
-use stevedore_common::file_format::BinaryFormat;
+use stevedore_types::Result;
+use stevedore_types::file_format::BinaryFormat;
 
 use super::bitmap::Bitmap;
 use super::primitive::scalar_text;

@@ -14,13 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::ArrayRef;
-use stevedore_common::file_format::BinaryFormat;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use primitive::PrimitiveColumn;
+use stevedore_types::file_format::BinaryFormat;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
-use crate::Padded;
 use crate::csv::cells::CsvCells;
-use crate::errors;
 use crate::findings::Findings;
 use crate::ndjson::cells::JsonCells;
 use crate::parse::datetime::Zone;
@@ -28,7 +27,7 @@ use crate::parse::notation::Notation;
 use crate::parse::values::{TextRules, ValueText, WithParser, with_parser};
 use crate::parse::{Reason, lossy_head};
 use crate::spec::DecodeSpec;
-use primitive::PrimitiveColumn;
+use crate::{Padded, errors};
 
 /// One field.
 pub(crate) enum Cell<'a> {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray, PrimitiveArray};
 use arrow::datatypes::{ArrowPrimitiveType, DataType};
-use stevedore_common::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::bitmap::Bitmap;
 use super::{Builder, Cells, Marks, text_of};

@@ -1,6 +1,6 @@
 //! What values become in columns, under the options that change it.
 
-use stevedore_common::file_format::{DateOrder, DecimalSeparator};
+use stevedore_types::file_format::{DateOrder, DecimalSeparator};
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! `date_add('month', 1, d)`, `date_sub`, and `add_months(d, 1)`, `subtract_months`, ….
 
 use arrow::array::ArrayRef;
-use stevedore_common::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::calendar::{Moments, Unit, add_days, add_months, instants, moments};
 use crate::query::functions::call::Call;

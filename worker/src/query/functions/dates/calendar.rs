@@ -3,12 +3,12 @@
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Date32Type, TimestampMicrosecondType};
 use chrono::{DateTime, Datelike, Days, Months, NaiveDate, NaiveDateTime, NaiveTime, Weekday};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::temporal::{
     MICROS_PER_DAY, local_to_utc, push_date, push_timestamp, utc_to_local,
 };
 use stevedore_decode::parse::datetime::Zone;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use crate::query::functions::call::{Call, MomentColumn};
 use crate::query::functions::definition::Inputs;

@@ -4,8 +4,8 @@
 use arrow::array::ArrayRef;
 use arrow::datatypes::Float64Type;
 use chrono::{Datelike, NaiveDateTime, Timelike};
-use stevedore_common::Result;
-use stevedore_common::types::SqlType;
+use stevedore_types::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::calendar::{Moments, Unit, add_months, days_of, last_of, start_of};
 use crate::query::functions::call::Call;

@@ -18,10 +18,10 @@ use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
 use stevedore_decode::cast::temporal::{MICROS_PER_DAY, local_to_utc, utc_to_local};
 use stevedore_decode::spec::CastOptions;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::calendar::{Moments, days_of, in_range, instants};
 use crate::query::functions::call::Call;

@@ -13,13 +13,12 @@ mod rounding;
 mod today;
 
 use datafusion::logical_expr::ScalarUDF;
-use stevedore_decode::spec::CastOptions;
-
-use super::definition::Definition;
-
 pub(super) use format::without_format;
 pub(crate) use parts::LOCAL_TIME;
+use stevedore_decode::spec::CastOptions;
 pub(super) use today::today_functions;
+
+use super::definition::Definition;
 
 pub(super) fn definitions() -> Vec<Definition> {
     let mut all = parts::definitions();

@@ -1,7 +1,7 @@
 //! `year(d)`, `to_yyyymmdd(d)` and the other numbers that a date or timestamp has.
 
 use chrono::{Datelike, NaiveDateTime, Timelike};
-use stevedore_common::types::SqlType;
+use stevedore_types::sql_type::SqlType;
 
 use super::calendar::{MICROS_PER_SECOND, Moments, instants};
 use crate::query::functions::definition::{Definition, Kind};

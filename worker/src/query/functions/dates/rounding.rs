@@ -2,8 +2,8 @@
 
 use arrow::array::ArrayRef;
 use chrono::{Datelike, Days, NaiveDate, Weekday};
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::calendar::{MICROS_PER_SECOND, Moments, Unit, at_midnight, instants, last_of, moments, start_of};
 use crate::query::functions::call::Call;

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::datatypes::DataType;
-use stevedore_common::Result;
-use stevedore_common::types::SqlType;
 use stevedore_decode::variant::{JsonWriter, push_escaped};
+use stevedore_types::Result;
+use stevedore_types::sql_type::SqlType;
 
 use super::unpaired;
 use crate::query::functions::call::Call;

@@ -9,14 +9,14 @@ mod shape;
 
 use arrow::array::{Array, ArrayRef, AsArray, new_null_array};
 use arrow::datatypes::Float64Type;
-use stevedore_common::types::SqlType;
-use stevedore_common::{Error, Result};
+use path::Paths;
 use stevedore_decode::variant::scan::{self, Kind as Json};
 use stevedore_decode::variant::{self, MAX_NESTING, PathStep, canonical_into, path_of};
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
 
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};
-use path::Paths;
 
 pub(super) fn definitions() -> Vec<Definition> {
     use Kind::{Any, Key, Text, Variant};

@@ -1,8 +1,8 @@
 //! Paths as text: `a.b[0]`, `a:b`, `["a"]["b"]`, `$.a[0]`.
 
 use arrow::array::StringArray;
-use stevedore_common::{Error, Result};
 use stevedore_decode::variant::PathStep;
+use stevedore_types::{Error, Result};
 
 use crate::query::functions::call::{Call, Column};
 

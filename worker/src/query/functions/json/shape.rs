@@ -1,8 +1,8 @@
 //! JSON text walked over and written again: indented, without nulls, its keys.
 
 use arrow::array::ArrayRef;
-use stevedore_common::Result;
 use stevedore_decode::variant::scan::{self, Kind as Json};
+use stevedore_types::Result;
 
 use crate::query::functions::call::Call;
 

@@ -1,0 +1,11 @@
+//! Reading Iceberg metadata, for coordinators and workers: table metadata, manifests, name mappings and row lineage.
+//!
+//! Never commits a table: the coordinator does that.
+
+pub mod data_file_json;
+pub mod manifest;
+pub mod metadata_cache;
+pub mod name_mapping;
+pub mod row_lineage;
+pub mod table_file;
+pub mod table_metadata;

@@ -1,0 +1,214 @@
+//! Manifests of tables that are partitioned by columns of any name.
+//!
+//! In a manifest the fields of a partitioning are fields of an Avro record, whose names are ASCII letters, digits and
+//! `_`. Other names are spelled out, as other engines do; some engines write them as they are, or spelled in one place
+//! of the file only, which the library cannot read. Field ids say which is which, so names may be changed as a manifest
+//! is read.
+
+use bytes::Bytes;
+use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
+use iceberg::io::FileIO;
+use iceberg::spec::{Manifest, ManifestEntry, ManifestFile, ManifestStatus, PartitionSpec};
+use serde_json::Value;
+use stevedore_types::error::{Error, Result};
+
+use crate::table_metadata::off_the_runtime;
+
+const MAGIC: &[u8] = b"Obj\x01";
+
+/// Reads a manifest; its entries have what they inherit from the manifest list.
+///
+/// # Errors
+/// Storage; a manifest that is damaged.
+pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest> {
+    let input = io.new_input(&file.manifest_path)?;
+    let bytes = match &file.key_metadata {
+        Some(key) => EncryptedInputFile::new(input, StandardKeyMetadata::decode(key)?).read().await?,
+        None => input.read().await?,
+    };
+    let parse = move || Manifest::parse_avro(&with_avro_names(&bytes).map_or(bytes, Bytes::from));
+    let (entries, metadata) = off_the_runtime(parse).await?.into_parts();
+    let inherited = |entry| {
+        let mut entry: ManifestEntry = std::sync::Arc::unwrap_or_clone(entry);
+        entry.snapshot_id.get_or_insert(file.added_snapshot_id);
+        // Tables that were of format version 1 have 0 in all that is older.
+        if entry.status == ManifestStatus::Added || file.sequence_number == 0 {
+            entry.sequence_number.get_or_insert(file.sequence_number);
+            entry.file_sequence_number.get_or_insert(file.sequence_number);
+        }
+        entry
+    };
+    Ok(Manifest::new(metadata, entries.into_iter().map(inherited).collect()))
+}
+
+/// A partition spec as manifests are to have it.
+///
+/// # Errors
+/// Internal.
+pub fn spec_with_avro_names(spec: &PartitionSpec) -> Result<PartitionSpec> {
+    if spec.fields().iter().all(|field| is_avro_name(&field.name)) {
+        return Ok(spec.clone());
+    }
+    let failed = |e| Error::internal(format!("a partition spec cannot be encoded: {e}"));
+    let mut json = serde_json::to_value(spec).map_err(failed)?;
+    for field in json["fields"].as_array_mut().into_iter().flatten() {
+        field["name"] = avro_name(field["name"].as_str().unwrap_or_default()).into();
+    }
+    serde_json::from_value(json).map_err(failed)
+}
+
+fn is_avro_name(name: &str) -> bool {
+    !name.is_empty()
+        && !name.starts_with(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+fn avro_name(name: &str) -> String {
+    let mut spelled = String::with_capacity(name.len());
+    for c in name.chars() {
+        match c {
+            '0'..='9' if spelled.is_empty() => spelled.extend(['_', c]),
+            'a'..='z' | 'A'..='Z' | '0'..='9' | '_' => spelled.push(c),
+            _ => spelled.push_str(&format!("_x{:X}", u32::from(c))),
+        }
+    }
+    spelled
+}
+
+/// A manifest with other names for the fields of its partitions. `None`: they are good, or it is no manifest, which
+/// its reader tells.
+fn with_avro_names(manifest: &[u8]) -> Option<Vec<u8>> {
+    let mut rest = manifest.strip_prefix(MAGIC)?;
+    let mut header: Vec<(&[u8], Vec<u8>)> = Vec::new();
+    loop {
+        let count = take_long(&mut rest)?;
+        if count == 0 {
+            break;
+        }
+        if count < 0 {
+            // The bytes of this part.
+            take_long(&mut rest)?;
+        }
+        for _ in 0..count.unsigned_abs() {
+            header.push((take_bytes(&mut rest)?, take_bytes(&mut rest)?.to_vec()));
+        }
+    }
+    let json = |key: &[u8]| -> Option<Value> {
+        let (_, value) = header.iter().find(|(known, _)| *known == key)?;
+        serde_json::from_slice(value).ok()
+    };
+    let mut spec = json(b"partition-spec")?;
+    let fields = spec.as_array_mut()?;
+    if fields.iter().all(|field| field["name"].as_str().is_some_and(is_avro_name)) {
+        return None;
+    }
+    let mut schema = json(b"avro.schema")?;
+    let record = ["data_file", "partition"].iter().try_fold(&mut schema, |record, name| {
+        let fields = record["fields"].as_array_mut()?;
+        Some(&mut fields.iter_mut().find(|field| field["name"] == *name)?["type"])
+    })?;
+    for column in record["fields"].as_array_mut()? {
+        let name = Value::from(avro_name(column["name"].as_str()?));
+        let field = fields.iter_mut().find(|field| field["field-id"] == column["field-id"])?;
+        field["name"] = name.clone();
+        column["name"] = name;
+    }
+    let mut renamed = MAGIC.to_vec();
+    put_long(header.len(), &mut renamed);
+    for (key, value) in &header {
+        let value = match *key {
+            b"partition-spec" => spec.to_string().into_bytes(),
+            b"avro.schema" => schema.to_string().into_bytes(),
+            _ => value.clone(),
+        };
+        for bytes in [*key, &value] {
+            put_long(bytes.len(), &mut renamed);
+            renamed.extend_from_slice(bytes);
+        }
+    }
+    put_long(0, &mut renamed);
+    renamed.extend_from_slice(rest);
+    Some(renamed)
+}
+
+/// Avro's number: seven bits a byte, the lowest first, the sign in the lowest.
+fn take_long(bytes: &mut &[u8]) -> Option<i64> {
+    let mut number = 0u64;
+    for shift in (0..64).step_by(7) {
+        let (first, rest) = bytes.split_first()?;
+        *bytes = rest;
+        number |= u64::from(first & 0x7F) << shift;
+        if first & 0x80 == 0 {
+            return Some((number >> 1).cast_signed() ^ -(number & 1).cast_signed());
+        }
+    }
+    None
+}
+
+fn put_long(number: usize, bytes: &mut Vec<u8>) {
+    let mut number = (number as u64) << 1;
+    while number > 0x7F {
+        bytes.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number as u8);
+}
+
+fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(take_long(bytes)?).ok()?;
+    let (taken, rest) = bytes.split_at_checked(length)?;
+    *bytes = rest;
+    Some(taken)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use iceberg::spec::{
+        DataContentType, DataFileBuilder, DataFileFormat, Literal, ManifestWriterBuilder, NestedField,
+        PrimitiveType, Schema, Struct, Transform, Type,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn partitions_by_columns_of_any_name_are_read_however_they_were_written() {
+        let names = ["城市", "my col", "1x", "plain"];
+        let columns = (1..)
+            .zip(names)
+            .map(|(id, name)| NestedField::optional(id, name, Type::Primitive(PrimitiveType::String)).into());
+        let schema = Schema::builder().with_fields(columns).build().unwrap();
+        let spec = names.iter().fold(PartitionSpec::builder(schema.clone()), |spec, name| {
+            spec.add_partition_field(name, *name, Transform::Identity).unwrap()
+        });
+        let spec = spec.build().unwrap();
+        let partition = Struct::from_iter(["a", "b", "c", "d"].map(|text| Some(Literal::string(text))));
+        let io = FileIO::new_with_memory();
+        for (path, spec) in
+            [("memory:///raw", spec.clone()), ("memory:///ours", spec_with_avro_names(&spec).unwrap())]
+        {
+            let file = DataFileBuilder::default()
+                .content(DataContentType::Data)
+                .file_path("memory:///1.parquet".to_owned())
+                .file_format(DataFileFormat::Parquet)
+                .partition(partition.clone())
+                .record_count(1)
+                .file_size_in_bytes(1)
+                .build()
+                .unwrap();
+            let output = io.new_output(path).unwrap();
+            let builder = ManifestWriterBuilder::new(output, Some(7), schema.clone().into(), spec);
+            let mut writer = builder.build_v2_data();
+            writer.add_file(file, -1).unwrap();
+            let mut manifest = writer.write_manifest_file().await.unwrap();
+            manifest.sequence_number = 3;
+            let read = load(&io, &manifest).await.unwrap();
+            let entry = &read.entries()[0];
+            assert_eq!(*entry.data_file.partition(), partition, "{path}");
+            assert_eq!((entry.snapshot_id(), entry.sequence_number()), (Some(7), Some(3)));
+            let fields = read.metadata().partition_spec().fields().iter();
+            let names: Vec<&str> = fields.map(|field| field.name.as_str()).collect();
+            assert_eq!(names, ["_x57CE_x5E02", "my_x20col", "_1x", "plain"]);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! What a table's columns are called in data files without field ids, which other engines add to tables.
+//!
+//! The table property `schema.name-mapping.default` says it. A name stays with the column that had it first, so that
+//! values never move to another column.
+
+use std::collections::HashMap;
+
+use iceberg::spec::{MappedField, NameMapping, NestedField, NestedFieldRef, TableProperties, Type};
+use stevedore_types::error::{Error, Result};
+
+const MAPPING_PROPERTY: &str = TableProperties::PROPERTY_DEFAULT_NAME_MAPPING;
+
+/// The names of fields at any depth, by field id. `None`: the table says nothing, and fields have their own names.
+///
+/// # Errors
+/// Bad data, where the property is no name mapping.
+pub fn names_by_id(properties: &HashMap<String, String>) -> Result<Option<HashMap<i32, Vec<String>>>> {
+    fn collect(field: &MappedField, names: &mut HashMap<i32, Vec<String>>) {
+        if let Some(id) = field.field_id() {
+            names.entry(id).or_default().extend_from_slice(field.names());
+        }
+        field.fields().iter().for_each(|field| collect(field, names));
+    }
+    let Some(mapping) = parse(properties)? else { return Ok(None) };
+    let mut names = HashMap::new();
+    mapping.fields().iter().for_each(|field| collect(field, &mut names));
+    Ok(Some(names))
+}
+
+/// The property of a table after a column got another name, if it has one and that name is free in it.
+///
+/// # Errors
+/// As [`names_by_id`].
+pub fn after_rename(
+    properties: &HashMap<String, String>,
+    column: &NestedField,
+) -> Result<Option<(String, String)>> {
+    let Some(mapping) = parse(properties)? else { return Ok(None) };
+    let mut fields = mapping.fields().to_vec();
+    let is_taken = fields.iter().any(|field| field.names().contains(&column.name));
+    match fields.iter_mut().find(|field| field.field_id() == Some(column.id)) {
+        Some(field) if !is_taken => {
+            let names = field.names().iter().chain([&column.name]).cloned().collect();
+            let nested = field.fields().iter().map(|field| field.as_ref().clone()).collect();
+            *field = MappedField::new(field.field_id(), names, nested);
+        }
+        _ => return Ok(None),
+    }
+    encode(fields).map(Some)
+}
+
+/// The property of a table after columns were added, if it has one: those whose names are free get them.
+///
+/// # Errors
+/// As [`names_by_id`].
+pub fn after_adding(
+    properties: &HashMap<String, String>,
+    columns: &[NestedFieldRef],
+) -> Result<Option<(String, String)>> {
+    let Some(mapping) = parse(properties)? else { return Ok(None) };
+    let known = mapping.fields();
+    let is_free = |column: &&NestedFieldRef| known.iter().all(|field| !field.names().contains(&column.name));
+    let new = columns.iter().filter(is_free).map(|column| mapped(column));
+    encode(known.iter().cloned().chain(new).collect()).map(Some)
+}
+
+fn encode(fields: Vec<MappedField>) -> Result<(String, String)> {
+    let text = serde_json::to_string(&NameMapping::new(fields))
+        .map_err(|e| Error::internal(format!("a name mapping cannot be encoded: {e}")))?;
+    Ok((MAPPING_PROPERTY.to_owned(), text))
+}
+
+fn parse(properties: &HashMap<String, String>) -> Result<Option<NameMapping>> {
+    let parse = |text: &String| {
+        serde_json::from_str(text).map_err(|e| {
+            Error::bad_data(format!(
+                "the table property {MAPPING_PROPERTY}, which another engine has set, is damaged: {e}"
+            ))
+            .hint("have that engine set it again")
+        })
+    };
+    properties.get(MAPPING_PROPERTY).map(parse).transpose()
+}
+
+fn mapped(field: &NestedField) -> MappedField {
+    let nested = match field.field_type.as_ref() {
+        Type::Primitive(_) | Type::Variant(_) => Vec::new(),
+        Type::Struct(fields) => fields.fields().iter().map(|field| mapped(field)).collect(),
+        Type::List(list) => vec![mapped(&list.element_field)],
+        Type::Map(map) => vec![mapped(&map.key_field), mapped(&map.value_field)],
+    };
+    MappedField::new(Some(field.id), vec![field.name.clone()], nested)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use iceberg::spec::PrimitiveType;
+
+    use super::*;
+
+    #[test]
+    fn names_follow_renames_and_stay_with_the_column_that_had_them_first() {
+        let text = |id, name: &str| -> NestedFieldRef {
+            NestedField::optional(id, name, Type::Primitive(PrimitiveType::String)).into()
+        };
+        let mut properties = HashMap::new();
+        assert_eq!(after_adding(&properties, &[text(1, "a")]).unwrap(), None);
+        let mapping = r#"[{"field-id":1,"names":["id"]},{"field-id":2,"names":["city"]}]"#;
+        properties.insert(MAPPING_PROPERTY.to_owned(), mapping.to_owned());
+        properties.extend(after_rename(&properties, &text(2, "town")).unwrap());
+        properties.extend(after_adding(&properties, &[text(3, "city"), text(4, "country")]).unwrap());
+        // Back to its name, under that of another column, and one that such files lack.
+        for column in [text(2, "city"), text(2, "id"), text(3, "other")] {
+            assert_eq!(after_rename(&properties, &column).unwrap(), None);
+        }
+        let names = names_by_id(&properties).unwrap().unwrap();
+        assert_eq!((names[&1].join(","), names[&2].join(",")), ("id".to_owned(), "city,town".to_owned()));
+        assert_eq!((names.get(&3), names[&4].join(",")), (None, "country".to_owned()));
+        properties.insert(MAPPING_PROPERTY.to_owned(), "{".to_owned());
+        let error = names_by_id(&properties).unwrap_err().to_string();
+        assert!(error.contains("schema.name-mapping.default"), "{error}");
+    }
+}

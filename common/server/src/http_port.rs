@@ -1,0 +1,138 @@
+//! The HTTP port of a server: three questions of whoever runs the process, and metrics for Prometheus.
+//!
+//! Comes in: what answers the questions. That is done from memory, at once, and never by asking another process. A
+//! server may add routes of its own. Where the port is secured, a call without TLS is told so.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::connect_info::Connected;
+use axum::http::StatusCode;
+use axum::routing::{MethodRouter, get};
+use axum::serve::{IncomingStream, Listener};
+use stevedore_types::error::{Error, Result};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::tls::{Connection, HTTP_1, SecuredListener, ServerTls};
+
+/// How long a call that is refused may take.
+const REFUSING: Duration = Duration::from_secs(2);
+const NO_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 44\r\n\
+    connection: close\r\n\r\nthis port takes TLS only: write https://...\n";
+
+/// Answers a question with yes, or with the reason why not.
+pub type Probe = Arc<dyn Fn() -> std::result::Result<(), String> + Send + Sync>;
+/// Renders the metrics in Prometheus' text format.
+pub type Metrics = Arc<dyn Fn() -> String + Send + Sync>;
+
+/// The questions.
+#[derive(Clone)]
+pub struct Probes {
+    /// `/health`: does the process work? One that does not is to be started again.
+    pub health: Probe,
+    /// `/started`: has it begun its work, so that the other questions make sense?
+    pub started: Probe,
+    /// `/ready`: is it to get calls?
+    pub ready: Probe,
+}
+
+/// What every server answers.
+pub fn routes(probes: Probes, metrics: Metrics) -> Router {
+    let metrics = move || async move { ([("content-type", "text/plain; version=0.0.4")], metrics()) };
+    Router::new()
+        .route("/health", answers(probes.health, "ok\n"))
+        .route("/started", answers(probes.started, "started\n"))
+        .route("/ready", answers(probes.ready, "ready\n"))
+        .route("/metrics", get(metrics))
+}
+
+/// Serves until the token is cancelled, secured by `tls`. Answers the address it listens on.
+///
+/// # Errors
+/// Unavailable, if the port is taken.
+pub async fn serve(
+    listen: SocketAddr,
+    tls: Option<ServerTls>,
+    routes: Router,
+    shutdown: CancellationToken,
+) -> Result<SocketAddr> {
+    let listener = TcpListener::bind(listen).await.map_err(|e| {
+        Error::unavailable(format!("cannot listen on {listen} for HTTP: {e}"))
+            .hint("choose another --http address")
+    })?;
+    let address = listener.local_addr()?;
+    let port = Port {
+        listener: SecuredListener::new(listener, tls.as_ref(), HTTP_1)?,
+        needs_tls: tls.is_some_and(|tls| !tls.is_optional),
+    };
+    tokio::spawn(async move {
+        let routes = routes.into_make_service_with_connect_info::<Remote>();
+        let served = axum::serve(port, routes).with_graceful_shutdown(shutdown.cancelled_owned()).await;
+        if let Err(error) = served {
+            tracing::error!(%error, "the HTTP server ended");
+        }
+    });
+    Ok(address)
+}
+
+/// The other end of a call. Routes find it as `ConnectInfo`.
+#[derive(Debug, Clone, Copy)]
+pub struct Remote {
+    /// Behind a proxy it is the proxy's.
+    pub address: SocketAddr,
+    /// Whether TLS secures the connection.
+    pub is_secured: bool,
+}
+
+impl Connected<IncomingStream<'_, Port>> for Remote {
+    fn connect_info(stream: IncomingStream<'_, Port>) -> Self {
+        Self { address: *stream.remote_addr(), is_secured: stream.io().is_secured() }
+    }
+}
+
+struct Port {
+    listener: SecuredListener,
+    needs_tls: bool,
+}
+
+impl Listener for Port {
+    type Io = Connection;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Connection, SocketAddr) {
+        loop {
+            let connection = self.listener.next().await;
+            if self.needs_tls && !connection.is_secured() {
+                tokio::spawn(tokio::time::timeout(REFUSING, refuse(connection)));
+            } else if let Some(address) = connection.remote_address() {
+                return (connection, address);
+            }
+        }
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        Ok(self.listener.address())
+    }
+}
+
+/// Answers a call without TLS, once it has been read: an answer before that may never arrive.
+async fn refuse(mut connection: Connection) -> std::io::Result<()> {
+    let mut request = [0; 4096];
+    if connection.read(&mut request).await? > 0 {
+        connection.write_all(NO_TLS).await?;
+    }
+    connection.shutdown().await
+}
+
+fn answers(probe: Probe, yes: &'static str) -> MethodRouter {
+    get(move || async move {
+        match probe() {
+            Ok(()) => (StatusCode::OK, yes.to_owned()),
+            Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+        }
+    })
+}

@@ -1,0 +1,7 @@
+//! What every server process needs: TLS, an HTTP port, logs, traces, metrics, and the resource limits of its container.
+
+pub mod container;
+pub mod http_port;
+pub mod process_metrics;
+pub mod telemetry;
+pub mod tls;

@@ -1,0 +1,145 @@
+//! The certificate of a process, read again when its files change.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use rustls::SignatureScheme;
+use rustls::client::ResolvesClientCert;
+use rustls::pki_types::UnixTime;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use stevedore_types::error::Result;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::files::{CertificateFiles, Pair};
+use super::revoked::Revoked;
+use crate::telemetry::install_crypto_provider;
+
+/// How often the files are looked at. Metrics that nobody has set for longer are left out.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// A certificate with its key, always the newest that can be used.
+#[derive(Debug)]
+pub struct Certificates {
+    files: CertificateFiles,
+    current: RwLock<Arc<Pair>>,
+    looked_at: Mutex<LookedAt>,
+    pub(super) revoked: Arc<Revoked>,
+    /// The list of revoked keys could not be read at the last look.
+    is_list_refused: AtomicBool,
+}
+
+/// What was found when the files were last looked at.
+#[derive(Debug)]
+struct LookedAt {
+    /// `None`: they could not be read.
+    digest: Option<[u8; 32]>,
+    is_usable: bool,
+}
+
+impl Certificates {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// What is wrong with them.
+    pub fn load(files: CertificateFiles) -> Result<Arc<Self>> {
+        install_crypto_provider();
+        let contents = files.read()?;
+        let pair = files.check(&contents, UnixTime::now())?;
+        let looked_at = LookedAt { digest: Some(contents.digest()), is_usable: true };
+        let revoked = Revoked::beside(files.authorities.as_deref())?;
+        Ok(Arc::new(Self {
+            files,
+            current: RwLock::new(Arc::new(pair)),
+            looked_at: Mutex::new(looked_at),
+            revoked,
+            is_list_refused: AtomicBool::new(false),
+        }))
+    }
+
+    pub(super) fn files(&self) -> &CertificateFiles {
+        &self.files
+    }
+
+    pub(super) fn current(&self) -> Arc<Pair> {
+        self.current.read().clone()
+    }
+
+    /// Reads the files again: what they hold counts from now on, if it can be used.
+    pub fn look(&self) {
+        let mut looked_at = self.looked_at.lock();
+        // Apart from the pair: a broken certificate must not hold a revocation back.
+        let listed = self.revoked.read();
+        let was_refused = self.is_list_refused.swap(listed.is_err(), Ordering::Relaxed);
+        if let Err(error) = listed
+            && !was_refused
+        {
+            tracing::error!(%error, "a new list of revoked keys cannot be used: the one before stays");
+        }
+        let contents = self.files.read();
+        let digest = contents.as_ref().ok().map(super::files::Contents::digest);
+        let is_known = digest == looked_at.digest;
+        // One that was not valid yet may be now.
+        if is_known && looked_at.is_usable {
+            return;
+        }
+        let pair = contents.and_then(|contents| self.files.check(&contents, UnixTime::now()));
+        let pair = pair.and_then(|pair| pair.takes_place_of(&self.current.read()));
+        *looked_at = LookedAt { digest, is_usable: pair.is_ok() };
+        match pair {
+            Ok(pair) => {
+                *self.current.write() = Arc::new(pair);
+                tracing::info!(file = %self.files.certificate.display(), "a new certificate is in use");
+            }
+            Err(_) if is_known => {}
+            Err(error) => {
+                tracing::error!(%error, "a new certificate cannot be used: the one before stays");
+            }
+        }
+    }
+
+    /// Looks at the files every few seconds and on SIGHUP, and says in metrics how they are.
+    pub async fn keep_fresh(self: Arc<Self>) {
+        let file = self.files.certificate.display().to_string();
+        let mut asked = signal(SignalKind::hangup()).ok();
+        loop {
+            let expires_at = self.current().expires_at;
+            metrics::gauge!("stevedore_certificate_expires_at_seconds", "file" => file.clone())
+                .set(expires_at as f64);
+            let is_refused = !self.looked_at.lock().is_usable || self.is_list_refused.load(Ordering::Relaxed);
+            metrics::gauge!("stevedore_certificate_refused", "file" => file.clone())
+                .set(f64::from(u8::from(is_refused)));
+            let signalled = async {
+                match &mut asked {
+                    Some(asked) => asked.recv().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                () = tokio::time::sleep(LOOK_EVERY) => {}
+                _ = signalled => {}
+            }
+            let looking = self.clone();
+            // Files may lie on a disk that is slow.
+            let _ = tokio::task::spawn_blocking(move || looking.look()).await;
+        }
+    }
+}
+
+impl ResolvesClientCert for Certificates {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(self.current().certified.clone())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.current().certified.clone())
+    }
+}

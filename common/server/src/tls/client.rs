@@ -1,0 +1,134 @@
+//! Connections to servers, secured if the address says so.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig, OtherError, RootCertStore};
+use stevedore_types::error::{Error, Result};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::revoked::Revoked;
+use super::{Connection, HTTP_2, files};
+use crate::telemetry::install_crypto_provider;
+
+/// Whose certificates a client believes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Authorities {
+    /// Those that this machine trusts.
+    #[default]
+    System,
+    /// Those in a PEM file, and no others.
+    File(PathBuf),
+}
+
+/// What a client needs for connections with TLS.
+#[derive(Debug, Clone)]
+pub struct ClientTls {
+    config: Arc<ClientConfig>,
+    /// Servers are known by something else than their names.
+    is_of_cluster: bool,
+    revoked: Option<Arc<Revoked>>,
+    /// A server that answers without TLS is taken as well.
+    pub is_optional: bool,
+}
+
+impl ClientTls {
+    /// For clients of `protocol` that believe these authorities.
+    ///
+    /// # Errors
+    /// What is wrong with the file; that this machine trusts nobody.
+    pub fn new(authorities: &Authorities, protocol: &[u8]) -> Result<Self> {
+        install_crypto_provider();
+        let mut roots = RootCertStore::empty();
+        match authorities {
+            Authorities::File(path) => {
+                roots = files::authorities(&files::read(path, "CA certificate")?, path)?;
+            }
+            Authorities::System => {
+                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                if roots.is_empty() {
+                    return Err(Error::invalid("this machine knows no CA that it trusts")
+                        .hint("name the file of the server's CA with --tls-ca"));
+                }
+            }
+        }
+        let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        config.alpn_protocols = vec![protocol.to_vec()];
+        Ok(Self { config: Arc::new(config), is_of_cluster: false, revoked: None, is_optional: false })
+    }
+
+    pub(super) fn of_cluster(mut config: ClientConfig, revoked: Arc<Revoked>, is_optional: bool) -> Self {
+        config.alpn_protocols = vec![HTTP_2.to_vec()];
+        Self { config: Arc::new(config), is_of_cluster: true, revoked: Some(revoked), is_optional }
+    }
+}
+
+/// Secures a connection to the server `host`, which must show a certificate for that name.
+///
+/// # Errors
+/// The reason. `None`: the server does not speak TLS, and `tls` allows for that: connect again without it.
+pub async fn secure(
+    stream: TcpStream,
+    host: &str,
+    tls: &ClientTls,
+) -> std::result::Result<Connection, Option<Error>> {
+    let name = match tls.is_of_cluster {
+        true => ServerName::from(IpAddr::from(Ipv4Addr::UNSPECIFIED)),
+        false => ServerName::try_from(host.to_owned())
+            .map_err(|_| Error::invalid(format!("'{host}' is no name that a certificate can have")))?,
+    };
+    match TlsConnector::from(tls.config.clone()).connect(name, stream).await {
+        Ok(stream) => Ok(Connection::secured(stream.into(), tls.revoked.clone())),
+        Err(error) => {
+            let reason = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+            Err(match reason {
+                Some(rustls::Error::InvalidMessage(_)) | None if tls.is_optional => None,
+                Some(reason) => Some(explain(reason, host, tls.is_of_cluster)),
+                None => Some(Error::unavailable(format!(
+                    "cannot connect to {host}: the connection ended before it was secured: {error}"
+                ))),
+            })
+        }
+    }
+}
+
+/// Says what a user can do something about.
+fn explain(reason: &rustls::Error, host: &str, is_of_cluster: bool) -> Error {
+    let refused = |why: &str| Error::denied(format!("cannot connect to {host}: {why}"));
+    match reason {
+        rustls::Error::InvalidCertificate(reason) => match reason {
+            CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+                refused("no CA that is trusted here has signed its certificate")
+                    .hint("name the file of its CA with --tls-ca")
+            }
+            CertificateError::NotValidForNameContext { presented, .. } => {
+                let names: Vec<&str> = presented.iter().map(|name| readable(name)).collect();
+                refused(&format!("its certificate is for other names: {}", names.join(", ")))
+                    .hint("use one of them as the address, or give the server a certificate for this name")
+            }
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+                refused("its certificate has expired")
+            }
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+                refused("its certificate is not valid yet")
+                    .hint("see whether the clocks of both machines are right")
+            }
+            CertificateError::Revoked => refused("its certificate was revoked"),
+            CertificateError::Other(OtherError(ours)) => refused(&ours.to_string()),
+            other => refused(&format!("its certificate is not accepted: {other}")),
+        },
+        rustls::Error::InvalidMessage(_) => refused("it answers without TLS").hint(match is_of_cluster {
+            true => "give it a certificate, or set tls_optional here until it has one",
+            false => "write grpc://host:port",
+        }),
+        other => Error::unavailable(format!("cannot connect to {host}: {other}")),
+    }
+}
+
+/// `DnsName("a.b")` as rustls shows it, without its shell.
+fn readable(name: &str) -> &str {
+    name.split_once("(\"").and_then(|(_, rest)| rest.strip_suffix("\")")).unwrap_or(name)
+}

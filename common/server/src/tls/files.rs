@@ -1,0 +1,182 @@
+//! A certificate and its key in files: read, and checked before anything uses them.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chrono::DateTime;
+use rustls::RootCertStore;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::CertifiedKey;
+use sha2::{Digest, Sha256};
+use stevedore_types::error::{Error, Result};
+use webpki::{EndEntityCert, KeyUsage};
+
+use super::Role;
+use super::members::memberships;
+
+/// Year 9999: later than every certificate is valid.
+const FAR_FUTURE: UnixTime = UnixTime::since_unix_epoch(Duration::from_secs(253_402_300_799));
+
+/// Where a process has its certificate from, all PEM.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertificateFiles {
+    /// The certificate, then those between it and the CA.
+    pub certificate: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+    /// The CAs of the certificates of others, for processes that check them.
+    pub authorities: Option<PathBuf>,
+}
+
+/// What the files hold.
+pub(super) struct Contents {
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+    authorities: Vec<u8>,
+}
+
+/// A certificate that is valid, with the key that fits.
+#[derive(Debug)]
+pub(super) struct Pair {
+    pub(super) certified: Arc<CertifiedKey>,
+    /// Seconds since 1970.
+    pub(super) expires_at: u64,
+    /// The clusters that the certificate is for, and what for.
+    pub(super) memberships: Vec<(String, Role)>,
+    pub(super) authorities: Arc<RootCertStore>,
+    /// Believes clients by the same authorities; `None`: there are none.
+    pub(super) clients: Option<Arc<dyn ClientCertVerifier>>,
+}
+
+pub(super) fn read(path: &Path, what: &str) -> Result<Vec<u8>> {
+    std::fs::read(path).map_err(|e| Error::from(e).context(format!("{what} '{}'", path.display())))
+}
+
+/// The certificates in PEM text, one at least.
+pub(super) fn certificates(text: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>> {
+    let found: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
+    let found = found.map_err(|e| Error::invalid(format!("'{}' is no valid PEM: {e}", path.display())))?;
+    if found.is_empty() {
+        return Err(Error::invalid(format!("'{}' holds no certificate", path.display()))
+            .hint("a PEM file with -----BEGIN CERTIFICATE----- is expected"));
+    }
+    Ok(found)
+}
+
+/// The CAs in PEM text, one at least.
+pub(super) fn authorities(text: &[u8], path: &Path) -> Result<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(text, path)? {
+        roots
+            .add(certificate)
+            .map_err(|e| Error::invalid(format!("'{}' holds no CA certificate: {e}", path.display())))?;
+    }
+    Ok(roots)
+}
+
+impl CertificateFiles {
+    pub(super) fn read(&self) -> Result<Contents> {
+        Ok(Contents {
+            certificate: read(&self.certificate, "certificate")?,
+            key: read(&self.key, "private key")?,
+            authorities: match &self.authorities {
+                Some(path) => read(path, "CA certificate")?,
+                None => Vec::new(),
+            },
+        })
+    }
+
+    /// The pair that the files hold, if it can be used now.
+    pub(super) fn check(&self, contents: &Contents, now: UnixTime) -> Result<Pair> {
+        let (path, key_path) = (self.certificate.display(), self.key.display());
+        let chain = certificates(&contents.certificate, &self.certificate)?;
+        let expires_at =
+            valid_until(chain.first(), now).map_err(|e| e.context(format!("certificate '{path}'")))?;
+        let key = PrivateKeyDer::from_pem_slice(&contents.key).map_err(|_| {
+            Error::invalid(format!("'{key_path}' holds no private key that can be read"))
+                .hint("a PEM file with -----BEGIN PRIVATE KEY----- is expected, without a password")
+        })?;
+        let provider = CryptoProvider::get_default()
+            .ok_or_else(|| Error::internal("the process has no crypto provider"))?;
+        let certified = CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => {
+                Error::invalid(format!("the key '{key_path}' is not that of the certificate '{path}'"))
+                    .hint("both files must come from one request")
+            }
+            other => Error::invalid(format!("the key '{key_path}' cannot be used: {other}")),
+        })?;
+        let memberships = certified.cert.first().map(memberships).unwrap_or_default();
+        let (authorities, clients) = match &self.authorities {
+            Some(path) => {
+                let roots = Arc::new(authorities(&contents.authorities, path)?);
+                let clients = WebPkiClientVerifier::builder(roots.clone()).build();
+                let unusable =
+                    |e| Error::invalid(format!("the CAs in '{}' cannot be used: {e}", path.display()));
+                (roots, Some(clients.map_err(unusable)?))
+            }
+            None => (Arc::new(RootCertStore::empty()), None),
+        };
+        Ok(Pair { certified: Arc::new(certified), expires_at, memberships, authorities, clients })
+    }
+}
+
+impl Pair {
+    /// A process stays what it is.
+    pub(super) fn takes_place_of(self, before: &Self) -> Result<Self> {
+        match before.memberships.iter().find(|membership| !self.memberships.contains(membership)) {
+            Some((cluster, role)) => Err(Error::invalid(format!(
+                "the new certificate is not for {}, as the one before",
+                role.uri(cluster)
+            ))),
+            None => Ok(self),
+        }
+    }
+}
+
+impl Contents {
+    /// Tells one content from another.
+    pub(super) fn digest(&self) -> [u8; 32] {
+        let mut hash = Sha256::new();
+        for part in [&self.certificate, &self.key, &self.authorities] {
+            hash.update((part.len() as u64).to_be_bytes());
+            hash.update(part);
+        }
+        hash.finalize().into()
+    }
+}
+
+/// Until when a certificate is valid, seconds since 1970, if it is now.
+fn valid_until(certificate: Option<&CertificateDer<'_>>, now: UnixTime) -> Result<u64> {
+    let certificate = certificate.ok_or_else(|| Error::internal("a chain without a certificate"))?;
+    let parsed = EndEntityCert::try_from(certificate)
+        .map_err(|e| Error::invalid(format!("it cannot be read: {e}")))?;
+    // Times are checked before the chain, which nobody is asked for here.
+    let fault_at = |time| {
+        let usage = KeyUsage::server_auth();
+        parsed.verify_for_usage(webpki::ALL_VERIFICATION_ALGS, &[], &[], time, usage, None, None).err()
+    };
+    match fault_at(now) {
+        Some(webpki::Error::CertExpired { not_after, .. }) => {
+            return Err(Error::invalid(format!("it expired at {}", date(not_after))));
+        }
+        Some(webpki::Error::CertNotValidYet { not_before, .. }) => {
+            return Err(Error::invalid(format!("it is not valid before {}", date(not_before)))
+                .hint("see whether this machine's clock is right"));
+        }
+        _ => {}
+    }
+    match fault_at(FAR_FUTURE) {
+        Some(webpki::Error::CertExpired { not_after, .. }) => Ok(not_after.as_secs()),
+        _ => Ok(FAR_FUTURE.as_secs()),
+    }
+}
+
+fn date(time: UnixTime) -> String {
+    let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+    DateTime::from_timestamp(seconds, 0).map_or_else(|| seconds.to_string(), |time| time.to_string())
+}

@@ -1,0 +1,259 @@
+//! The processes of a cluster know each other by their certificates, whatever their addresses are.
+//!
+//! A certificate of the cluster is signed by one of its CAs and says by a URI what it is for:
+//! `stevedore://CLUSTER/coordinator`, or `stevedore://CLUSTER/worker`, or both.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
+use rustls::version::TLS13;
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, OtherError, ServerConfig,
+    SignatureScheme,
+};
+use stevedore_types::error::{Error, Result};
+use webpki::EndEntityCert;
+
+use super::revoked::fingerprint_of;
+use super::{Certificates, ClientTls, ServerTls};
+
+const SCHEME: &str = "stevedore://";
+
+/// What a process does in its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// It holds the catalog and the jobs.
+    Coordinator,
+    /// It reads and writes rows.
+    Worker,
+}
+
+impl Role {
+    const ALL: [Self; 2] = [Self::Coordinator, Self::Worker];
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Coordinator => "coordinator",
+            Self::Worker => "worker",
+        }
+    }
+
+    /// How a certificate says that it is for this role in a cluster.
+    pub fn uri(self, cluster: &str) -> String {
+        format!("{SCHEME}{cluster}/{}", self.as_str())
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// What a certificate is for: the roles that it names, each with its cluster.
+pub(super) fn memberships(certificate: &CertificateDer<'_>) -> Vec<(String, Role)> {
+    let Ok(parsed) = EndEntityCert::try_from(certificate) else { return Vec::new() };
+    let membership = |uri: &str| {
+        let (cluster, role) = uri.strip_prefix(SCHEME)?.rsplit_once('/')?;
+        let role = Role::ALL.into_iter().find(|known| known.as_str() == role)?;
+        Some((cluster.to_owned(), role))
+    };
+    parsed.valid_uri_names().filter_map(membership).collect()
+}
+
+/// TLS between the processes of a cluster.
+#[derive(Debug, Clone)]
+pub struct ClusterTls {
+    certificates: Arc<Certificates>,
+    cluster: String,
+    is_optional: bool,
+}
+
+impl ClusterTls {
+    /// For a process that shows this certificate. With `is_optional` it also talks to processes that have no TLS yet.
+    ///
+    /// # Errors
+    /// If the certificate is not one for `role`, or there is no CA by which others are known.
+    pub fn new(certificates: Arc<Certificates>, role: Role, is_optional: bool) -> Result<Self> {
+        let files = certificates.files();
+        if files.authorities.is_none() {
+            return Err(Error::invalid("a certificate is set (tls_cert), and no tls_ca")
+                .hint("the processes of a cluster know each other by the CA of their certificates"));
+        }
+        let cluster = certificates.current().memberships.iter().find(|(_, known)| *known == role).cloned();
+        let (cluster, _) = cluster.ok_or_else(|| {
+            let path = files.certificate.display();
+            Error::invalid(format!("the certificate '{path}' does not say that it is for a {role}")).hint(
+                format!(
+                    "it needs the URI {} as one of its names; 'stevedore certs' makes such",
+                    role.uri("CLUSTER_ID")
+                ),
+            )
+        })?;
+        Ok(Self { certificates, cluster, is_optional })
+    }
+
+    /// The name of the cluster, as the certificate has it.
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// Whether processes without TLS are talked to as well.
+    pub fn is_optional(&self) -> bool {
+        self.is_optional
+    }
+
+    /// For a port that processes of the cluster connect to.
+    ///
+    /// # Errors
+    /// Internal, if rustls does not take the settings.
+    pub fn server(&self) -> Result<ServerTls> {
+        let mut config = ServerConfig::builder_with_protocol_versions(&[&TLS13])
+            .with_client_cert_verifier(Arc::new(self.verifier(&Role::ALL)?))
+            .with_cert_resolver(self.certificates.clone());
+        // Whoever connects again shows its certificate again.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(ServerTls::of(config, Some(self.certificates.revoked.clone()), self.is_optional))
+    }
+
+    /// For connections to processes of the cluster that have a role.
+    ///
+    /// # Errors
+    /// Internal, if rustls does not take the settings.
+    pub fn client(&self, to: Role) -> Result<ClientTls> {
+        let mut config = ClientConfig::builder_with_protocol_versions(&[&TLS13])
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self.verifier(&[to])?))
+            .with_client_cert_resolver(self.certificates.clone());
+        config.resumption = Resumption::disabled();
+        config.enable_sni = false;
+        Ok(ClientTls::of_cluster(config, self.certificates.revoked.clone(), self.is_optional))
+    }
+
+    fn verifier(&self, roles: &[Role]) -> Result<Members> {
+        let provider = CryptoProvider::get_default()
+            .ok_or_else(|| Error::internal("the process has no crypto provider"))?;
+        Ok(Members {
+            certificates: self.certificates.clone(),
+            cluster: self.cluster.clone(),
+            roles: roles.to_vec(),
+            algorithms: provider.signature_verification_algorithms,
+        })
+    }
+}
+
+/// Believes certificates of the cluster for some roles.
+#[derive(Debug)]
+struct Members {
+    certificates: Arc<Certificates>,
+    cluster: String,
+    roles: Vec<Role>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Members {
+    fn check(&self, certificate: &CertificateDer<'_>) -> std::result::Result<(), rustls::Error> {
+        if fingerprint_of(certificate).is_some_and(|key| self.certificates.revoked.has(&key)) {
+            return Err(CertificateError::Revoked.into());
+        }
+        let found = memberships(certificate);
+        if found.iter().any(|(cluster, role)| *cluster == self.cluster && self.roles.contains(role)) {
+            return Ok(());
+        }
+        let wanted: Vec<String> = self.roles.iter().map(|role| role.uri(&self.cluster)).collect();
+        let found: Vec<String> = found.iter().map(|(cluster, role)| role.uri(cluster)).collect();
+        let found = if found.is_empty() { "nothing of a cluster".to_owned() } else { found.join(", ") };
+        let error = Error::denied(format!("its certificate is for {found}, not for {}", wanted.join(" or ")));
+        Err(CertificateError::Other(OtherError(Arc::new(error))).into())
+    }
+}
+
+impl ServerCertVerifier for Members {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> std::result::Result<ServerCertVerified, rustls::Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let roots = &self.certificates.current().authorities;
+        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)?;
+        self.check(certificate)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+impl ClientCertVerifier for Members {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        // They change while this does not, and each process has one certificate only.
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> std::result::Result<ClientCertVerified, rustls::Error> {
+        let current = self.certificates.current();
+        let clients = current.clients.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+        clients.verify_client_cert(certificate, intermediates, now)?;
+        self.check(certificate)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> std::result::Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

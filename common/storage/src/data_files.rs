@@ -1,0 +1,202 @@
+//! The data files of a location: its listing without marker and hidden files ([`is_hidden`]) and without those that no
+//! request can name, and what a user should know of which files that are.
+
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use stevedore_types::error::Result;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::location::{can_be_named, is_hidden, refuse_table_directory};
+use stevedore_types::storage_type::StorageType;
+
+use super::{FileTally, ListOptions, Store};
+
+/// The files below a prefix that hold data, as the store lists them.
+pub struct DataFiles {
+    listing: BoxStream<'static, Result<FileEntry>>,
+    rule: Rule,
+}
+
+/// Which listed files are taken.
+#[derive(Debug)]
+struct Rule {
+    storage_type: StorageType,
+    prefix: String,
+    /// Each file was named.
+    explicit: bool,
+    /// There is a PATTERN, whose writer knows that the path is a prefix.
+    has_pattern: bool,
+    hidden: FileTally,
+    /// Files that no request can name.
+    unnameable: FileTally,
+    /// The prefix is the path of a file.
+    is_file: bool,
+    /// Other files that were taken.
+    others: FileTally,
+}
+
+impl Rule {
+    fn new(storage_type: StorageType, prefix: &str) -> Self {
+        Self {
+            storage_type,
+            prefix: prefix.to_owned(),
+            explicit: false,
+            has_pattern: false,
+            hidden: FileTally::default(),
+            unnameable: FileTally::default(),
+            is_file: false,
+            others: FileTally::default(),
+        }
+    }
+
+    fn takes(&mut self, path: &str) -> bool {
+        if self.explicit {
+            return true;
+        }
+        if !can_be_named(self.storage_type, path) {
+            self.unnameable.add(path);
+            return false;
+        }
+        if is_hidden(&self.prefix, path) {
+            self.hidden.add(path);
+            return false;
+        }
+        if path == self.prefix {
+            self.is_file = true;
+        } else {
+            self.others.add(path);
+        }
+        true
+    }
+
+    fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.is_file && self.others.count() > 0 && !self.has_pattern {
+            let name = self.prefix.rsplit('/').next().unwrap_or_default();
+            let others = self.others.examples(&name_of);
+            let more = self.others.count();
+            notes.push(format!(
+                "a path is a prefix: beside '{name}' it takes {more} more {}, {others}; FILES = ('{name}') in its \
+                 folder takes the one",
+                self.others.noun()
+            ));
+        }
+        if self.unnameable.count() > 0 {
+            notes.push(format!(
+                "{} {} left out, {}: names that begin or end with '/', or hold '.' or '..' between slashes, cannot be \
+                 read; rename them",
+                self.unnameable.count(),
+                self.unnameable.noun(),
+                self.unnameable.examples(&name_of)
+            ));
+        }
+        if self.hidden.count() > 0 {
+            notes.push(format!(
+                "{} marker or hidden {} left out, {}: names that begin with '_' or '.' are no data unless FILES or \
+                 the path names them",
+                self.hidden.count(),
+                self.hidden.noun(),
+                self.hidden.examples(&name_of)
+            ));
+        }
+        notes
+    }
+}
+
+impl DataFiles {
+    /// The next file.
+    ///
+    /// # Errors
+    /// What the store says; not supported for the directory of a table, unless FILES or PATTERN selects the files.
+    pub async fn next(&mut self) -> Result<Option<FileEntry>> {
+        while let Some(file) = self.listing.next().await.transpose()? {
+            if !self.rule.explicit && !self.rule.has_pattern {
+                refuse_table_directory(&self.rule.prefix, &file.path)?;
+            }
+            if self.rule.takes(&file.path) {
+                return Ok(Some(file));
+            }
+        }
+        Ok(None)
+    }
+
+    /// What a user should know of the files so far, who knows the file at a path by `name_of`.
+    pub fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
+        self.rule.notes(name_of)
+    }
+}
+
+impl Store {
+    /// The data files below a raw prefix; as [`Store::list`] but for marker and hidden files that are not named.
+    pub fn list_data(&self, prefix: &str, options: ListOptions) -> DataFiles {
+        let storage_type = self.root().storage_type();
+        let rule = Rule {
+            // The globs of a URL name files too.
+            explicit: options.files.is_some() || storage_type.is_http(),
+            has_pattern: options.pattern.is_some(),
+            ..Rule::new(storage_type, prefix)
+        };
+        DataFiles { listing: self.list(prefix, options), rule }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn taken(mut rule: Rule, paths: &[&str]) -> (Vec<String>, Vec<String>) {
+        let taken = paths.iter().filter(|path| rule.takes(path)).map(|path| (*path).to_owned()).collect();
+        (taken, rule.notes(|path| path.trim_start_matches("in/").to_owned()))
+    }
+
+    fn prefix(prefix: &str) -> Rule {
+        Rule::new(StorageType::S3, prefix)
+    }
+
+    #[test]
+    fn names_that_no_request_can_have_are_told() {
+        let (names, notes) = taken(prefix(""), &["a//b.csv", "/a.csv", "a/../b.csv", "a/", "b.csv"]);
+        assert_eq!(names, ["a//b.csv", "b.csv"]);
+        assert!(notes[0].starts_with("3 files left out, '/a.csv', 'a/../b.csv', 'a/': "), "{notes:?}");
+    }
+
+    #[test]
+    fn markers_are_left_out_and_told() {
+        let paths = ["in/_SUCCESS", "in/a.csv", "in/.a.crc", "in/_log/0", "in/_log/1"];
+        let (names, notes) = taken(prefix("in/"), &paths);
+        assert_eq!(names, ["in/a.csv"]);
+        assert_eq!(notes.len(), 1);
+        assert!(
+            notes[0].starts_with("4 marker or hidden files left out, '_SUCCESS', '.a.crc', '_log/0', …: ")
+        );
+        let (names, notes) = taken(Rule { explicit: true, ..prefix("in/") }, &paths);
+        assert_eq!((names.len(), notes.len()), (5, 0));
+    }
+
+    #[test]
+    fn a_path_that_is_a_file_and_a_prefix_is_told() {
+        let paths = ["in/o.csv", "in/o.csv.bak"];
+        let (names, notes) = taken(prefix("in/o.csv"), &paths);
+        assert_eq!(names, paths);
+        assert_eq!(
+            notes,
+            [
+                "a path is a prefix: beside 'o.csv' it takes 1 more file, 'o.csv.bak'; FILES = ('o.csv') in its folder \
+              takes the one"
+            ]
+        );
+        assert!(taken(prefix("in/o.csv"), &paths[..1]).1.is_empty());
+        assert!(taken(prefix("in/o"), &paths).1.is_empty());
+        assert!(taken(Rule { has_pattern: true, ..prefix("in/o.csv") }, &paths).1.is_empty());
+    }
+
+    #[test]
+    fn notes_are_short_whatever_the_names() {
+        let long = "x".repeat(900);
+        let paths = [format!("_{long}"), format!("_1{long}"), format!("_2{long}")];
+        let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+        let (_, notes) = taken(prefix(""), &paths);
+        assert!(notes[0].chars().count() <= 300, "{}", notes[0]);
+    }
+}

@@ -1,0 +1,153 @@
+//! The local files below a prefix, handed over while the rest is still looked at.
+
+use std::ffi::OsString;
+use std::fs::{DirEntry, Metadata};
+use std::io::ErrorKind as IoKind;
+use std::path::{Path, PathBuf};
+
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use stevedore_types::error::{Error, Result};
+use stevedore_types::file_identity::{FileEntry, FileVersion};
+use tokio::sync::mpsc;
+
+use super::{FsBackend, explain, protected, version_of};
+use crate::list::UNFINISHED;
+
+const MAX_DEPTH: usize = 128;
+/// Files of a listing that are handed over at a time: each time may wake a thread.
+const LISTED_AT_ONCE: usize = 64;
+
+pub(super) fn list(backend: FsBackend, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
+    let (sender, receiver) = mpsc::channel(16);
+    tokio::task::spawn_blocking(move || {
+        let walk = Walk { backend: &backend, prefix: &prefix, out: &sender };
+        if let Err(e) = walk.run() {
+            let _ = sender.blocking_send(Err(e));
+        }
+    });
+    futures::stream::unfold(receiver, |mut receiver| async move { Some((receiver.recv().await?, receiver)) })
+        .map_ok(|files: Vec<FileEntry>| futures::stream::iter(files).map(Ok))
+        .try_flatten()
+        .boxed()
+}
+
+/// One listing: depth first, names in the order of an object store (a folder sorts as `name/`).
+struct Walk<'a> {
+    backend: &'a FsBackend,
+    prefix: &'a str,
+    out: &'a mpsc::Sender<Result<Vec<FileEntry>>>,
+}
+
+/// What a folder holds.
+enum Child {
+    /// Looked at only in its turn, so that the first files of a large folder come early.
+    File(DirEntry),
+    LinkedFile(FileVersion),
+    /// By its real path.
+    Folder(PathBuf),
+}
+
+impl Walk<'_> {
+    fn run(&self) -> Result<()> {
+        let folder = &self.prefix[..self.prefix.rfind('/').map_or(0, |slash| slash + 1)];
+        let real = match self.backend.resolve(folder.trim_end_matches('/')) {
+            Ok(real) => real,
+            Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => return Ok(()),
+            // The folder above a raw prefix may be the one above an allowed root.
+            Err(e) => return Err(e),
+        };
+        self.folder(&real, folder, &mut vec![real.clone()]).map(|_| ())
+    }
+
+    /// Answers whether to go on.
+    fn folder(&self, real: &Path, name: &str, above: &mut Vec<PathBuf>) -> Result<bool> {
+        let mut children: Vec<(String, Child)> = Vec::new();
+        let entries = match std::fs::read_dir(real) {
+            Ok(entries) => entries,
+            Err(e) if matches!(e.kind(), IoKind::NotFound | IoKind::NotADirectory) => return Ok(true),
+            Err(e) => return Err(explain(e, name.trim_end_matches('/'))),
+        };
+        let has_protected = protected::is_parent(real);
+        for entry in entries {
+            let entry = entry.map_err(|e| explain(e, name.trim_end_matches('/')))?;
+            let child = entry.file_name().into_string().map_err(|raw: OsString| {
+                Error::not_supported(format!(
+                    "the file name '{}' in '/{name}', which is not UTF-8",
+                    raw.display()
+                ))
+            })?;
+            let path = format!("{name}{child}");
+            let wanted = path.starts_with(self.prefix) || self.prefix.starts_with(&format!("{path}/"));
+            let asked_for = self.prefix.get(name.len()..).is_some_and(|rest| rest.starts_with(UNFINISHED));
+            if (child.starts_with(UNFINISHED) && !asked_for) || !wanted {
+                continue;
+            }
+            if has_protected && !self.backend.allowed(&entry.path()) {
+                continue;
+            }
+            // A file lies where its folder does, which is allowed: its path need not be resolved.
+            if entry.file_type().is_ok_and(|ty| ty.is_file()) {
+                children.push((path, Child::File(entry)));
+                continue;
+            }
+            // Links are followed to where they lead, if that is allowed.
+            let Ok(real) = entry.path().canonicalize() else {
+                tracing::warn!(path = %format!("/{path}"), "a file that vanished or a broken link was left out of a listing");
+                continue;
+            };
+            if !self.backend.allowed(&real) {
+                tracing::warn!(path = %format!("/{path}"), "a link out of the allowed folders was left out of a listing");
+                continue;
+            }
+            let Ok(meta) = std::fs::metadata(&real) else { continue };
+            if meta.is_dir() {
+                children.push((format!("{path}/"), Child::Folder(real)));
+            } else if meta.is_file() {
+                children.push((path, Child::LinkedFile(version_of(&meta))));
+            }
+        }
+        children.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut files = Vec::new();
+        for (path, child) in children {
+            match child {
+                Child::File(entry) => match entry.metadata().ok().filter(Metadata::is_file) {
+                    Some(meta) => files.push(FileEntry { version: version_of(&meta), path }),
+                    None => {
+                        tracing::warn!(path = %format!("/{path}"), "a file that vanished was left out of a listing")
+                    }
+                },
+                Child::LinkedFile(version) => files.push(FileEntry { version, path }),
+                Child::Folder(real) => {
+                    if !self.hand_over(&mut files) || !self.below(real, &path, above)? {
+                        return Ok(false);
+                    }
+                }
+            }
+            if files.len() == LISTED_AT_ONCE && !self.hand_over(&mut files) {
+                return Ok(false);
+            }
+        }
+        Ok(self.hand_over(&mut files))
+    }
+
+    /// Goes into a folder. Answers whether to go on.
+    fn below(&self, real: PathBuf, path: &str, above: &mut Vec<PathBuf>) -> Result<bool> {
+        if above.contains(&real) {
+            tracing::warn!(path = %format!("/{path}"), "a link to a folder above itself was left out of a listing");
+            return Ok(true);
+        }
+        if above.len() >= MAX_DEPTH {
+            return Err(Error::exhausted(format!("'/{path}' lies more than {MAX_DEPTH} folders deep")));
+        }
+        above.push(real.clone());
+        let go_on = self.folder(&real, path, above);
+        above.pop();
+        go_on
+    }
+
+    /// Answers whether to go on.
+    fn hand_over(&self, files: &mut Vec<FileEntry>) -> bool {
+        files.is_empty() || self.out.blocking_send(Ok(std::mem::take(files))).is_ok()
+    }
+}

@@ -1,0 +1,234 @@
+//! Temporary credentials of a role, from STS.
+//!
+//! Comes in: credentials to ask with, a role, an external id. Goes out: the role's credentials, asked for
+//! again before they expire. The service is reached under the egress policy, and follows no redirect.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use chrono::{DateTime, Utc};
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
+use object_store::client::{HttpClient, HttpConnector as _, HttpErrorKind, HttpRequest};
+use object_store::{ClientOptions, CredentialProvider};
+use quick_xml::escape::unescape;
+use stevedore_types::error::{Error, Result};
+use stevedore_types::secret::Secret;
+use tokio::sync::Mutex;
+use url::Url;
+use url::form_urlencoded::Serializer;
+
+use super::super::egress::{EgressPolicy, EgressRefused, PolicyConnector, find_source, root_cause};
+use super::super::failure::{Explained, xml_text};
+use super::super::retry::{Attempts, Failure};
+
+/// Asked for again when less than this is left: a request may be tried again for a while.
+const LEAST_LEFT: Duration = Duration::from_secs(300);
+
+/// The role that a connection names.
+#[derive(Debug, Clone)]
+pub(super) struct Role {
+    pub(super) arn: String,
+    pub(super) external_id: Option<Secret<String>>,
+}
+
+impl Role {
+    /// What STS is asked, as a form.
+    fn question(&self) -> String {
+        let mut form = Serializer::new(String::new());
+        form.append_pair("Action", "AssumeRole")
+            .append_pair("Version", "2011-06-15")
+            .append_pair("RoleArn", &self.arn)
+            .append_pair("RoleSessionName", "stevedore");
+        if let Some(id) = &self.external_id {
+            form.append_pair("ExternalId", id.expose());
+        }
+        form.finish()
+    }
+}
+
+/// The credentials of a role.
+pub(crate) struct AssumedRole {
+    client: HttpClient,
+    endpoint: Url,
+    region: String,
+    base: AwsCredentialProvider,
+    role: Role,
+    current: Mutex<Option<(Arc<AwsCredential>, DateTime<Utc>)>>,
+}
+
+impl fmt::Debug for AssumedRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AssumedRole").field("role", &self.role.arn).finish_non_exhaustive()
+    }
+}
+
+impl AssumedRole {
+    pub(super) fn new(
+        policy: EgressPolicy,
+        endpoint: Url,
+        region: &str,
+        base: AwsCredentialProvider,
+        role: Role,
+    ) -> Result<Self> {
+        let client = PolicyConnector::new(policy)
+            .connect(&ClientOptions::new())
+            .map_err(|e| Error::internal(format!("building a client for STS failed: {e}")))?;
+        Ok(Self { client, endpoint, region: region.to_owned(), base, role, current: Mutex::new(None) })
+    }
+
+    async fn assume(&self) -> Result<(Arc<AwsCredential>, DateTime<Utc>)> {
+        let place = self.endpoint.as_str().trim_end_matches('/');
+        let body = self.role.question();
+        let (started, mut attempts) = (Instant::now(), Attempts::default());
+        let (status, answer) = loop {
+            let base = self.base.get_credential().await.map_err(|e| {
+                Error::denied(format!(
+                    "no credentials to assume the role '{}' with: {}",
+                    self.role.arn,
+                    root_cause(&e)
+                ))
+            })?;
+            let mut request: HttpRequest = http::Request::post(self.endpoint.as_str())
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(body.clone().into())
+                .map_err(|e| Error::internal(format!("a request to STS cannot be made: {e}")))?;
+            AwsAuthorizer::new(&base, "sts", &self.region).authorize(&mut request, None);
+            let failed = match self.client.execute(request).await {
+                Ok(response) => {
+                    let status = response.status();
+                    match response.into_body().bytes().await {
+                        Ok(answer) => {
+                            let answer = String::from_utf8_lossy(&answer).into_owned();
+                            if !is_passing(status, &answer) {
+                                break (status, answer);
+                            }
+                            Error::unavailable(format!("STS at '{place}' answered {status}"))
+                        }
+                        Err(e) => Error::unavailable(format!("STS at '{place}' failed: {}", root_cause(&e))),
+                    }
+                }
+                Err(e) => match find_source::<EgressRefused>(&e) {
+                    Some(refused) => {
+                        return Err(
+                            Error::from(refused.clone()).context(format!("reaching STS at '{place}'"))
+                        );
+                    }
+                    None => {
+                        let failed =
+                            Error::unavailable(format!("cannot reach STS at '{place}': {}", root_cause(&e)));
+                        // The client has tried again what is of this kind, as long as that makes sense.
+                        if e.kind() == HttpErrorKind::Unknown {
+                            return Err(failed);
+                        }
+                        failed
+                    }
+                },
+            };
+            match attempts.pause(Failure::Broken, started.elapsed()) {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => return Err(failed),
+            }
+        };
+        if !status.is_success() {
+            let code = xml_text(&answer, "Code").unwrap_or(status.as_str());
+            return Err(Error::denied(format!(
+                "STS at '{place}' refused the role '{}' ({code})",
+                self.role.arn
+            ))
+            .hint("check ROLE_ARN, EXTERNAL_ID, the keys of the connection, and whom the role trusts"));
+        }
+        let part = |name: &str| {
+            xml_text(&answer, name)
+                .and_then(|text| unescape(text).ok())
+                .map(Cow::into_owned)
+                .ok_or_else(|| Error::storage(format!("the answer of STS at '{place}' lacks {name}")))
+        };
+        let credential = AwsCredential {
+            key_id: part("AccessKeyId")?,
+            secret_key: part("SecretAccessKey")?,
+            token: Some(part("SessionToken")?),
+        };
+        let expires = DateTime::parse_from_rfc3339(&part("Expiration")?)
+            .map_err(|e| Error::storage(format!("STS at '{place}' answered a wrong time: {e}")))?;
+        Ok((Arc::new(credential), expires.to_utc()))
+    }
+
+    /// Credentials that last for a while, new ones if need be, and when they end.
+    async fn lasting(&self, wanted: Duration) -> Result<(Arc<AwsCredential>, DateTime<Utc>)> {
+        let mut current = self.current.lock().await;
+        if let Some((credential, expires)) = &*current
+            && *expires > Utc::now() + wanted
+        {
+            return Ok((Arc::clone(credential), *expires));
+        }
+        let new = self.assume().await?;
+        *current = Some(new.clone());
+        Ok(new)
+    }
+
+    /// Sees to it that what is signed now is good for so long.
+    ///
+    /// # Errors
+    /// Invalid input for longer than the role's credentials live; what STS says.
+    pub(super) async fn lasts(&self, wanted: Duration) -> Result<()> {
+        let (_, expires) = self.lasting(wanted).await?;
+        let left = (expires - Utc::now()).to_std().unwrap_or_default();
+        // Those of a moment ago are as good as new.
+        if left + Duration::from_secs(60) < wanted {
+            return Err(Error::invalid(format!(
+                "a URL that is signed by the role '{}' lives for {} seconds at the most, and {} are asked for",
+                self.role.arn,
+                left.as_secs(),
+                wanted.as_secs()
+            ))
+            .hint("ask for a shorter EXPIRE, or use a connection with keys of its own"));
+        }
+        Ok(())
+    }
+}
+
+/// Whether another attempt may be answered otherwise. STS says with 400 that it is asked too often.
+fn is_passing(status: StatusCode, answer: &str) -> bool {
+    let is_throttled = || {
+        let codes = ["Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"];
+        xml_text(answer, "Code").is_some_and(|code| codes.contains(&code))
+    };
+    status.is_server_error() || status.as_u16() == 429 || status.as_u16() == 400 && is_throttled()
+}
+
+#[async_trait]
+impl CredentialProvider for AssumedRole {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let (credential, _) = self.lasting(LEAST_LEFT).await.map_err(Explained::wrap)?;
+        Ok(credential)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_may_pass_is_asked_again() {
+        let answer =
+            |code: &str| format!("<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>");
+        for (status, code, passes) in [
+            (400, "Throttling", true),
+            (400, "ValidationError", false),
+            (403, "AccessDenied", false),
+            (429, "", true),
+            (500, "InternalFailure", true),
+            (200, "", false),
+        ] {
+            let status = StatusCode::from_u16(status).unwrap_or_default();
+            assert_eq!(is_passing(status, &answer(code)), passes, "{status} {code}");
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Names of objects as they are, on their way through `object_store`.
+//!
+//! Stores take almost any text for a name: `a//b`, `/a`, `a/`. The library refuses a whole page of a listing for one such
+//! name, cuts the slash off its end, and takes a page that is cut off for the last one. So the answers to requests for
+//! listings are looked at before it sees them ([`checked`]): what it would refuse is written in another way, which
+//! [`raw`] undoes. [`path`] makes a path of the library's of a name, where it has one.
+
+use std::borrow::Cow;
+use std::fmt::{self, Write as _};
+
+use bytes::Bytes;
+use http::Method;
+use object_store::path::{Path, PathPart};
+use quick_xml::escape::{escape, unescape};
+
+use crate::failure::xml_text;
+
+/// Begins a segment that is written in another way. It is no character, so that no name begins with it.
+const MARK: char = '\u{fdd0}';
+
+/// A page of a listing says that others follow, and not where.
+#[derive(Debug)]
+pub(crate) struct CutOff;
+
+impl fmt::Display for CutOff {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a listing is cut off and does not say where it goes on")
+    }
+}
+
+impl std::error::Error for CutOff {}
+
+/// Whether a request asks for a listing.
+pub(crate) fn is_asked_for(method: &Method, query: Option<&str>) -> bool {
+    let mut parts = query.unwrap_or_default().split('&');
+    *method == Method::GET && parts.any(|part| part == "list-type=2" || part == "comp=list")
+}
+
+/// The answer to a request for a listing as the library can take it.
+///
+/// # Errors
+/// A page that is not the last one and does not lead to the next.
+pub(crate) fn checked(answer: Bytes) -> Result<Bytes, CutOff> {
+    // What is no text is for the library to refuse.
+    let Ok(xml) = std::str::from_utf8(&answer) else { return Ok(answer) };
+    let is_cut = xml_text(xml, "IsTruncated").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    if is_cut && xml_text(xml, "NextContinuationToken").is_none_or(str::is_empty) {
+        return Err(CutOff);
+    }
+    // S3 and Google Cloud Storage; Azure.
+    let tag = if xml.contains("<Key>") { "<Key>" } else { "<Name>" };
+    let (mut changed, mut copied, mut at) = (String::new(), 0, 0);
+    while let Some((name, start)) = xml.get(at..).and_then(|rest| text_of(rest, tag)) {
+        let start = at + start;
+        at = start + name.len();
+        if let Some(other) = rewritten(name) {
+            changed.push_str(&xml[copied..start]);
+            changed.push_str(&other);
+            copied = at;
+        }
+    }
+    if copied == 0 {
+        return Ok(answer);
+    }
+    changed.push_str(&xml[copied..]);
+    Ok(changed.into())
+}
+
+/// The text behind the first tag, and where it begins.
+fn text_of<'a>(xml: &'a str, tag: &str) -> Option<(&'a str, usize)> {
+    let start = xml.find(tag)? + tag.len();
+    let text = &xml[start..];
+    Some((&text[..text.find('<')?], start))
+}
+
+/// Whether the library takes a segment as it is.
+fn is_plain(segment: &str) -> bool {
+    !matches!(segment, "" | "." | "..") && !segment.starts_with(MARK) && !segment.contains(char::is_control)
+}
+
+/// The text of a name in XML, where the library refuses it.
+fn rewritten(text: &str) -> Option<String> {
+    // Control characters are references there.
+    if !text.contains("&#") && text.split('/').all(is_plain) {
+        return None;
+    }
+    let name = unescape(text).ok()?;
+    let mut out = String::with_capacity(text.len() + 8);
+    for (place, segment) in name.split('/').enumerate() {
+        if place > 0 {
+            out.push('/');
+        }
+        if is_plain(segment) {
+            out.push_str(segment);
+            continue;
+        }
+        out.push(MARK);
+        for c in segment.chars() {
+            if c.is_control() || c == '%' {
+                let _ = write!(out, "%{:02X}", u32::from(c));
+            } else {
+                out.push(c);
+            }
+        }
+    }
+    Some(escape(out).into_owned())
+}
+
+/// The name of an object that the library has listed.
+pub(super) fn raw(listed: &str) -> Cow<'_, str> {
+    if !listed.contains(MARK) {
+        return listed.into();
+    }
+    let segment = |segment: &str| match segment.strip_prefix(MARK) {
+        Some(other) => percent_decoded(other),
+        None => segment.to_owned(),
+    };
+    listed.split('/').map(segment).collect::<Vec<_>>().join("/").into()
+}
+
+fn percent_decoded(text: &str) -> String {
+    let mut pieces = text.split('%');
+    let mut out = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let code = piece.get(..2).and_then(|code| u8::from_str_radix(code, 16).ok());
+        out.extend(code.map(char::from));
+        out.push_str(piece.get(2..).unwrap_or_default());
+    }
+    out
+}
+
+/// The library's path of an object; `None` where no request can name it: `/a`, `a/../b`.
+pub(super) fn path(name: &str) -> Option<Path> {
+    if let Ok(path) = Path::parse(name)
+        && !name.is_empty()
+        && path.as_ref() == name
+    {
+        return Some(path);
+    }
+    // Where it is put together it may have empty segments, but no first one.
+    let mut segments = name.split('/').map(PathPart::parse);
+    let first = segments.next()?.ok().filter(|first| !first.as_ref().is_empty())?;
+    segments.try_fold(Path::ROOT.join(first), |path, segment| Some(path.join(segment.ok()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn page(names: &[&str], more: &str) -> Bytes {
+        let names = names.iter().map(|name| format!("<Contents><Key>{}</Key></Contents>", escape(*name)));
+        format!("<ListBucketResult><Name>b</Name>{}{more}</ListBucketResult>", names.collect::<String>())
+            .into()
+    }
+
+    #[test]
+    fn names_come_through_the_library_as_they_are() {
+        let names = ["a/b.csv", "a//b.csv", "/a.csv", "a/", "a/../b", "./a", "é & <x>/c\nd%", "//"];
+        let checked = checked(page(&names, "")).unwrap();
+        let mut rest = std::str::from_utf8(&checked).unwrap();
+        for name in names {
+            let (text, start) = text_of(rest, "<Key>").unwrap();
+            let listed = unescape(text).unwrap().into_owned();
+            // As the library does.
+            assert_eq!(Path::parse(&listed).unwrap().as_ref(), listed);
+            assert_eq!(raw(&listed), name);
+            rest = &rest[start..];
+        }
+    }
+
+    #[test]
+    fn a_page_without_odd_names_is_left_alone() {
+        let whole = page(&["a", "b/c"], "<IsTruncated>false</IsTruncated>");
+        assert_eq!(checked(whole.clone()).unwrap(), whole);
+        let next = "<IsTruncated>true</IsTruncated><NextContinuationToken>x</NextContinuationToken>";
+        assert!(checked(page(&["a"], next)).is_ok());
+        assert!(checked(page(&["a"], "<IsTruncated>true</IsTruncated><NextMarker>a</NextMarker>")).is_err());
+    }
+
+    #[test]
+    fn requests_name_what_can_be_named() {
+        for name in ["a/b.csv", "a//b.csv", "a///b", "a b/ü"] {
+            assert_eq!(path(name).unwrap().as_ref(), name);
+        }
+        for name in ["/a", "", "a/./b", "..", "a/\n"] {
+            assert_eq!(path(name), None, "{name}");
+        }
+    }
+}

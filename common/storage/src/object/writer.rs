@@ -1,0 +1,130 @@
+//! Files that are written to an object store piece by piece.
+//!
+//! A small one is put in one request. A larger one goes up in parts, a few at a time; since there are 10,000 at the most
+//! and nobody knows how long the file will be, later parts are larger. It appears when all are there.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use object_store::path::Path;
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayloadMut};
+use stevedore_types::error::{Error, Result};
+use tokio::task::JoinSet;
+
+use super::super::backend::BackendWriter;
+use super::super::failure::StoreLabel;
+
+/// The size of the first parts, which is also that of what is put at once.
+const PART_BYTES: usize = 8 << 20;
+/// Parts of one size; the next ones are twice as large, so that 8 TB are reached.
+const PARTS_OF_A_SIZE: usize = 1000;
+/// Bytes on their way together, if a part is not larger.
+const BYTES_AT_ONCE: usize = 4 * PART_BYTES;
+
+fn part_bytes(part: usize) -> usize {
+    PART_BYTES << (part / PARTS_OF_A_SIZE).min(9)
+}
+
+pub(super) struct ObjectWriter {
+    store: Arc<dyn ObjectStore>,
+    path: Path,
+    name: String,
+    label: StoreLabel,
+    held: PutPayloadMut,
+    /// Begun with the first part.
+    upload: Option<Box<dyn MultipartUpload>>,
+    parts: usize,
+    sending: JoinSet<object_store::Result<()>>,
+}
+
+impl ObjectWriter {
+    pub(super) fn new(store: Arc<dyn ObjectStore>, path: Path, name: &str, label: StoreLabel) -> Self {
+        Self {
+            store,
+            path,
+            name: name.to_owned(),
+            label,
+            held: PutPayloadMut::new(),
+            upload: None,
+            parts: 0,
+            sending: JoinSet::new(),
+        }
+    }
+
+    /// Waits until `most` parts are on their way.
+    async fn wait(&mut self, most: usize) -> Result<()> {
+        while self.sending.len() > most {
+            match self.sending.join_next().await {
+                Some(Ok(sent)) => self.label.ok(sent, &self.name)?,
+                Some(Err(ended)) => {
+                    return Err(Error::internal(format!("a part of '{}' was not sent: {ended}", self.name)));
+                }
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_part(&mut self) -> Result<()> {
+        self.wait((BYTES_AT_ONCE / self.held.content_length().max(1)).max(1) - 1).await?;
+        let upload = match &mut self.upload {
+            Some(upload) => upload,
+            None => {
+                let begun = self.store.put_multipart(&self.path).await;
+                self.upload.insert(self.label.ok(begun, &self.name)?)
+            }
+        };
+        self.sending.spawn(upload.put_part(std::mem::take(&mut self.held).freeze()));
+        self.parts += 1;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl BackendWriter for ObjectWriter {
+    async fn write(&mut self, mut bytes: Bytes) -> Result<()> {
+        while !bytes.is_empty() {
+            let room = part_bytes(self.parts) - self.held.content_length();
+            self.held.push(bytes.split_to(room.min(bytes.len())));
+            if self.held.content_length() == part_bytes(self.parts) {
+                self.send_part().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<()> {
+        if self.upload.is_none() {
+            let put = self.store.put(&self.path, std::mem::take(&mut self.held).freeze()).await;
+            return self.label.ok(put, &self.name).map(|_| ());
+        }
+        if self.held.content_length() > 0 {
+            self.send_part().await?;
+        }
+        self.wait(0).await?;
+        match &mut self.upload {
+            Some(upload) => self.label.ok(upload.complete().await, &self.name).map(|_| ()),
+            None => Err(Error::internal("an upload has ended before it began")),
+        }
+    }
+
+    async fn abort(&mut self) -> Result<()> {
+        self.sending.shutdown().await;
+        match &mut self.upload {
+            Some(upload) => self.label.ok(upload.abort().await, &self.name),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_grow_so_that_any_file_fits() {
+        assert_eq!([0, 999, 1000, 9999].map(part_bytes), [8 << 20, 8 << 20, 16 << 20, 4 << 30]);
+        assert!((0..10_000).map(part_bytes).sum::<usize>() > 7 << 40);
+    }
+}

@@ -1,0 +1,28 @@
+//! Types that coordinators, workers and clients share: errors, ids, SQL types, schemas, file formats, locations and secrets.
+//!
+//! Does no network I/O and imports no other crate of the workspace. The features `iceberg` and `object-store` add
+//! conversions from and to those libraries; the state machine, the SQL parser and the decoders build without them.
+
+pub mod case_variants;
+pub mod clock;
+mod compat;
+pub mod error;
+pub mod feature_level;
+pub mod file_format;
+pub mod file_identity;
+pub mod ids;
+pub mod location;
+pub mod merged_type;
+pub mod printable;
+pub mod privilege;
+pub mod scan_optimizations;
+pub mod schema;
+pub mod sealed_file;
+pub mod secret;
+pub mod sql_type;
+pub mod storage_type;
+pub mod unloaded_file;
+pub mod uploaded_file;
+pub mod worker_group;
+
+pub use error::{Error, ErrorKind, Result};

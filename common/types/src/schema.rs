@@ -1,0 +1,138 @@
+//! A table's columns as SQL sees them, and how they are read from and written into Iceberg metadata.
+//!
+//! Iceberg holds names, field ids, storage types and nullability; table properties
+//! (`stevedore.field.<id>.type`, `.default`) hold the exact SQL type and the default, so that nothing
+//! is lost between restarts or to other engines.
+
+#[cfg(feature = "iceberg")]
+mod iceberg;
+
+use std::sync::Arc;
+
+use arrow_schema::{Field, Schema as ArrowSchema, SchemaRef};
+use serde::{Deserialize, Serialize};
+
+#[cfg(feature = "iceberg")]
+pub use self::iceberg::{new_iceberg_field, widened_field};
+use crate::error::{Error, Result};
+use crate::sql_type::SqlType;
+
+/// The key of an Arrow field's Iceberg (and Parquet) field id.
+pub const FIELD_ID: &str = "PARQUET:field_id";
+
+/// The columns that a stream has after those of its table: the action, whether it is half of an update, and the row id.
+pub const CHANGE_COLUMNS: [&str; 3] = ["change$action", "change$is_update", "change$row_id"];
+
+/// The most columns of a new table or a query.
+pub const MAX_COLUMNS: usize = 32_768;
+
+/// # Errors
+/// Resource exhausted if a table or query has more than [`MAX_COLUMNS`].
+pub fn check_column_count(what: &str, count: usize) -> Result<()> {
+    if count <= MAX_COLUMNS {
+        return Ok(());
+    }
+    Err(Error::exhausted(format!("the {what} has {count} columns; at most {MAX_COLUMNS} are allowed"))
+        .hint("keep related values in one ARRAY, MAP or VARIANT column"))
+}
+
+/// A column.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Column {
+    /// Iceberg field id; 0 while the table does not exist yet.
+    #[serde(default)]
+    pub id: i32,
+    /// Name, as written.
+    pub name: String,
+    /// SQL type.
+    pub ty: SqlType,
+    /// Whether NULL is allowed.
+    pub nullable: bool,
+    /// SQL text of the default, applied on write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default: Option<String>,
+    /// Comment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+}
+
+/// What ALTER TABLE MODIFY COLUMN says of a column; `None` stays as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ColumnChange {
+    /// The column, in any case.
+    pub name: String,
+    /// Another SQL type.
+    pub ty: Option<SqlType>,
+    /// NULL or NOT NULL.
+    pub nullable: Option<bool>,
+    /// SQL text of another default.
+    pub default: Option<String>,
+    /// Another comment.
+    pub comment: Option<String>,
+}
+
+/// The columns of a table, in order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableSchema {
+    /// The columns.
+    pub columns: Vec<Column>,
+}
+
+/// The table property that holds a field's exact SQL type.
+pub fn type_property(field_id: i32) -> String {
+    format!("stevedore.field.{field_id}.type")
+}
+
+/// The table property that holds a field's default.
+pub fn default_property(field_id: i32) -> String {
+    format!("stevedore.field.{field_id}.default")
+}
+
+/// The table property that holds the type that schema evolution inferred for a field. While the column has that type,
+/// loads reject the values that it would change.
+pub fn inferred_type_property(field_id: i32) -> String {
+    format!("stevedore.field.{field_id}.inferred-type")
+}
+
+impl TableSchema {
+    /// The column of a name: exact first, then in any case.
+    pub fn column(&self, name: &str) -> Option<&Column> {
+        self.columns
+            .iter()
+            .find(|column| column.name == name)
+            .or_else(|| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
+    }
+
+    /// The Arrow schema of results and of the batches that writers accept: natural types, field ids
+    /// in the metadata of the top-level fields.
+    pub fn to_arrow(&self) -> SchemaRef {
+        let fields: Vec<Field> = self
+            .columns
+            .iter()
+            .map(|column| {
+                let field = column.ty.to_field(&column.name, column.nullable);
+                let mut metadata = field.metadata().clone();
+                metadata.insert(FIELD_ID.to_owned(), column.id.to_string());
+                field.with_metadata(metadata)
+            })
+            .collect();
+        Arc::new(ArrowSchema::new(fields))
+    }
+}
+
+/// Whether values of a type, as data files store them, are values of another type as they stand: what
+/// Iceberg's rules for evolution allow, and types of ours that are stored alike.
+pub fn widens_to(from: &SqlType, to: &SqlType) -> bool {
+    use SqlType::{Decimal, Float32, Float64, Int8, Int16, Int32, Int64, UInt8, UInt16, UInt32};
+    match (from, to) {
+        (Int8, Int16 | Int32 | Int64)
+        | (Int16, Int32 | Int64)
+        | (Int32, Int64)
+        | (UInt8, UInt16 | UInt32 | Int16 | Int32 | Int64)
+        | (UInt16, UInt32 | Int32 | Int64)
+        | (UInt32, Int64)
+        | (Float32, Float64) => true,
+        (Decimal(precision, scale), Decimal(wider, same)) => scale == same && wider >= precision,
+        _ => from == to,
+    }
+}

@@ -1,0 +1,366 @@
+//! The kinds of stores, and what is the same for all stores of a kind: names, what can be done there, the keys of
+//! connections.
+//!
+//! A new kind is described here. The compiler then asks for what its locations are told apart by
+//! ([`Location::identity`](crate::location::Location::identity)) and for how it is spoken to
+//! (`Store::build` in `stevedore-storage`).
+
+use std::fmt;
+
+use crate::{Error, Result};
+
+/// A kind of store, by how it is spoken to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum StorageType {
+    /// S3 and what speaks its protocol.
+    S3,
+    /// Azure Blob Storage.
+    Azblob,
+    /// Google Cloud Storage.
+    Gcs,
+    /// Alibaba Cloud OSS.
+    Oss,
+    /// Tencent Cloud COS.
+    Cos,
+    /// Repositories of the Hugging Face Hub, read only.
+    Hf,
+    /// Folders of IPFS, through a gateway, read only.
+    Ipfs,
+    /// HTTPS, read only.
+    Https,
+    /// Plain HTTP, read only.
+    Http,
+    /// The machine's file system, below the roots that the operator allows.
+    Fs,
+    /// The memory of this process: for tests. Stays the last one.
+    Memory,
+}
+
+/// Every kind, in the order in which messages list them. A kind that is missing here does not compile.
+const ALL: [StorageType; StorageType::Memory as usize + 1] = [
+    StorageType::S3,
+    StorageType::Azblob,
+    StorageType::Gcs,
+    StorageType::Oss,
+    StorageType::Cos,
+    StorageType::Hf,
+    StorageType::Ipfs,
+    StorageType::Https,
+    StorageType::Http,
+    StorageType::Fs,
+    StorageType::Memory,
+];
+
+/// Schemes of stores that users may ask for and that are not built.
+const NOT_BUILT: &[&str] = &["azfs", "obs", "webhdfs", "hdfs"];
+
+/// What stands between `://` and the path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Authority {
+    /// The name of a bucket or container.
+    Bucket,
+    /// `org/name`.
+    Repository,
+    /// The CID of a folder.
+    Cid,
+    /// `host[:port]`.
+    Host,
+    /// Nothing: there is one store of the kind.
+    Nothing,
+}
+
+/// What is the same for all stores of a kind.
+#[derive(Debug)]
+pub struct StorageTraits {
+    /// In URIs and in STORAGE_TYPE.
+    name: &'static str,
+    /// What URIs may say for it.
+    other_schemes: &'static [&'static str],
+    /// What STORAGE_TYPE may say for it; `None`: connections are not made for it.
+    other_types: Option<&'static [&'static str]>,
+    pub(crate) authority: Authority,
+    /// Files have any text for a name, in which a slash is a character like others: `a//b`.
+    pub has_keys: bool,
+    /// Nothing can be written or deleted there.
+    pub is_read_only: bool,
+    /// Readers of Iceberg know it, so that tables can lie there.
+    pub holds_tables: bool,
+    /// The options of its connections.
+    pub keys: &'static [ConnectionKey],
+    /// The option that each connection needs.
+    pub required: Option<&'static str>,
+    /// The options that say who asks, and its secret. Neither goes without the other, unless the first is required.
+    pub credentials: Option<(&'static str, &'static str)>,
+}
+
+/// An option of a connection.
+#[derive(Debug)]
+pub struct ConnectionKey {
+    /// Its name, then others that mean the same.
+    pub names: &'static [&'static str],
+    /// Whether its value is never shown.
+    pub secret: bool,
+    /// What it takes.
+    pub value: KeyValue,
+}
+
+/// What an option of a connection takes.
+#[derive(Debug, Clone, Copy)]
+pub enum KeyValue {
+    /// Any text.
+    Text,
+    /// TRUE or FALSE.
+    Bool,
+    /// One of these words.
+    OneOf(&'static [&'static str]),
+    /// A URL of HTTP or HTTPS, or a bare host.
+    HttpUrl,
+}
+
+const fn open(names: &'static [&'static str], value: KeyValue) -> ConnectionKey {
+    ConnectionKey { names, secret: false, value }
+}
+
+const fn secret(names: &'static [&'static str]) -> ConnectionKey {
+    ConnectionKey { names, secret: true, value: KeyValue::Text }
+}
+
+const ENDPOINT: ConnectionKey = open(&["ENDPOINT_URL"], KeyValue::HttpUrl);
+const ALIASES: ConnectionKey = open(&["ENDPOINT_ALIASES"], KeyValue::Text);
+
+/// A store of buckets, which users reach by keys.
+const BUCKETS: StorageTraits = StorageTraits {
+    name: "",
+    other_schemes: &[],
+    other_types: Some(&[]),
+    authority: Authority::Bucket,
+    has_keys: true,
+    is_read_only: false,
+    holds_tables: false,
+    keys: &[ENDPOINT],
+    required: None,
+    credentials: None,
+};
+
+const S3: StorageTraits = StorageTraits {
+    name: "s3",
+    other_schemes: &["s3a"],
+    holds_tables: true,
+    keys: &[
+        ENDPOINT,
+        open(&["ACCESS_KEY_ID", "AWS_KEY_ID"], KeyValue::Text),
+        secret(&["SECRET_ACCESS_KEY", "AWS_SECRET_KEY"]),
+        secret(&["SESSION_TOKEN", "AWS_TOKEN", "SECURITY_TOKEN"]),
+        open(&["REGION"], KeyValue::Text),
+        open(&["ENABLE_VIRTUAL_HOST_STYLE"], KeyValue::Bool),
+        secret(&["MASTER_KEY"]),
+        open(&["ROLE_ARN", "AWS_ROLE_ARN"], KeyValue::Text),
+        secret(&["EXTERNAL_ID", "AWS_EXTERNAL_ID"]),
+        ALIASES,
+    ],
+    credentials: Some(("access_key_id", "secret_access_key")),
+    ..BUCKETS
+};
+const AZBLOB: StorageTraits = StorageTraits {
+    name: "azblob",
+    other_types: Some(&["azure"]),
+    keys: &[ENDPOINT, open(&["ACCOUNT_NAME"], KeyValue::Text), secret(&["ACCOUNT_KEY"]), ALIASES],
+    required: Some("account_name"),
+    credentials: Some(("account_name", "account_key")),
+    ..BUCKETS
+};
+const GCS: StorageTraits = StorageTraits {
+    name: "gcs",
+    other_schemes: &["gs"],
+    other_types: Some(&["gs"]),
+    keys: &[secret(&["CREDENTIAL"]), ENDPOINT, ALIASES],
+    ..BUCKETS
+};
+const OSS: StorageTraits = StorageTraits {
+    name: "oss",
+    keys: &[
+        ENDPOINT,
+        open(&["ACCESS_KEY_ID"], KeyValue::Text),
+        secret(&["ACCESS_KEY_SECRET"]),
+        open(&["PRESIGN_ENDPOINT_URL"], KeyValue::HttpUrl),
+        open(&["CUSTOM_DOMAIN"], KeyValue::HttpUrl),
+        ALIASES,
+    ],
+    required: Some("endpoint_url"),
+    credentials: Some(("access_key_id", "access_key_secret")),
+    ..BUCKETS
+};
+const COS: StorageTraits = StorageTraits {
+    name: "cos",
+    keys: &[ENDPOINT, open(&["SECRET_ID"], KeyValue::Text), secret(&["SECRET_KEY"]), ALIASES],
+    required: Some("endpoint_url"),
+    credentials: Some(("secret_id", "secret_key")),
+    ..BUCKETS
+};
+
+/// A place that others publish.
+const PUBLISHED: StorageTraits =
+    StorageTraits { authority: Authority::Host, has_keys: false, is_read_only: true, keys: &[], ..BUCKETS };
+
+const HF: StorageTraits = StorageTraits {
+    name: "hf",
+    other_types: Some(&["huggingface"]),
+    authority: Authority::Repository,
+    keys: &[
+        ENDPOINT,
+        open(&["REPO_TYPE"], KeyValue::OneOf(&["dataset", "model"])),
+        open(&["REVISION"], KeyValue::Text),
+        secret(&["TOKEN"]),
+        ALIASES,
+    ],
+    ..PUBLISHED
+};
+const IPFS: StorageTraits =
+    StorageTraits { name: "ipfs", authority: Authority::Cid, keys: &[ENDPOINT], ..PUBLISHED };
+const HTTPS: StorageTraits = StorageTraits { name: "https", other_types: Some(&["http"]), ..PUBLISHED };
+const HTTP: StorageTraits = StorageTraits { name: "http", other_types: None, ..PUBLISHED };
+const FS: StorageTraits = StorageTraits {
+    name: "fs",
+    authority: Authority::Nothing,
+    has_keys: false,
+    holds_tables: true,
+    keys: &[],
+    ..BUCKETS
+};
+const MEMORY: StorageTraits = StorageTraits {
+    name: "memory",
+    other_types: None,
+    has_keys: false,
+    holds_tables: true,
+    keys: &[],
+    ..BUCKETS
+};
+
+impl StorageType {
+    /// What is the same for all stores of the kind.
+    pub fn traits(self) -> &'static StorageTraits {
+        match self {
+            Self::S3 => &S3,
+            Self::Azblob => &AZBLOB,
+            Self::Gcs => &GCS,
+            Self::Oss => &OSS,
+            Self::Cos => &COS,
+            Self::Hf => &HF,
+            Self::Ipfs => &IPFS,
+            Self::Https => &HTTPS,
+            Self::Http => &HTTP,
+            Self::Fs => &FS,
+            Self::Memory => &MEMORY,
+        }
+    }
+
+    /// As it stands in URIs and in STORAGE_TYPE.
+    pub fn as_str(self) -> &'static str {
+        self.traits().name
+    }
+
+    /// Whether this is HTTP or HTTPS.
+    pub fn is_http(self) -> bool {
+        self.traits().authority == Authority::Host
+    }
+
+    /// The kinds that STORAGE_TYPE names.
+    pub fn of_connections() -> impl Iterator<Item = Self> {
+        ALL.into_iter().filter(|kind| kind.traits().other_types.is_some())
+    }
+
+    /// Reads STORAGE_TYPE in any case.
+    ///
+    /// # Errors
+    /// Names the option and lists what is allowed.
+    pub fn parse(text: &str) -> Result<Self> {
+        let lower = text.to_ascii_lowercase();
+        let is_named = |kind: &Self| {
+            let traits = kind.traits();
+            traits.name == lower || traits.other_types.is_some_and(|names| names.contains(&lower.as_str()))
+        };
+        Self::of_connections().find(is_named).ok_or_else(|| {
+            Error::invalid(format!("option STORAGE_TYPE is '{text}'; allowed: {}", Self::storage_types()))
+        })
+    }
+
+    /// What STORAGE_TYPE takes, for messages.
+    pub fn storage_types() -> String {
+        Self::of_connections().map(Self::as_str).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The kind whose URIs begin with a scheme, in any case.
+    ///
+    /// # Errors
+    /// Invalid input; «not supported yet» for schemes that are known but not built.
+    pub fn of_scheme(scheme: &str) -> Result<Self> {
+        let lower = scheme.to_ascii_lowercase();
+        let served = || ALL.into_iter().filter(|kind| *kind != Self::Memory);
+        let is_named = |kind: &Self| {
+            let traits = kind.traits();
+            traits.name == lower || traits.other_schemes.contains(&lower.as_str())
+        };
+        match served().find(is_named) {
+            Some(kind) => Ok(kind),
+            None if lower == "file" => {
+                Err(Error::invalid("the scheme 'file' is not used for stages and locations")
+                    .hint("write fs:///dir/ for local folders"))
+            }
+            None if NOT_BUILT.contains(&lower.as_str()) => {
+                Err(Error::not_supported_yet(format!("locations of the scheme '{lower}'")))
+            }
+            None => {
+                let known: Vec<&str> = served().map(Self::as_str).collect();
+                Err(Error::invalid(format!("unknown scheme '{lower}' of a location"))
+                    .hint(format!("known are {}", known.join(", "))))
+            }
+        }
+    }
+
+    /// The STORAGE_TYPE of the connections that serve a URI.
+    ///
+    /// # Errors
+    /// Invalid input for a URI without a scheme; as [`StorageType::of_scheme`].
+    pub fn of_uri(uri: &str) -> Result<Self> {
+        let Some((scheme, _)) = uri.split_once("://") else {
+            return Err(Error::invalid(format!("the location '{uri}' has no scheme"))
+                .hint("write s3://bucket/path/, fs:///dir/ or https://host/file"));
+        };
+        Ok(match Self::of_scheme(scheme)? {
+            Self::Http => Self::Https,
+            kind => kind,
+        })
+    }
+}
+
+impl fmt::Display for StorageType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn kinds_are_found_by_all_their_names() {
+        for kind in ALL {
+            assert_eq!(ALL.iter().filter(|other| other.as_str() == kind.as_str()).count(), 1);
+        }
+        let types = [("S3", StorageType::S3), ("azure", StorageType::Azblob), ("gs", StorageType::Gcs)];
+        for (text, kind) in types.into_iter().chain([("http", StorageType::Https), ("fs", StorageType::Fs)]) {
+            assert_eq!(StorageType::parse(text).unwrap(), kind);
+        }
+        let error = StorageType::parse("S4").unwrap_err().to_string();
+        assert!(error.contains("allowed: s3, azblob, gcs, oss, cos, hf, ipfs, https, fs"), "{error}");
+        assert!(StorageType::parse("memory").is_err());
+
+        assert_eq!(StorageType::of_uri("S3://b/").unwrap(), StorageType::S3);
+        assert_eq!(StorageType::of_uri("http://h/x").unwrap(), StorageType::Https);
+        assert_eq!(StorageType::of_scheme("http").unwrap(), StorageType::Http);
+        assert!(StorageType::of_uri("file:///x").unwrap_err().to_string().contains("fs:///dir/"));
+        assert!(StorageType::of_uri("/x").unwrap_err().to_string().contains("no scheme"));
+    }
+}
