@@ -44,10 +44,7 @@ pub async fn claim(context: &Context, job: JobId, fleet: Fleet) -> Result<()> {
             }
             let fleet = match claimed.is_empty() {
                 true => fleet,
-                false => {
-                    let table = columns::metadata_of(context, job).await?;
-                    slots::for_load(fleet, &table, source.store.root().storage_type(), plan.format.kind)
-                }
+                false => slots::for_table(fleet, &*columns::metadata_of(context, job).await?),
             };
             planning::plan_and_seal(&context.replica, &context.scheduling, fleet, job, &plan, claimed).await
         }

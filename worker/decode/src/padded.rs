@@ -49,14 +49,7 @@ impl<'a> Padded<'a> {
     /// Appends the value.
     #[inline(always)]
     pub fn append_to(self, out: &mut Vec<u8>) {
-        match self.within::<64>() {
-            Some((bytes, len)) if out.capacity() - out.len() >= bytes.len() => {
-                let end = out.len() + len;
-                out.extend_from_slice(bytes);
-                out.truncate(end);
-            }
-            _ => out.extend_from_slice(self.bytes()),
-        }
+        out.extend_from_slice(self.bytes());
     }
 }
 

@@ -12,7 +12,7 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use stevedore_encode::{FileLayout, Packer, PageOptions, RawPages, scatter};
+use stevedore_encode::{FileLayout, Packer, PageOptions, scatter};
 
 const ROWS: usize = 256 << 10;
 
@@ -42,17 +42,6 @@ fn chunks(criterion: &mut Criterion) {
                 let mut writer = layout.begin(0, batch.columns()).unwrap();
                 writer.write(batch.column(0)).unwrap();
                 writer.finish().unwrap()
-            });
-        });
-        // What cannot be spread over cores.
-        group.bench_function("ours, without compressing", |bencher| {
-            bencher.iter(|| {
-                let mut writer = layout.begin(0, batch.columns()).unwrap();
-                for first in (0..ROWS).step_by(16 << 10) {
-                    let mut raw = RawPages::default();
-                    writer.write_leaving(&batch.column(0).slice(first, 16 << 10), Some(&mut raw)).unwrap();
-                    black_box(raw);
-                }
             });
         });
         // As many rows at a time as a writer of ten columns gathers for so many partitions.

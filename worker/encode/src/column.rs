@@ -16,7 +16,7 @@ use stevedore_types::{Error, Result};
 use crate::compress::{Trials, ZSTD_LEVEL};
 use crate::flat::FlatWriter;
 use crate::library::leaf_writers;
-use crate::pages::{Page, Pages, RawPages};
+use crate::pages::Pages;
 use crate::sample::Choices;
 
 /// What the pages under way of all columns hold together, where the bounds of a page allow it.
@@ -163,33 +163,17 @@ impl ColumnWriter {
     /// # Errors
     /// Internal, for values that are not of the column.
     pub fn write(&mut self, array: &ArrayRef) -> Result<()> {
-        self.write_leaving(array, None)
-    }
-
-    /// The same, but pages of a flat column that become full are left in `raw`, up to a few MiB. So one thread can compress
-    /// them while another writes on. They have to come back before the column ends, in any order.
-    ///
-    /// # Errors
-    /// As [`ColumnWriter::write`].
-    pub fn write_leaving(&mut self, array: &ArrayRef, raw: Option<&mut RawPages>) -> Result<()> {
         let (values, column) = (array.data_type(), self.field.data_type());
         let written = match &mut self.leaves {
             Leaves::Flat(_) if values != column && !is_text_in_dictionary(values, column) => {
                 Err(ParquetError::General(format!("its values came as {}", array.data_type())))
             }
-            Leaves::Flat(flat) => flat.write(array.as_ref(), raw),
+            Leaves::Flat(flat) => flat.write(array.as_ref()),
             Leaves::Library(writers) => compute_leaves(&self.field, array).and_then(|leaves| {
                 writers.iter_mut().zip(&leaves).try_for_each(|(writer, leaf)| writer.write(leaf))
             }),
         };
         written.map_err(|e| failed(&self.field, &e))
-    }
-
-    /// Takes back pages that it left raw.
-    pub fn add_pages(&mut self, pages: Vec<Page>) {
-        if let Leaves::Flat(flat) = &mut self.leaves {
-            flat.add_pages(pages);
-        }
     }
 
     /// What the values so far will take in the file, about.

@@ -14,9 +14,9 @@ use crate::booleans::Booleans;
 use crate::byte_arrays::ByteArrays;
 use crate::compress::Content;
 use crate::numbers::Numbers;
-use crate::pages::{Page, Pages, RawPages};
+use crate::pages::Pages;
 use crate::sample::LeafEncoding;
-use crate::workspace::lend_buffer;
+use crate::workspace::{lend_buffer, return_buffer};
 
 const PAGE_ROWS: usize = 32 << 10;
 /// So much stays in the CPU's cache while it is compressed.
@@ -111,7 +111,7 @@ impl FlatWriter {
         })
     }
 
-    pub(crate) fn write(&mut self, array: &dyn Array, mut raw: Option<&mut RawPages>) -> Result<()> {
+    pub(crate) fn write(&mut self, array: &dyn Array) -> Result<()> {
         if self.column.max_def_level() == 0 && array.null_count() > 0 {
             return Err(ParquetError::General("it is required, and a row has NULL".into()));
         }
@@ -127,7 +127,7 @@ impl FlatWriter {
             }
             row += taken;
             if self.valid.len() == PAGE_ROWS || self.room() == 0 {
-                self.end_page(raw.as_deref_mut())?;
+                self.end_page()?;
             }
         }
         Ok(())
@@ -138,7 +138,7 @@ impl FlatWriter {
         self.page_bytes.min(self.values.full_page_bytes()).saturating_sub(self.values.page_bytes())
     }
 
-    fn end_page(&mut self, raw: Option<&mut RawPages>) -> Result<()> {
+    fn end_page(&mut self) -> Result<()> {
         let (valid, mut page) = (self.valid.finish(), lend_buffer());
         if self.column.max_def_level() > 0 {
             page.extend_from_slice(&[0; 4]);
@@ -151,14 +151,12 @@ impl FlatWriter {
             page[..4].copy_from_slice(&length.to_le_bytes());
         }
         let encoded = self.values.end_page(&mut page, &mut self.facts);
-        self.pages.add_data(page, valid.len(), encoded, raw)
+        let added = self.pages.add_data(&page, valid.len(), encoded);
+        return_buffer(page);
+        added
     }
 
-    pub(crate) fn add_pages(&mut self, pages: Vec<Page>) {
-        pages.into_iter().for_each(|page| self.pages.add(page));
-    }
-
-    /// The page under way counts in full, and those that were left raw not at all.
+    /// The open page counts uncompressed.
     pub(crate) fn encoded_bytes(&self) -> usize {
         self.pages.bytes()
             + self.values.page_bytes()
@@ -171,7 +169,7 @@ impl FlatWriter {
 
     pub(crate) fn finish(mut self) -> Result<EncodedChunk> {
         if !self.valid.is_empty() {
-            self.end_page(None)?;
+            self.end_page()?;
         }
         if let Some((body, entries)) = self.values.dictionary() {
             self.pages.add_dictionary(body, entries)?;

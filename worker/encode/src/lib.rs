@@ -5,13 +5,13 @@
 //! a compressor that all columns share. Nested and rare types go through the Parquet library's writers. Before that,
 //! [`scatter()`] deals rows out to the files of their partitions, and a [`Packer`] where each gets only a few.
 //!
-//! Must never: do I/O, or hold more of a column than its compressed pages, its dictionary, one page of values, and the few
-//! [`RawPages`] that its caller asked for.
+//! Must never: do I/O, or hold more of a column than its compressed pages, its dictionary and one page of values.
 
 mod bit_packing;
 mod booleans;
 mod byte_arrays;
 mod column;
+mod compat;
 mod compress;
 mod delta;
 mod flat;
@@ -24,8 +24,9 @@ mod scatter;
 mod workspace;
 
 pub use column::{ColumnWriter, FileLayout, PageOptions, is_compatible, is_text_in_dictionary};
+#[allow(deprecated)]
+pub use compat::{Page, RawPages};
 pub use packer::Packer;
-pub use pages::{Page, RawPages};
 pub use scatter::scatter;
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use arrow::array::{Array, ArrayData, ArrayRef, AsArray, BooleanArray, RecordBatc
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer};
 use arrow::compute::interleave;
 use arrow::datatypes::{ArrowNativeType, DataType};
-use stevedore_decode::Padded;
 use stevedore_types::{Error, Result};
 
 /// One batch for each of so many parts. `part_of` has the part of each row, batch by batch.
@@ -109,7 +108,7 @@ impl Dealer<'_> {
             let data = texts.value_data();
             for (part, ends) in part_of.iter().zip(texts.value_offsets().windows(2)) {
                 let (bytes, offsets) = &mut parts[*part as usize];
-                Padded::new(data, ends[0] as usize..ends[1] as usize).append_to(bytes);
+                bytes.extend_from_slice(&data[ends[0] as usize..ends[1] as usize]);
                 offsets.push(bytes.len() as i32);
             }
         }

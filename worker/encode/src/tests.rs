@@ -49,14 +49,7 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
         };
         let arrays: Vec<ArrayRef> = starts.map(array).collect();
         let mut writer = layout.begin(place, &arrays[..1]).unwrap();
-        // The pages of two arrays in three are compressed apart, and come back last first.
-        let mut left = Vec::new();
-        for (n, array) in arrays.iter().enumerate() {
-            let mut raw = RawPages::default();
-            writer.write_leaving(array, Some(&mut raw).filter(|_| n % 3 != 2)).unwrap();
-            left.push(raw);
-        }
-        left.into_iter().rev().for_each(|raw| writer.add_pages(raw.compress().unwrap()));
+        arrays.iter().for_each(|array| writer.write(array).unwrap());
         writer.finish().unwrap().into_iter().for_each(|chunk| chunk.append_to(&mut group).unwrap());
     }
     group.close().unwrap();
@@ -203,19 +196,6 @@ fn whole_pages_may_be_null() {
         let columns = columns_of(&numbers).into_iter().map(|column| nullif(&column, &nulls).unwrap());
         round_trip(&batch_of(columns), 8192, OPTIMIZED);
     }
-}
-
-#[test]
-fn only_a_few_pages_are_left_raw_and_a_column_does_not_end_without_them() {
-    let texts = (0..12_000).map(|n| format!("{n:01000}"));
-    let batch = batch_of([Arc::new(StringArray::from_iter_values(texts)) as ArrayRef]);
-    let layout = FileLayout::new(batch.schema(), PageOptions { compressed: false, ..OPTIMIZED }).unwrap();
-    let (mut writer, mut raw) = (layout.begin(0, batch.columns()).unwrap(), RawPages::default());
-    writer.write_leaving(batch.column(0), Some(&mut raw)).unwrap();
-    let bytes: usize = raw.compress().unwrap().iter().map(Page::bytes).sum();
-    assert!((1..5 << 20).contains(&bytes), "{bytes}");
-    let error = writer.finish().unwrap_err().to_string();
-    assert!(error.contains("pages that it left raw"), "{error}");
 }
 
 #[test]

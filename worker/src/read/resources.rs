@@ -134,11 +134,6 @@ impl CpuPool {
         .await
     }
 
-    /// The same for a job that nobody waits for. It must not panic.
-    pub(crate) fn offer_writing(&self, job: impl FnOnce() + Send + 'static) {
-        self.queue_in(|jobs| &mut jobs.writing, Box::new(job));
-    }
-
     async fn run_in<T: Send + 'static>(
         &self,
         line: fn(&mut Jobs) -> &mut Line,
@@ -161,11 +156,6 @@ impl CpuPool {
             });
             let _ = answer.send(outcome);
         });
-        self.queue_in(line, job);
-        result.await.unwrap_or_else(|_| Err(Error::cancelled("the worker is shutting down")))
-    }
-
-    fn queue_in(&self, line: fn(&mut Jobs) -> &mut Line, job: Job) {
         let queue = &self.queue.0;
         {
             let mut jobs = queue.state.lock();
@@ -173,6 +163,7 @@ impl CpuPool {
             line.insert(line.partition_point(|(other, _)| *other <= since), (since, job));
         }
         queue.ready.notify_one();
+        result.await.unwrap_or_else(|_| Err(Error::cancelled("the worker is shutting down")))
     }
 }
 

@@ -7,7 +7,7 @@ use arrow::compute::take;
 use arrow::datatypes::FieldRef;
 use parquet::basic::Encoding;
 use stevedore_decode::parquet::{ColumnEncoder, ColumnEncoders, EncodedChunk, EncodedColumn};
-use stevedore_encode::{ColumnWriter, FileLayout, Page, RawPages, is_compatible, is_text_in_dictionary};
+use stevedore_encode::{ColumnWriter, FileLayout, is_compatible, is_text_in_dictionary};
 use stevedore_types::{Error, Result};
 
 use super::stats::{NanCounts, count_nans};
@@ -32,28 +32,6 @@ impl TableColumn {
     pub(super) fn sizes(&self) -> (usize, usize) {
         (self.writer.encoded_bytes(), self.writer.memory_bytes())
     }
-
-    /// Takes the next values; see [`ColumnWriter::write_leaving`].
-    pub(super) fn encode_leaving(&mut self, values: &ArrayRef, raw: Option<&mut RawPages>) -> Result<()> {
-        let array = as_stored(values, &self.field)?;
-        if !self.field.is_nullable() && array.null_count() > 0 {
-            return Err(Error::bad_data(format!(
-                "column '{}' is NOT NULL and a row has NULL",
-                self.field.name()
-            )));
-        }
-        // The chunk of a flat column says its own.
-        if self.field.data_type().is_nested() {
-            count_nans(&self.field, &array, None, &mut self.nans);
-        }
-        self.writer.write_leaving(&array, raw)
-    }
-
-    /// Ends the column with the pages that it left raw.
-    pub(super) fn finish_with(mut self: Box<Self>, pages: Vec<Page>) -> Result<EncodedColumn> {
-        self.writer.add_pages(pages);
-        self.finish()
-    }
 }
 
 /// The values of a column in the type that files have for it, or as the column writer takes them for that.
@@ -68,7 +46,18 @@ pub(super) fn as_stored(array: &ArrayRef, field: &FieldRef) -> Result<ArrayRef> 
 
 impl ColumnEncoder for TableColumn {
     fn encode(&mut self, values: &ArrayRef) -> Result<()> {
-        self.encode_leaving(values, None)
+        let array = as_stored(values, &self.field)?;
+        if !self.field.is_nullable() && array.null_count() > 0 {
+            return Err(Error::bad_data(format!(
+                "column '{}' is NOT NULL and a row has NULL",
+                self.field.name()
+            )));
+        }
+        // The chunk of a flat column says its own.
+        if self.field.data_type().is_nested() {
+            count_nans(&self.field, &array, None, &mut self.nans);
+        }
+        self.writer.write(&array)
     }
 
     fn finish(self: Box<Self>) -> Result<EncodedColumn> {

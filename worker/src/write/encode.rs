@@ -3,7 +3,6 @@
 //! A chunk of batches is given to all threads for CPU work; each
 //! takes the next column that nobody has, so that one expensive column does not hold up the others. Nor does it
 //! hold up the next chunk: that one waits column by column, and no thread is idle at a chunk's end.
-//! Where one column is most of the work, a thread compresses its pages of one chunk while another makes those of the next.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use arrow::array::{ArrayRef, RecordBatch};
 use parking_lot::Mutex;
 use stevedore_decode::parquet::{ColumnEncoder, StoredColumn};
-use stevedore_encode::{FileLayout, Page, RawPages};
+use stevedore_encode::FileLayout;
 use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -88,9 +87,6 @@ struct Column {
     /// Of the encoder.
     bytes: usize,
     held: usize,
-    /// Those that were compressed apart from it.
-    pages: Vec<Page>,
-    page_bytes: usize,
 }
 
 type Turn = (Option<Box<TableColumn>>, Arc<Chunk>);
@@ -106,21 +102,10 @@ impl Column {
         Some((self.encoder.take(), chunk))
     }
 
-    /// Lets any thread take the next chunk. Says whether one waits.
-    fn release(&mut self, encoder: Box<TableColumn>) -> bool {
+    /// Lets any thread take the next chunk.
+    fn release(&mut self, encoder: Box<TableColumn>) {
         (self.bytes, self.held) = encoder.sizes();
         (self.encoder, self.is_taken) = (Some(encoder), false);
-        !self.waiting.is_empty()
-    }
-
-    fn add_pages(&mut self, pages: Vec<Page>) {
-        self.page_bytes += pages.iter().map(Page::bytes).sum::<usize>();
-        self.pages.extend(pages);
-    }
-
-    /// What it is closed with, unless a thread has it.
-    fn take(&mut self) -> Option<(Box<TableColumn>, Vec<Page>)> {
-        Some((self.encoder.take()?, std::mem::take(&mut self.pages)))
     }
 }
 
@@ -202,14 +187,14 @@ impl RowGroup {
     pub(super) fn bytes(&self) -> (usize, usize) {
         self.columns.each.iter().fold((0, 0), |(bytes, held), column| {
             let column = column.lock();
-            (bytes + column.bytes + column.page_bytes, held + column.held + column.page_bytes)
+            (bytes + column.bytes, held + column.held)
         })
     }
 
     /// Ends all columns, whose chunks are all encoded.
     pub(super) async fn close(self) -> Result<Vec<StoredColumn>> {
         let Columns { cpu, each, .. } = &*self.columns;
-        let columns: Option<Vec<_>> = each.iter().map(|column| column.lock().take()).collect();
+        let columns: Option<Vec<_>> = each.iter().map(|column| column.lock().encoder.take()).collect();
         let columns = columns.ok_or_else(|| Error::internal("a column was closed before its last rows"))?;
         let threads = cpu.threads().min(columns.len());
         let open = Arc::new(Mutex::new(columns.into_iter().enumerate()));
@@ -217,7 +202,7 @@ impl RowGroup {
             let open = open.clone();
             cpu.run_writing(move || {
                 let taken = std::iter::from_fn(|| open.lock().next());
-                let closed = taken.map(|(index, (column, pages))| Ok((index, column.finish_with(pages)?)));
+                let closed = taken.map(|(index, column)| Ok((index, column.finish()?)));
                 closed.collect::<Result<Vec<_>>>()
             })
         });
@@ -230,7 +215,7 @@ impl RowGroup {
 
 /// All columns of a small row group, on this thread.
 pub(super) fn encode_at_once(batches: &[RecordBatch], layout: &FileLayout) -> Result<Vec<StoredColumn>> {
-    let column = |index| encode_column(None, batches, index, layout, None)?.finish();
+    let column = |index| encode_column(None, batches, index, layout)?.finish();
     (0..layout.schema().fields().len()).map(|index| column(index).map(StoredColumn::Encoded)).collect()
 }
 
@@ -240,20 +225,24 @@ fn encode_column(
     batches: &[RecordBatch],
     index: usize,
     layout: &FileLayout,
-    mut raw: Option<&mut RawPages>,
 ) -> Result<Box<TableColumn>> {
     let arrays: Vec<ArrayRef> = batches.iter().map(|batch| batch.column(index).clone()).collect();
     let mut encoder = encoder.map_or_else(|| TableColumn::begin(layout, index, &arrays), Ok)?;
-    arrays.iter().try_for_each(|array| encoder.encode_leaving(array, raw.as_deref_mut())).map(|()| encoder)
+    arrays.iter().try_for_each(|array| encoder.encode(array)).map(|()| encoder)
 }
 
 impl Columns {
     /// Encodes what waits for a column, unless another thread has it: that one sees to what came meanwhile too.
-    fn encode_waiting(self: &Arc<Self>, index: usize) {
+    fn encode_waiting(&self, index: usize) {
         let column = &self.each[index];
         for (encoder, chunk) in std::iter::from_fn(|| column.lock().begin()) {
             // A panic must not leave those waiting who wait for the chunk.
-            let encoded = catch_unwind(AssertUnwindSafe(|| self.encode_chunk(index, encoder, &chunk)));
+            let encode = || {
+                let encoder = encode_column(encoder, &chunk.batches, index, &self.layout)?;
+                column.lock().release(encoder);
+                Ok(())
+            };
+            let encoded = catch_unwind(AssertUnwindSafe(encode));
             if let Err(error) = encoded.unwrap_or_else(|_| Err(Error::internal("encoding a column panicked")))
             {
                 // The chunks that wait behind it are given up; whoever waits for one learns of this one first.
@@ -263,27 +252,5 @@ impl Columns {
             // Only now: the row group may end when its last chunk is done, and then the column must be whole.
             chunk.column_done();
         }
-    }
-
-    /// Makes the pages of a chunk, and compresses them once the column is free for the next one.
-    fn encode_chunk(
-        self: &Arc<Self>,
-        index: usize,
-        encoder: Option<Box<TableColumn>>,
-        chunk: &Chunk,
-    ) -> Result<()> {
-        let (column, mut raw) = (&self.each[index], RawPages::default());
-        let encoder = encode_column(encoder, &chunk.batches, index, &self.layout, Some(&mut raw))?;
-        let is_awaited = column.lock().release(encoder);
-        if raw.is_empty() {
-            return Ok(());
-        }
-        if is_awaited {
-            let columns = self.clone();
-            self.cpu.offer_writing(move || columns.encode_waiting(index));
-        }
-        let pages = raw.compress()?;
-        column.lock().add_pages(pages);
-        Ok(())
     }
 }

@@ -423,7 +423,7 @@ async fn a_writer_begins_a_new_file_when_one_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_that_threads_compress_side_by_side_stay_in_order_and_count_for_the_size_of_a_file() {
+async fn pages_of_large_chunks_stay_in_order_and_count_for_the_size_of_a_file() {
     let table = Table::new(&["VARCHAR"]);
     let mut numbers = Numbers(7);
     let mut text = || (0..100).map(|_| format!("{:x}", numbers.next())).collect::<Vec<_>>().join(" ");

@@ -16,7 +16,6 @@ use stevedore_state::result::ClaimOutcome;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::FileIndex;
 use stevedore_types::schema::{Column, TableSchema};
-use stevedore_types::storage_type::StorageType;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
@@ -173,18 +172,17 @@ impl Engine {
         let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };
         let bound = BoundCopy { table_name: format!("{database}.{}", table.name), table, options, plan };
         let found = self.listed(&bound, schema).await;
-        let Some((found, source)) = report.check("files", found) else { return report.finish() };
+        let Some(found) = report.check("files", found) else { return report.finish() };
         let Some(group) = report.check("workers", handle.group()) else { return report.finish() };
         let metadata = self.committer.head(&bound.table.metadata_location).await;
         let Some(metadata) = report.check("table", metadata) else { return report.finish() };
-        let for_load = |fleet| slots::for_load(fleet, &metadata, source, bound.plan.format.kind);
+        let for_load = |fleet| slots::for_table(fleet, &metadata);
         self.files_section(&mut report, &found, &group, for_load).await;
         self.columns_section(&mut report, &bound, copy, schema, &columns, &found.first).await;
         report.finish()
     }
 
-    /// The files, and the type of their store.
-    async fn listed(&self, bound: &BoundCopy, schema: &TableSchema) -> Result<(Found, StorageType)> {
+    async fn listed(&self, bound: &BoundCopy, schema: &TableSchema) -> Result<Found> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: bound.options.force(), max_files: bound.options.max_files };
         let fingerprint = async { fingerprint(&bound.plan, schema).map(Some) };
@@ -223,7 +221,7 @@ impl Engine {
         }
         let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
         found.notes = no_match.into_iter().chain(screening.notes()).chain(source.notes(&listing)).collect();
-        Ok((found, source.store.root().storage_type()))
+        Ok(found)
     }
 
     async fn files_section(
