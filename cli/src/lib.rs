@@ -12,5 +12,6 @@ pub mod profile;
 pub mod quickstart;
 pub mod session;
 pub mod shell;
+mod source;
 mod sql_text;
 pub mod transfer;

@@ -8,7 +8,7 @@ use regex::Regex;
 use stevedore_types::location::refuse_table_directory;
 use stevedore_types::{Error, Result};
 
-use crate::load::Source;
+use crate::source::Source;
 
 /// A regular file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

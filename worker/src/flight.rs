@@ -32,11 +32,9 @@ use stevedore_types::Error;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
+use crate::messages::TARGET_MESSAGE_BYTES;
 use crate::query::{QueryEngine, ScanProgress};
 use crate::slice::{SliceRunner, attempt_key};
-
-/// The size at which a batch is cut into several messages. Rows larger than this travel alone.
-pub(crate) const TARGET_MESSAGE_BYTES: usize = 2 << 20;
 
 /// Between two messages about the progress of a query.
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);

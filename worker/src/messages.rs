@@ -15,6 +15,9 @@ use futures::{StreamExt, TryStreamExt};
 use stevedore_status::{error_of_status, status_of};
 use stevedore_types::{Error, Result};
 
+/// The size at which a batch is cut into several messages. Rows larger than this travel alone.
+pub(crate) const TARGET_MESSAGE_BYTES: usize = 2 << 20;
+
 /// The message that ends a stream.
 pub(crate) fn end_message(metadata: Vec<u8>) -> FlightData {
     FlightData { app_metadata: metadata.into(), ..FlightData::default() }

@@ -5,8 +5,8 @@ use stevedore_types::Result;
 
 use super::server::ServerArgs;
 use crate::client::Client;
-use crate::load::absolute;
 use crate::shell::{self, Options};
+use crate::source::absolute;
 use crate::sql_text::literal;
 
 #[derive(Debug, Args)]

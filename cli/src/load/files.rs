@@ -3,8 +3,8 @@
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind};
 
-use super::source::format_of;
 use super::unplaced;
+use crate::source::format_of;
 use crate::sql_text::literal;
 
 /// Bytes of names that a statement has room for.

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use stevedore_types::{Error, Result};
 
 use super::files::{Choice, MOST_NAMES, MOST_PATTERN};
-use super::source::{GLOB, Source};
 use crate::local_files::{LocalFile, find_data};
+use crate::source::{GLOB, Source};
 
 /// Files of this machine that are compared with what the server sees.
 const COMPARED: usize = 8;

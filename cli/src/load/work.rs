@@ -29,13 +29,13 @@ use super::interrupt::Interrupt;
 use super::plan::{Depth, Plan, plan};
 use super::report::{Report, print_all};
 use super::scratch::Scratch;
-use super::source::format_of;
 use super::sources::{LocalSources, Sources, Target};
 use super::upload::{Ready, Sending, Uploads};
 use super::{Load, job, known_columns, rows_of, tell, unplaced};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::{self, Format, Options};
+use crate::source::format_of;
 use crate::sql_text::literal;
 use crate::transfer::Progress;
 

@@ -19,8 +19,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{Moved, Outcome, PIECE_BYTES, Progress, each, retried, sha256_of, stage_path};
 use crate::client::Client;
-use crate::load::Source;
 use crate::local_files::{LocalFile, about, find};
+use crate::source::Source;
 
 /// Pieces that wait for the network.
 const WAITING_PIECES: usize = 4;

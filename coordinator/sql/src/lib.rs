@@ -18,6 +18,8 @@ mod query;
 pub mod render;
 pub mod script;
 pub mod session;
+mod statement_text;
+mod syntax;
 pub mod task;
 pub mod variables;
 pub mod view;

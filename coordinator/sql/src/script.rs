@@ -11,6 +11,7 @@ use crate::ast::Statement;
 use crate::lexer::{LexError, Tok, Token, tokenize};
 use crate::parser::parse_statement;
 use crate::session::Session;
+use crate::statement_text::{split, text_of, with_stack};
 use crate::variables::{self, Variables};
 
 /// Whether a text that a shell has read can be run.
@@ -179,15 +180,6 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<(String, Statement)>> {
         .collect()
 }
 
-/// The stack that one statement may need: the query parser library recurses, with large frames in
-/// unoptimised builds, and printing and dropping its trees do too.
-const STACK_BYTES: usize = 64 << 20;
-
-/// Runs the parsing of one statement where there is stack for the deepest that the limits allow.
-pub(crate) fn with_stack<T>(parse: impl FnOnce() -> T) -> T {
-    stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, parse)
-}
-
 pub(crate) fn check_length(bytes: usize, line: u32, column: u32) -> Result<()> {
     if bytes > MAX_STATEMENT_BYTES {
         return Err(Error::exhausted(format!(
@@ -197,126 +189,6 @@ pub(crate) fn check_length(bytes: usize, line: u32, column: u32) -> Result<()> {
         .at(line, column));
     }
     Ok(())
-}
-
-pub(crate) fn text_of<'a>(text: &'a str, tokens: &[Token]) -> &'a str {
-    match (tokens.first(), tokens.last()) {
-        (Some(first), Some(last)) => text.get(first.start..last.end).unwrap_or(""),
-        _ => "",
-    }
-}
-
-/// Cuts tokens at `;`; empty statements are left out. Says of each whether a `;` ended it.
-pub(crate) fn split(tokens: &[Token]) -> Vec<(&[Token], bool)> {
-    let mut pieces = Vec::new();
-    let mut start = 0;
-    let mut blocks = Blocks::default();
-    for (i, token) in tokens.iter().enumerate() {
-        if token.is_sym(";") && !blocks.open() {
-            if let Some(piece) = tokens.get(start..i).filter(|piece| !piece.is_empty()) {
-                pieces.push((piece, true));
-            }
-            start = i + 1;
-            blocks = Blocks::default();
-        } else {
-            blocks.see(i - start, token, tokens.get(i + 1));
-        }
-    }
-    if let Some(piece) = tokens.get(start..).filter(|piece| !piece.is_empty()) {
-        pieces.push((piece, false));
-    }
-    pieces
-}
-
-/// Statements of procedural languages, which scripts of tasks do not have.
-const PROCEDURAL: &[&str] = &[
-    "IF",
-    "FOR",
-    "WHILE",
-    "LOOP",
-    "REPEAT",
-    "CASE",
-    "DECLARE",
-    "LET",
-    "RETURN",
-    "EXCEPTION",
-    "OPEN",
-    "FETCH",
-    "CLOSE",
-    "BREAK",
-    "CONTINUE",
-];
-/// What `END …` ends, beside blocks.
-const ENDED: &[&str] = &["IF", "FOR", "WHILE", "LOOP", "REPEAT"];
-
-/// BEGIN, unless it is that of a transaction: `BEGIN;`, `BEGIN TRANSACTION`, `BEGIN WORK`.
-fn begins_block(token: &Token, next: Option<&Token>) -> bool {
-    let of_transaction =
-        |next: &Token| next.is_sym(";") || next.is_word("TRANSACTION") || next.is_word("WORK");
-    token.is_word("BEGIN") && !next.is_some_and(of_transaction)
-}
-
-/// What a statement of a task is that no script has: its word.
-pub(crate) fn procedural(piece: &[Token]) -> Option<&'static str> {
-    let first = piece.first()?;
-    if piece.len() > 1 && begins_block(first, piece.get(1)) {
-        return Some("BEGIN … END");
-    }
-    PROCEDURAL.iter().find(|word| first.is_word(word)).copied()
-}
-
-/// The statements of a task: what stands in its BEGIN … END, or the one that it is.
-pub(crate) fn body_statements(tokens: &[Token]) -> Vec<&[Token]> {
-    let is_block = tokens.first().is_some_and(|first| begins_block(first, tokens.get(1)))
-        && tokens.last().is_some_and(|last| last.is_word("END"));
-    if !is_block {
-        return vec![tokens];
-    }
-    let inner = tokens.get(1..tokens.len() - 1).unwrap_or(&[]);
-    inner.split(|token| token.is_sym(";")).filter(|piece| !piece.is_empty()).collect()
-}
-
-/// BEGIN … END and CASE … END inside the statement of a task.
-#[derive(Default)]
-struct Blocks {
-    /// The statement is CREATE TASK or ALTER TASK.
-    task: bool,
-    depth: usize,
-    /// Between `AS DECLARE` and its BEGIN.
-    declares: bool,
-    /// The token before was AS.
-    after_as: bool,
-    /// The token before was END.
-    after_end: bool,
-}
-
-impl Blocks {
-    fn open(&self) -> bool {
-        self.depth > 0 || self.declares
-    }
-
-    fn see(&mut self, index: usize, token: &Token, next: Option<&Token>) {
-        // CREATE [OR REPLACE] TASK, ALTER TASK
-        if index <= 3 && token.is_word("TASK") {
-            self.task = true;
-        }
-        if !self.task {
-            return;
-        }
-        let case = token.is_word("CASE") && !self.after_end;
-        if begins_block(token, next) || (self.depth > 0 && case) {
-            self.depth += 1;
-            self.declares = false;
-        } else if self.depth == 0 && self.after_as && token.is_word("DECLARE") {
-            self.declares = true;
-        } else if token.is_word("END")
-            && !next.is_some_and(|next| ENDED.iter().any(|word| next.is_word(word)))
-        {
-            self.depth = self.depth.saturating_sub(1);
-        }
-        self.after_as = token.is_word("AS");
-        self.after_end = token.is_word("END");
-    }
 }
 
 #[cfg(test)]

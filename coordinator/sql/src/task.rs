@@ -4,8 +4,9 @@ use stevedore_types::Result;
 
 use crate::ast::Statement;
 use crate::lexer::tokenize;
-use crate::script;
 use crate::session::Session;
+use crate::statement_text;
+pub use crate::statement_text::condition_query;
 use crate::variables::Variables;
 
 /// The statements of a task's body: one, or those of `BEGIN …; … END`.
@@ -14,9 +15,9 @@ use crate::variables::Variables;
 /// Invalid input, for a text that CREATE TASK would not have taken.
 pub fn statements(body: &str) -> Result<Vec<String>> {
     let tokens = tokenize(body).map_err(|failed| failed.error)?;
-    Ok(script::body_statements(&tokens)
+    Ok(statement_text::body_statements(&tokens)
         .into_iter()
-        .map(|piece| script::text_of(body, piece).to_owned())
+        .map(|piece| statement_text::text_of(body, piece).to_owned())
         .collect())
 }
 
@@ -26,9 +27,4 @@ pub fn statements(body: &str) -> Result<Vec<String>> {
 /// As [`crate::parse`].
 pub fn parse(sql: &str) -> Result<Statement> {
     crate::parse_in(sql, &Variables::new(), &Session { user: "", database: "", catalog: "", version: None })
-}
-
-/// The query that says whether a condition holds: its one row has one column.
-pub fn condition_query(condition: &str) -> String {
-    format!("SELECT CAST((\n{condition}\n) AS BOOLEAN) AS holds")
 }

@@ -16,7 +16,7 @@ use crate::ast::{
 use crate::lexer::{Token, tokenize};
 use crate::session::Session;
 use crate::variables::{self, Variables};
-use crate::{query, script};
+use crate::{query, statement_text};
 
 /// How the names begin that views bring into a statement.
 const GENERATED: &str = "__in_view_";
@@ -44,7 +44,7 @@ impl ViewQuery {
     pub fn parse(text: &str, database: &str, session: &Session<'_>) -> Result<Self> {
         let tokens = tokenize(text).map_err(|failed| failed.error)?;
         let tokens = session.resolve(variables::resolve(&tokens, &Variables::new())?);
-        script::with_stack(|| Self::of_tokens(text, &tokens, Some(database)))
+        statement_text::with_stack(|| Self::of_tokens(text, &tokens, Some(database)))
     }
 
     pub(crate) fn of_tokens(text: &str, tokens: &[Token], database: Option<&str>) -> Result<Self> {

@@ -11,11 +11,11 @@
 use serde::{Deserialize, Serialize};
 use stevedore_types::{Error, Result};
 
-use crate::apply::WriteSet;
 use crate::command::Envelope;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::write_set::WriteSet;
 
 /// Results kept per proposer.
 pub(crate) const WINDOW: u64 = 256;

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::{Error, Result};
 
-use crate::apply::{Outcome, Stop, WriteSet};
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::write_set::{Outcome, Stop, WriteSet};
 
 /// The record. There is none at level 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

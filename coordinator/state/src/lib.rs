@@ -13,6 +13,7 @@
 pub mod accounts;
 mod apply;
 pub mod catalog;
+mod changes;
 pub mod command;
 mod dedup;
 pub mod event;
@@ -32,6 +33,7 @@ pub mod tasks;
 pub mod transactions;
 pub mod view;
 pub mod worker_groups;
+mod write_set;
 
 pub use apply::{Applied, apply};
 pub use command::{CHUNK_BYTES, Command, Envelope, MAX_COMMAND_BYTES};

@@ -10,11 +10,11 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, Result};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Coordinators that take part, at most.
 pub const MAX_MEMBERS: usize = 9;

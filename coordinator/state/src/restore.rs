@@ -11,15 +11,15 @@ use stevedore_types::file_identity::{FileVersion, StoreIdentity};
 use stevedore_types::ids::{DatabaseId, FileIndex, JobId, TableId};
 use stevedore_types::{Error, Result};
 
-use crate::apply::{Counters, Outcome, Stop, WriteSet, next, refuse};
 use crate::catalog::{self, Table, objects, tables, views};
-use crate::command::{NewTable, TableContents};
+use crate::changes::{NewTable, TableContents};
 use crate::jobs::{self, trim};
 use crate::ledger::{LedgerEntry, LoadedBy};
 use crate::streams::{self, Stream, StreamMove};
 use crate::tasks::command::RunEnd;
 use crate::tasks::{self};
 use crate::view::{ReadView, WriteBatch};
+use crate::write_set::{Counters, Outcome, Stop, WriteSet, next, refuse};
 use crate::{accounts, keys, transactions};
 
 /// Numbers that were handed out after the backup name things that may still be there (the folder of a stage, the rows of

@@ -11,11 +11,11 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::secret::Sealed;
 use stevedore_types::{Error, Result};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::{self, StageKind, StageSource};
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{keys, tasks};
 
 /// The keys that secrets are sealed with, by their ids.

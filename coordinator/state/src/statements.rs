@@ -8,11 +8,11 @@ use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
 use uuid::Uuid;
 
-use crate::apply::{self, Outcome, WriteSet};
 use crate::command::Command;
-use crate::keys;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet};
+use crate::{apply, keys};
 
 /// The feature level from which results are recorded.
 pub const LEVEL: u32 = 2;

@@ -11,9 +11,9 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{jobs, keys, tasks};
 
 /// Groups beside `default` at most.

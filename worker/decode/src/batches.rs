@@ -16,11 +16,10 @@ use stevedore_types::{Error, Result};
 
 use crate::blocks::TextBlock;
 use crate::charset::encoding_name;
+use crate::columns::{Builder, ColumnInfo, Marks, Rejects, Room, TextSize, ValueRules, builder};
 use crate::errors;
-use crate::parse::columns::{Builder, ColumnInfo, Marks, Rejects, Room, TextSize, ValueRules, builder};
 use crate::parse::lossy_head;
-use crate::spec::{DecodeSpec, DecodedBatch, RowError};
-use crate::text::EachBatch;
+use crate::spec::{DecodeSpec, DecodedBatch, EachBatch, RowError};
 
 /// What all batches of a specification share.
 #[derive(Debug)]

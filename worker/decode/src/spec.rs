@@ -313,3 +313,6 @@ pub struct JoinedRows {
     /// How many rows each file has.
     pub rows: Vec<u64>,
 }
+
+/// Takes batches, and breaks off where it has enough of them.
+pub type EachBatch<'a> = dyn FnMut(DecodedBatch) -> stevedore_types::Result<std::ops::ControlFlow<()>> + 'a;

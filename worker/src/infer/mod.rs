@@ -36,7 +36,6 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 use text::{FieldTypes, Matching};
 
-use crate::query::stage_scan::is_positional;
 use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
 
 /// Files that are looked at at once.
@@ -77,7 +76,7 @@ pub async fn infer_columns(
     max_records: usize,
     resources: &WorkerResources,
 ) -> Result<Vec<InferredColumn>> {
-    let mut merge = Merge::new(is_positional(format), case_sensitive);
+    let mut merge = Merge::new(format.is_positional(), case_sensitive);
     let jobs: Vec<_> = files
         .iter()
         .cloned()
@@ -300,13 +299,13 @@ async fn text_columns(
     resources: &WorkerResources,
 ) -> Result<Looked> {
     let is_json = format.kind.is_json();
-    let matching = match is_positional(format) {
+    let matching = match format.is_positional() {
         true => Matching::ByPlace,
         false => Matching::ByName { case_sensitive },
     };
     let mut format = format.clone();
     // The one line that is skipped has the names, if it holds anything.
-    let is_line_skipped = is_positional(&format) && format.skip_header == 1;
+    let is_line_skipped = format.is_positional() && format.skip_header == 1;
     if is_line_skipped {
         (format.skip_header, format.parse_header) = (0, true);
     }

@@ -171,11 +171,6 @@ pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> R
     Ok(scan)
 }
 
-/// Whether columns are found by place only.
-pub(crate) fn is_positional(format: &FileFormat) -> bool {
-    format.kind.is_delimited() && !format.parse_header
-}
-
 /// Whether a name is one that columns without names get: `c1`.
 fn is_made_up(name: &str) -> bool {
     let digits = name.strip_prefix(['c', 'C']);
@@ -257,7 +252,7 @@ impl StageTable {
                 add(name, SqlType::String, source, format.parse_header || mentions.star);
             }
         }
-        if is_positional(&format) {
+        if format.is_positional() {
             // `c1`, `c2`, … as infer_schema has them.
             if mentions.star || mentions.names.iter().any(|name| is_made_up(name)) {
                 for (place, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {

@@ -28,7 +28,6 @@ use super::{SliceRunner, missing, parse_target};
 use crate::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
 use crate::query::folder_columns::add_inferred;
 use crate::query::normalize::{natural_batch, natural_schema};
-use crate::query::stage_scan::is_positional;
 use crate::read::{Consumer, FileEvent, is_fault_of_file};
 use crate::transform::{target_columns, zero_text};
 
@@ -339,7 +338,7 @@ fn match_columns(
     format: &FileFormat,
     names: Names,
 ) -> Vec<Matched> {
-    let (by_place, is_parsed) = (is_positional(format), format.kind.is_delimited());
+    let (by_place, is_parsed) = (format.is_positional(), format.kind.is_delimited());
     let in_folder = |column: &Column| {
         let mut folders = (names.in_files..).zip(inferred.get(names.in_files..).unwrap_or_default());
         folders.find(|(_, found)| found.name.eq_ignore_ascii_case(&column.name)).map(|(at, _)| at)

@@ -29,7 +29,7 @@ use super::{SliceCounters, SliceFailure, SliceRunner, missing, schema_of, whole_
 use crate::infer::first_record_fields;
 use crate::query::folder_columns::columns_of;
 use crate::query::session::QueryEngine;
-use crate::query::stage_scan::{StageFile, is_positional};
+use crate::query::stage_scan::StageFile;
 use crate::read::{
     Consumer, FileEvent, FileRead, Joining, WorkerResources, file_columns, is_fault_of_file, read_files_for,
 };
@@ -384,7 +384,7 @@ impl SliceRunner {
     ) -> Result<Prepared, SliceFailure> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
-        let positional = source.transform.is_empty() && is_positional(&format);
+        let positional = source.transform.is_empty() && format.is_positional();
         let targets = target_columns(table, &target.field_ids)?;
         let folders = self.folders_of(scan, &store, &format, positional.then_some(targets.as_slice())).await;
         let transforms = Transforms {

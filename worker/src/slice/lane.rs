@@ -49,8 +49,7 @@ use tonic::transport::Channel;
 
 use super::held_rows::HeldRows;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, parse_target};
-use crate::flight::TARGET_MESSAGE_BYTES;
-use crate::messages::{batches, end_message, failure, owned};
+use crate::messages::{TARGET_MESSAGE_BYTES, batches, end_message, failure, owned};
 use crate::write::{BatchSink, WrittenFile};
 
 /// Most files of a portion.

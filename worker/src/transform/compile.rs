@@ -45,7 +45,7 @@ use crate::query::planning::{parse, with_tables};
 use crate::query::row_filter::{exact_row_filter, row_filter};
 use crate::query::session::{QueryEngine, simplified};
 use crate::query::spelling::planned_names;
-use crate::query::stage_scan::{WHOLE_ROW, is_positional, position};
+use crate::query::stage_scan::{WHOLE_ROW, position};
 use crate::query::text_coercion::of_text_file;
 
 impl Transform {
@@ -195,7 +195,7 @@ fn by_match(
     targets: &[&Column],
     now: DateTime<Utc>,
 ) -> Result<Compiled> {
-    let positional = is_positional(request.format);
+    let positional = request.format.is_positional();
     let mut columns: Vec<OutputColumn> = Vec::new();
     let (mut file_columns, mut stand_ins) = (Vec::new(), Vec::new());
     let (mut decoded, mut of_file) = (Vec::new(), Vec::new());

@@ -98,6 +98,11 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl FileFormat {
+    /// Whether columns have no names and match by position: CSV and TSV without PARSE_HEADER.
+    pub fn is_positional(&self) -> bool {
+        self.kind.is_delimited() && !self.parse_header
+    }
+
     /// The feature level that a member must know to read files as this format says: others would pass over some of it.
     pub fn level(&self) -> u32 {
         let Self {

@@ -10,7 +10,7 @@ pub use words::keywords;
 
 use crate::ast::ObjectRef;
 use crate::lexer::{Tok, Token, is_name_part, tokenize};
-use crate::script::split;
+use crate::statement_text::split;
 
 /// Names that may stand at a place.
 #[derive(Debug, Clone, PartialEq, Eq)]

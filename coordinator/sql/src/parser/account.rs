@@ -4,12 +4,12 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::{
     AlterUser, CreateMode, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsShown, Identified,
     ObjectRef, Statement, check_catalog,
 };
 use crate::lexer::Tok;
+use crate::syntax::Parser;
 
 /// What Databend calls the ways to keep a password. All are kept in the same way here, which is stronger.
 const PASSWORD_KINDS: [&str; 3] = ["double_sha1_password", "sha256_password", "argon2id"];

@@ -2,10 +2,10 @@
 
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, ObjectRef, Statement, ValidationMode};
 use crate::lexer::{Tok, Token};
 use crate::query;
+use crate::syntax::Parser;
 
 /// What COPY INTO turned out to be.
 enum Copy {

@@ -2,10 +2,10 @@
 
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::{Insert, InsertSource, ObjectRef, Statement};
 use crate::lexer::Token;
 use crate::query::{self, AnalyzedValues};
+use crate::syntax::Parser;
 
 impl Parser<'_> {
     pub(super) fn insert(&mut self) -> Result<Statement> {

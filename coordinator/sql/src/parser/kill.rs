@@ -3,8 +3,8 @@
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::Statement;
+use crate::syntax::Parser;
 
 impl Parser<'_> {
     /// `KILL [QUERY | JOB] 'id'`.

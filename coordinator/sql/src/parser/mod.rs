@@ -1,6 +1,6 @@
 //! The grammar: tokens to statements.
 //!
-//! Owns: a cursor over tokens and the choice of the statement; each family of statements has its own
+//! Owns: the choice of the statement; each family of statements has its own
 //! file. Comes in: the text and the tokens of one statement. Goes out: a [`Statement`] in which
 //! everything that needs no catalog is checked. Fails at a token, saying what was expected there.
 
@@ -9,7 +9,6 @@ mod copy;
 mod insert;
 mod kill;
 mod mutation;
-mod options;
 mod session;
 mod show;
 mod stage;
@@ -22,16 +21,12 @@ mod unload;
 mod unsupported;
 mod view;
 
-pub(crate) use stage::read_stage_source;
 use stevedore_types::{Error, Result};
-pub(crate) use table::read_type;
 
-use crate::ast::{CreateMode, ObjectRef, Statement, check_catalog};
+use crate::ast::{ObjectRef, Statement};
 use crate::lexer::{Tok, Token};
 use crate::query;
-
-/// How much of an unexpected token an error quotes, in characters.
-const QUOTED_CHARACTERS: usize = 40;
+use crate::syntax::Parser;
 
 /// Statements that WITH does not stand before, and where its queries go.
 const AFTER_WITH: [(&str, &str); 4] = [
@@ -40,28 +35,6 @@ const AFTER_WITH: [(&str, &str); 4] = [
     ("MERGE", "put the query into the source: MERGE INTO t USING (WITH … SELECT …) AS s ON …"),
     ("INSERT", "put it before the query: INSERT INTO t WITH … SELECT …"),
 ];
-
-/// A cursor over the tokens of one statement.
-pub(crate) struct Parser<'a> {
-    /// The whole text that the tokens' byte ranges point into.
-    pub(crate) text: &'a str,
-    tokens: &'a [Token],
-    pos: usize,
-}
-
-/// A name as written.
-#[derive(Debug, Clone)]
-pub(crate) struct Name {
-    pub(crate) text: String,
-    pub(crate) quoted: bool,
-}
-
-impl Name {
-    /// The name of an object: unquoted ones in lower case.
-    pub(crate) fn object(self) -> String {
-        if self.quoted { self.text } else { self.text.to_lowercase() }
-    }
-}
 
 /// Parses one statement, whose tokens end before its `;`.
 pub(crate) fn parse_statement(text: &str, tokens: &[Token]) -> Result<Statement> {
@@ -80,262 +53,7 @@ pub(crate) fn read_object_ref(text: &str, tokens: &[Token]) -> Result<ObjectRef>
     if parser.at_end() { Ok(name) } else { Err(parser.expected("the end of the name")) }
 }
 
-/// What an error shows of an unexpected token: nothing that may hold a secret.
-pub(crate) fn shown(token: &Token, text: &str) -> String {
-    match &token.tok {
-        Tok::Str(_) | Tok::Hex(_) => "a string".to_owned(),
-        // A quote too many makes names of what was meant as values.
-        Tok::Quoted(name) if !is_harmless(name) => "a name in quotes".to_owned(),
-        Tok::At(at) if at.quoted && !is_harmless(&at.name) => "a stage whose name is in quotes".to_owned(),
-        _ => format!("'{}'", excerpt(text.get(token.start..token.end).unwrap_or(""))),
-    }
-}
-
-/// Whether a name in quotes holds nothing but what names are made of.
-fn is_harmless(name: &str) -> bool {
-    name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | ' ' | '.' | '-' | '$'))
-}
-
-/// What an error quotes of a piece of text.
-fn excerpt(text: &str) -> String {
-    let line: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    if line.chars().count() > QUOTED_CHARACTERS {
-        let cut: String = line.chars().take(QUOTED_CHARACTERS).collect();
-        format!("{cut}…")
-    } else {
-        line
-    }
-}
-
-impl<'a> Parser<'a> {
-    // --- the cursor -------------------------------------------------------------------------------
-
-    fn peek(&self) -> Option<&'a Token> {
-        self.tokens.get(self.pos)
-    }
-
-    fn peek_at(&self, ahead: usize) -> Option<&'a Token> {
-        self.tokens.get(self.pos + ahead)
-    }
-
-    fn next(&mut self) -> Option<&'a Token> {
-        let token = self.tokens.get(self.pos)?;
-        self.pos += 1;
-        Some(token)
-    }
-
-    fn at_end(&self) -> bool {
-        self.pos >= self.tokens.len()
-    }
-
-    /// Skips what is left, for statements that are recognised but not built.
-    fn skip_rest(&mut self) {
-        self.pos = self.tokens.len();
-    }
-
-    fn rest(&self) -> &'a [Token] {
-        self.tokens.get(self.pos..).unwrap_or(&[])
-    }
-
-    /// The text between two token positions.
-    fn text_between(&self, from: usize, to: usize) -> &'a str {
-        match (self.tokens.get(from), to.checked_sub(1).and_then(|last| self.tokens.get(last))) {
-            (Some(first), Some(last)) => self.text.get(first.start..last.end).unwrap_or(""),
-            _ => "",
-        }
-    }
-
-    // --- errors -----------------------------------------------------------------------------------
-
-    /// Where a token, or the end of the statement, stands.
-    fn place(&self, token: Option<&Token>) -> (u32, u32) {
-        if let Some(token) = token {
-            return (token.line, token.column);
-        }
-        match self.tokens.last() {
-            None => (1, 1),
-            Some(last) => {
-                let text = self.text.get(last.start..last.end).unwrap_or("");
-                let lines = text.matches('\n').count() as u32;
-                let tail = text.rsplit('\n').next().unwrap_or("").chars().count() as u32;
-                if lines == 0 {
-                    (last.line, last.column.saturating_add(tail))
-                } else {
-                    (last.line.saturating_add(lines), tail.saturating_add(1))
-                }
-            }
-        }
-    }
-
-    fn expected_at(&self, what: &str, token: Option<&Token>) -> Error {
-        let found = match token {
-            None => "the end of the statement".to_owned(),
-            Some(token) => shown(token, self.text),
-        };
-        let (line, column) = self.place(token);
-        Error::invalid(format!("expected {what}, found {found}")).at(line, column)
-    }
-
-    /// «expected …, found …» at the next token.
-    fn expected(&self, what: &str) -> Error {
-        self.expected_at(what, self.peek())
-    }
-
-    /// Points an error at a token, unless it has a position.
-    fn at_token(&self, error: Error, token: Option<&Token>) -> Error {
-        let (line, column) = self.place(token);
-        error.at(line, column)
-    }
-
-    // --- words and marks --------------------------------------------------------------------------
-
-    fn is_kw(&self, word: &str) -> bool {
-        self.peek().is_some_and(|token| token.is_word(word))
-    }
-
-    fn is_kw_at(&self, ahead: usize, word: &str) -> bool {
-        self.peek_at(ahead).is_some_and(|token| token.is_word(word))
-    }
-
-    fn eat_kw(&mut self, word: &str) -> bool {
-        let found = self.is_kw(word);
-        self.pos += usize::from(found);
-        found
-    }
-
-    /// All of the words, or none.
-    fn eat_kws(&mut self, words: &[&str]) -> bool {
-        let found = words.iter().enumerate().all(|(i, word)| self.is_kw_at(i, word));
-        if found {
-            self.pos += words.len();
-        }
-        found
-    }
-
-    fn expect_kw(&mut self, word: &str) -> Result<()> {
-        if self.eat_kw(word) { Ok(()) } else { Err(self.expected(word)) }
-    }
-
-    fn is_sym(&self, sym: &str) -> bool {
-        self.peek().is_some_and(|token| token.is_sym(sym))
-    }
-
-    fn eat_sym(&mut self, sym: &str) -> bool {
-        let found = self.is_sym(sym);
-        self.pos += usize::from(found);
-        found
-    }
-
-    fn expect_sym(&mut self, sym: &str) -> Result<()> {
-        if self.eat_sym(sym) { Ok(()) } else { Err(self.expected(&format!("'{sym}'"))) }
-    }
-
-    // --- names and literals -----------------------------------------------------------------------
-
-    fn name(&mut self, what: &str) -> Result<Name> {
-        match self.peek().map(|token| &token.tok) {
-            Some(Tok::Word(text)) => {
-                self.pos += 1;
-                Ok(Name { text: text.clone(), quoted: false })
-            }
-            Some(Tok::Quoted(text)) => {
-                self.pos += 1;
-                Ok(Name { text: text.clone(), quoted: true })
-            }
-            _ => Err(self.expected(what)),
-        }
-    }
-
-    fn object_name(&mut self, what: &str) -> Result<String> {
-        Ok(self.name(what)?.object())
-    }
-
-    /// `[[catalog.]database.]name`.
-    fn object_ref(&mut self, what: &str) -> Result<ObjectRef> {
-        let token = self.peek();
-        let mut parts = vec![self.object_name(what)?];
-        while self.eat_sym(".") {
-            parts.push(self.object_name(what)?);
-        }
-        ObjectRef::of_parts(parts).map_err(|error| self.at_token(error, token))
-    }
-
-    /// `[catalog.]database`.
-    fn database_name(&mut self) -> Result<String> {
-        let what = "the name of a database";
-        let token = self.peek();
-        let first = self.object_name(what)?;
-        if !self.eat_sym(".") {
-            return Ok(first);
-        }
-        check_catalog(&first).map_err(|error| self.at_token(error, token))?;
-        self.object_name(what)
-    }
-
-    /// `(name, …)`, as written; names that stand twice are refused.
-    fn column_list(&mut self) -> Result<Vec<String>> {
-        self.expect_sym("(")?;
-        let mut columns: Vec<String> = Vec::new();
-        loop {
-            let token = self.peek();
-            let name = self.name("the name of a column")?.text;
-            if columns.iter().any(|column| column.eq_ignore_ascii_case(&name)) {
-                return Err(self.at_token(Error::invalid(format!("column '{name}' stands twice")), token));
-            }
-            columns.push(name);
-            if !self.eat_sym(",") {
-                break;
-            }
-        }
-        self.expect_sym(")")?;
-        Ok(columns)
-    }
-
-    fn string(&mut self, what: &str) -> Result<String> {
-        match self.peek().map(|token| &token.tok) {
-            Some(Tok::Str(text)) => {
-                self.pos += 1;
-                Ok(text.clone())
-            }
-            _ => Err(self.expected(what)),
-        }
-    }
-
-    fn number<T: std::str::FromStr>(&mut self, what: &str) -> Result<T> {
-        if let Some(Tok::Number(text)) = self.peek().map(|token| &token.tok)
-            && let Ok(number) = text.parse()
-        {
-            self.pos += 1;
-            return Ok(number);
-        }
-        Err(self.expected(what))
-    }
-
-    fn if_exists(&mut self) -> bool {
-        self.eat_kws(&["IF", "EXISTS"])
-    }
-
-    /// `[IF NOT EXISTS]` after `[OR REPLACE]`, which exclude each other.
-    fn create_mode(&mut self, or_replace: bool) -> Result<CreateMode> {
-        let token = self.peek();
-        let if_not_exists = self.eat_kws(&["IF", "NOT", "EXISTS"]);
-        match (or_replace, if_not_exists) {
-            (true, true) => {
-                Err(self.at_token(Error::invalid("OR REPLACE and IF NOT EXISTS exclude each other"), token))
-            }
-            (true, false) => Ok(CreateMode::OrReplace),
-            (false, true) => Ok(CreateMode::IfNotExists),
-            (false, false) => Ok(CreateMode::Create),
-        }
-    }
-
-    /// `[LIKE 'pattern']`.
-    fn like(&mut self) -> Result<Option<String>> {
-        if self.eat_kw("LIKE") { self.string("a pattern, as in LIKE 'a%'").map(Some) } else { Ok(None) }
-    }
-
-    // --- statements -------------------------------------------------------------------------------
-
+impl Parser<'_> {
     fn statement(&mut self) -> Result<Statement> {
         let Some(first) = self.peek() else {
             return Err(Error::invalid("the statement is empty").at(1, 1));

@@ -6,10 +6,10 @@
 
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef, Statement};
 use crate::lexer::{Tok, Token};
 use crate::query::{Item, Pieces, TARGET, analyze_mutation};
+use crate::syntax::Parser;
 
 /// The table that a statement changes.
 struct Target {

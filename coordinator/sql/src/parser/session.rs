@@ -2,10 +2,11 @@
 
 use stevedore_types::{Error, Result};
 
-use super::{Parser, parse_statement};
+use super::parse_statement;
 use crate::ast::Statement;
 use crate::lexer::{Tok, Token};
 use crate::query;
+use crate::syntax::Parser;
 
 /// The most variables that one statement sets.
 const MAX_VARIABLES: usize = 100;

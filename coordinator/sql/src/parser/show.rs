@@ -2,9 +2,9 @@
 
 use stevedore_types::Result;
 
-use super::Parser;
 use crate::ast::Statement;
 use crate::lexer::Tok;
+use crate::syntax::Parser;
 
 const SHOWABLE: &str = "DATABASES, TABLES, VIEWS, COLUMNS, CREATE TABLE, CONNECTIONS, STAGES, FILE FORMATS, STREAMS, TASKS, \
      NOTIFICATION INTEGRATIONS, WAREHOUSES, JOBS, PROCESSLIST, USERS, ROLES, TOKENS, GRANTS, VARIABLES or SETTINGS";

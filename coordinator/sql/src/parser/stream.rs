@@ -2,10 +2,11 @@
 
 use stevedore_types::{Error, Result};
 
-use super::{Parser, read_object_ref};
+use super::read_object_ref;
 use crate::ast::{CreateStream, Statement, StreamStart};
 use crate::lexer::{Tok, Token};
 use crate::query;
+use crate::syntax::Parser;
 
 impl Parser<'_> {
     /// After CREATE [OR REPLACE] STREAM.

@@ -4,13 +4,14 @@ use stevedore_types::file_format::OptionValue;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
-use super::{Parser, parse_statement};
+use super::parse_statement;
 use crate::ast::{
     AlterTask, AlterTaskAction, CreateTask, GivenName, NotificationOptions, Statement, TaskOptions,
     TaskSchedule, WebhookOptions,
 };
 use crate::lexer::{Tok, Token};
-use crate::script;
+use crate::statement_text;
+use crate::syntax::Parser;
 
 /// The longest text of a task's statements: it is kept with each of its runs.
 const MAX_BODY_BYTES: usize = 16 * 1024;
@@ -255,7 +256,7 @@ impl Parser<'_> {
                 .hint(format!("at most {MAX_CONDITION_BYTES} are allowed"));
             return Err(self.at_token(error, first));
         }
-        let question = crate::task::condition_query(text);
+        let question = statement_text::condition_query(text);
         let wrong = |error: Error| {
             let (line, column) = self.place(first);
             // Its place is one in the question, not in the statement.
@@ -288,11 +289,11 @@ impl Parser<'_> {
         if tokens.is_empty() {
             return Err(self.expected("a statement, or BEGIN …; … END"));
         }
-        let pieces = script::body_statements(tokens);
+        let pieces = statement_text::body_statements(tokens);
         let alone = pieces.len() == 1;
         for piece in pieces {
             let token = piece.first();
-            if let Some(what) = script::procedural(piece) {
+            if let Some(what) = statement_text::procedural(piece) {
                 let error = Error::not_supported(format!("{what} in the script of a task"))
                     .hint("a script is statements between BEGIN and END, one after the other; WHEN says when it runs");
                 return Err(self.at_token(error, token));

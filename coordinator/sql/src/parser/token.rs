@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::{CreateToken, Statement};
+use crate::syntax::Parser;
 
 const OPTIONS: &str = "EXPIRES_IN = '90 days' and COMMENT = '…'";
 /// Units of a duration, in seconds. How long a month is depends on the month.

@@ -2,8 +2,8 @@
 
 use stevedore_types::Result;
 
-use super::Parser;
 use crate::ast::{Statement, TransactionControl};
+use crate::syntax::Parser;
 
 impl Parser<'_> {
     /// `BEGIN`, `START TRANSACTION`, `COMMIT`, `ROLLBACK`, each with [TRANSACTION | WORK] but for START; by its first

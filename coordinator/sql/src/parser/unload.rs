@@ -2,10 +2,10 @@
 
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::{AnalyzedQuery, Statement, Unload};
 use crate::lexer::{Tok, Token, tokenize};
 use crate::query;
+use crate::syntax::Parser;
 
 const OPTIONS: &str = "FILE_FORMAT, PARTITION BY, SINGLE, MAX_FILE_SIZE, OVERWRITE, INCLUDE_QUERY_ID, USE_RAW_PATH, \
                        DETAILED_OUTPUT, CONNECTION";

@@ -2,9 +2,9 @@
 
 use stevedore_types::Result;
 
-use super::Parser;
 use crate::ast::Statement;
 use crate::lexer::Tok;
+use crate::syntax::Parser;
 
 /// Kinds of objects that CREATE, ALTER and DROP may name.
 const OBJECTS: &[&str] = &["FUNCTION", "SEQUENCE", "PIPE", "INDEX", "CATALOG", "DICTIONARY", "TAG", "SHARE"];

@@ -2,8 +2,8 @@
 
 use stevedore_types::{Error, Result};
 
-use super::Parser;
 use crate::ast::{CreateView, Statement};
+use crate::syntax::Parser;
 use crate::view::ViewQuery;
 
 const NAME: &str = "the name of a view";

@@ -37,7 +37,7 @@ pub(crate) use transform::analyze_transform;
 
 use crate::ast::AnalyzedQuery;
 use crate::lexer::{Tok, Token};
-use crate::parser::shown;
+use crate::syntax::shown;
 
 /// How deep queries and expressions may nest. The library's own default: its parser tries some
 /// readings twice at each level, so that a larger limit would let small texts take long.

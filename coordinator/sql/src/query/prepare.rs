@@ -21,7 +21,7 @@ use super::mutation::TARGET;
 use super::suffix::{self, Found, Suffix};
 use crate::ast::StageSource;
 use crate::lexer::{Tok, Token, at_of_string};
-use crate::parser;
+use crate::syntax;
 
 /// How deep an expression may become by chaining operators.
 const MAX_CHAIN: usize = 1000;
@@ -401,7 +401,7 @@ impl<'a> Walk<'a> {
                 self.tokens.last(),
             ));
         };
-        let (ty, length) = parser::read_type(self.text, rest)?;
+        let (ty, length) = syntax::read_type(self.text, rest)?;
         let name = format!("{TYPE}{}", self.out.types.len());
         self.out.types.push(ty);
         self.emit(first, LibToken::make_word(&name, None));
@@ -437,7 +437,7 @@ impl<'a> Walk<'a> {
 
     fn stage(&mut self, token: &'a Token) -> Result<()> {
         let rest = self.tokens.get(self.pos..).unwrap_or(&[]);
-        let (source, length) = parser::read_stage_source(self.text, rest)?;
+        let (source, length) = syntax::read_stage_source(self.text, rest)?;
         let name = format!("{STAGE}{}", self.out.stages.len());
         self.out.stages.push(source);
         self.emit(token, LibToken::make_word(&name, Some('"')));

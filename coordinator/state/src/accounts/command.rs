@@ -8,8 +8,8 @@ use stevedore_types::privilege::Privilege;
 use uuid::Uuid;
 
 use super::{Grantee, NewToken, Object, PasswordHash, define, grants, tokens};
-use crate::apply::{Outcome, WriteSet};
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet};
 
 /// A change of accounts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

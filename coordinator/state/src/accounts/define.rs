@@ -15,11 +15,11 @@ use super::{
     has_users, is_administrator, missing_grantee, owners, role, role_exists, roles, tokens, user, users,
     with_their_roles,
 };
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::objects::check_name;
 use crate::catalog::views;
 use crate::event::Event;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{keys, tasks};
 
 /// The longest name of a user, bytes: it stands in the headers of calls.

@@ -9,10 +9,10 @@ use super::define::{check_administrator_left, put_role, put_user};
 use super::{
     BUILT_IN_ROLES, Grant, Grantee, Object, Owned, missing_grantee, role, role_exists, user, with_their_roles,
 };
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 pub(super) fn require_role(writes: &WriteSet<'_>, name: &str) -> Outcome<()> {
     match role_exists(writes.view(), name)? {

@@ -6,11 +6,11 @@ use stevedore_types::{Error, Result};
 
 use super::define::new_stamp;
 use super::{Grantee, missing_grantee, user};
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::objects::check_name;
 use crate::keys;
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 const DAY_MS: i64 = 24 * 3_600 * 1_000;
 /// The longest life of an access token, ms.

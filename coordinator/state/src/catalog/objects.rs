@@ -8,13 +8,14 @@ use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId};
 use stevedore_types::secret::Sealed;
 
 use crate::accounts::{self, Object};
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::{
     self, Cluster, Connection, Database, NamedFileFormat, Stage, StageFormat, StageKind, StageSource, tables,
 };
-use crate::command::{Command, StageChange};
+use crate::changes::StageChange;
+use crate::command::Command;
 use crate::event::Event;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{keys, sealing, streams};
 
 pub(crate) const DEFAULT_DATABASE: &str = "default";

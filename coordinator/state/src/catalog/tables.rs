@@ -7,13 +7,13 @@ use stevedore_types::Error;
 use stevedore_types::ids::{DatabaseId, JobId, TableId};
 
 use crate::accounts::{self, Object};
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::objects::check_name;
 use crate::catalog::{self, Database, Table, views};
-use crate::command::{NewTable, TableChange, TableChangeKind, TableContents};
+use crate::changes::{NewTable, TableChange, TableChangeKind, TableContents};
 use crate::event::Event;
 use crate::result::{CommandResult, TableCommitOutcome};
 use crate::streams::define::check_no_stream;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{jobs, keys, transactions};
 
 pub(crate) fn require_database(writes: &WriteSet<'_>, name: &str) -> Outcome<Database> {

@@ -12,10 +12,10 @@ use stevedore_types::{Error, Result};
 use super::objects::check_name;
 use super::tables::require_database;
 use crate::accounts::{self, Object};
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{catalog, keys, streams};
 
 /// A view, never reused. No table has the same number, since `system.tables` lists both.

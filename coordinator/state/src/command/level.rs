@@ -5,13 +5,14 @@
 
 use stevedore_types::file_format::FileFormat;
 
-use super::{
-    Command, GroupCommit, JobCommit, ListedFile, NewSlice, NewTable, StageChange, TableChange,
-    TableChangeKind, TableCommit, TableContents, WantedColumn,
-};
+use super::Command;
 use crate::accounts::{AccountCommand, NewToken, UserChange};
 use crate::catalog::StageFormat;
 use crate::catalog::views::{ViewChange, ViewCommand, ViewDefinition};
+use crate::changes::{
+    GroupCommit, JobCommit, ListedFile, NewSlice, NewTable, StageChange, TableChange, TableChangeKind,
+    TableCommit, TableContents, WantedColumn,
+};
 use crate::jobs::{FileReport, JobKind, JobSpec, PurgeOutcome, SkipReason, SliceTotals};
 use crate::members::{Description, MemberCommand};
 use crate::sealing::SealingCommand;

@@ -8,15 +8,15 @@ use stevedore_types::file_identity::{FileEntry, FileVersion, StoreIdentity};
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::{Error, Result};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::Table;
-use crate::command::ListedFile;
+use crate::changes::ListedFile;
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::{self, Job, JobFile, JobPhase, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use crate::keys;
 use crate::ledger::{Claim, KnownJobs, LedgerEntry, LoadVerdict, OtherNames, ledger_entry, resolve};
 use crate::result::{ClaimOutcome, CommandResult};
 use crate::view::ReadView;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 const MAX_PATH_BYTES: usize = 8 * 1024;
 

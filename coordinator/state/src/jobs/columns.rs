@@ -14,14 +14,14 @@ use stevedore_types::Error;
 use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
 use stevedore_types::schema::{Column, new_iceberg_field};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::{self, Table, tables};
-use crate::command::WantedColumn;
+use crate::changes::WantedColumn;
 use crate::jobs::create::{put, require, wrong_phase};
 use crate::jobs::lease::discard;
 use crate::jobs::plan::put_slice;
 use crate::jobs::{self, Job, JobColumns, JobPhase, MAX_NEW_COLUMNS, SliceState};
 use crate::result::{ColumnsOutcome, CommandResult};
+use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{keys, streams, transactions};
 
 const MAX_NAME_BYTES: usize = 1024;

@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use stevedore_types::Error;
 use stevedore_types::ids::JobId;
 
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::{self, Table, tables};
-use crate::command::{JobCommit, TableCommit};
+use crate::changes::{JobCommit, TableCommit};
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::{abort, leave_loading};
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec};
 use crate::result::{CommandResult, CommitOutcome, CommitSummary};
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{streams, transactions};
 
 /// Running → Committing. A load that brings columns commits without this step: until then its slices may have to run

@@ -4,11 +4,11 @@ use stevedore_types::Error;
 use stevedore_types::file_identity::StoreIdentity;
 use stevedore_types::ids::{JobId, SliceIndex};
 
-use crate::apply::{Outcome, WriteSet, next, refuse};
-use crate::command::NewSlice;
+use crate::changes::NewSlice;
 use crate::event::Event;
 use crate::jobs::{self, Job, JobKind, JobPhase, JobSpec, plan};
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{catalog, keys, ledger, transactions, worker_groups};
 
 const MAX_SPEC_BYTES: usize = 60 * 1024;

@@ -4,11 +4,11 @@
 use stevedore_types::Error;
 use stevedore_types::ids::JobId;
 
-use crate::apply::{Outcome, WriteSet};
-use crate::command::JobEnding;
+use crate::changes::JobEnding;
 use crate::jobs::create::{put, require};
 use crate::jobs::{self, Job, JobKind, JobPhase};
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet};
 use crate::{keys, transactions};
 
 const MAX_ERROR_CHARS: usize = 4000;

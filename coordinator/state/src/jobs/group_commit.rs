@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 
 use stevedore_types::Error;
 
-use crate::apply::{Outcome, WriteSet, refuse};
-use crate::command::GroupCommit;
+use crate::changes::GroupCommit;
 use crate::jobs::commit::{check_layout, check_table, finish, flip};
 use crate::jobs::create::{require, require_spec, wrong_phase};
 use crate::jobs::end::abort;
 use crate::jobs::{self, JobKind, JobPhase};
 use crate::result::{CommandResult, GroupCommitOutcome};
 use crate::streams;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &GroupCommit) -> Outcome<CommandResult> {
     let target = &commit.table;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use stevedore_types::ids::{JobId, TableId};
 
-use crate::apply::{Outcome, WriteSet};
 use crate::jobs::{self, Job, SkippedFiles};
 use crate::keys;
+use crate::write_set::{Outcome, WriteSet};
 
 /// The latest runs are left whole: their clients may still be listing their files.
 const WHOLE_RUNS: usize = 8;

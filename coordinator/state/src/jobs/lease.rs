@@ -6,7 +6,6 @@
 use stevedore_types::Error;
 use stevedore_types::ids::{Attempt, AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{put, require, wrong_phase};
 use crate::jobs::end::{abort, clipped};
 use crate::jobs::plan::{add_slice, put_slice};
@@ -16,6 +15,7 @@ use crate::jobs::{
 };
 use crate::keys;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Slices that one is cut into at most: one of very many files is cut again, until a single file is at fault.
 const MOST_PIECES: usize = 1_000;

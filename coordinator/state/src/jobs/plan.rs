@@ -8,14 +8,14 @@
 use stevedore_types::Error;
 use stevedore_types::ids::{Attempt, JobId, SliceIndex, SliceKey};
 
-use crate::apply::{Outcome, WriteSet, next, refuse};
-use crate::command::NewSlice;
+use crate::changes::NewSlice;
 use crate::event::Event;
 use crate::jobs::create::{put, require, wrong_phase};
 use crate::jobs::file_runs::FileRuns;
 use crate::jobs::{self, FilePart, Job, JobKind, JobPhase, Slice, SliceFile, SliceState, SliceTotals, notes};
 use crate::keys;
 use crate::result::{CommandResult, CommitSummary};
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 
 pub(crate) fn plan(
     writes: &mut WriteSet<'_>,

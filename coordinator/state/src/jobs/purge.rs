@@ -4,13 +4,13 @@
 use stevedore_types::Error;
 use stevedore_types::ids::{FileIndex, JobId};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{put, require, wrong_phase};
 use crate::jobs::end::finish;
 use crate::jobs::{self, FileStatusKind, JobPhase, PurgeOutcome};
 use crate::keys;
 use crate::ledger::{LedgerEntry, resolve};
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 pub(crate) fn record(
     writes: &mut WriteSet<'_>,

@@ -4,7 +4,6 @@
 use stevedore_types::Error;
 use stevedore_types::ids::AttemptKey;
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{put, require, require_spec, wrong_phase};
 use crate::jobs::end::abort;
 use crate::jobs::lease::{require_slice, stale};
@@ -14,6 +13,7 @@ use crate::jobs::{
 };
 use crate::keys;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 const MAX_DATA_FILE_BYTES: usize = 60 * 1024;
 

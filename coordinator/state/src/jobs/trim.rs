@@ -4,10 +4,10 @@
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::JobId;
 
-use crate::apply::{Outcome, WriteSet};
 use crate::jobs::{self, Job};
 use crate::keys;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet};
 
 const MAX_LIMIT: usize = 10_000;
 

@@ -9,11 +9,11 @@ use stevedore_types::ids::{FileIndex, JobId, TableId};
 
 use super::file_links::FileLinks;
 use super::{LedgerEntry, LoadedBy, Rejection, linked_stores};
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{intern_store, require, wrong_phase};
 use crate::jobs::{self, Job};
 use crate::keys;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Each claim reads one entry for each linked store.
 const MAX_LINKED_STORES: usize = 32;

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
 use stevedore_types::ids::TableId;
 
-use crate::apply::WriteSet;
 use crate::keys;
 use crate::view::ReadView;
+use crate::write_set::WriteSet;
 
 /// The links that a target lists, since a claim reads an entry for each. Further ones still know their target and these links.
 const MAX_LINKS: usize = 64;

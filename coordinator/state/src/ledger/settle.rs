@@ -3,10 +3,10 @@
 
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::jobs::create::{require, wrong_phase};
 use crate::ledger::{KnownJobs, LedgerEntry, resolve};
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{catalog, jobs, keys};
 
 const MAX_LIMIT: u32 = 5000;

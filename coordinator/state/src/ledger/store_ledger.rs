@@ -11,7 +11,7 @@ use stevedore_types::uploaded_file::UPLOAD_FOLDER;
 use super::file_links::FileLinks;
 use super::{LedgerEntry, resolve, store_number};
 use crate::catalog::Table;
-use crate::command::ListedFile;
+use crate::changes::ListedFile;
 use crate::jobs::Job;
 use crate::level::feature_level;
 use crate::view::ReadView;

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::ids::TableId;
 
 use super::{StreamMove, define};
-use crate::apply::{Outcome, WriteSet};
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet};
 
 /// A change of streams.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

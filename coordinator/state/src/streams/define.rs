@@ -5,12 +5,12 @@ use stevedore_types::ids::{DatabaseId, StreamId};
 
 use super::{NewStream, Stream, StreamMove, stream, streams_of, unmoved};
 use crate::accounts::{self, Object};
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::{self, tables};
 use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 
 pub(crate) fn put(writes: &mut WriteSet<'_>, stream: &Stream) -> Outcome<()> {
     writes.put(keys::stream(stream.id), stream)?;

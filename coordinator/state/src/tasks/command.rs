@@ -7,8 +7,8 @@ use stevedore_types::ids::{TaskId, TaskRun};
 use uuid::Uuid;
 
 use super::{TaskDefinition, Webhook, define, integrations, runs};
-use crate::apply::{Outcome, WriteSet};
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet};
 
 /// A change of tasks, their runs, or notification integrations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,11 +9,11 @@ use stevedore_types::ids::TaskId;
 
 use super::{Task, TaskDefinition, integration, missing_task, task, tasks};
 use crate::accounts::{self, Object};
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::catalog::objects::{check_name, missing};
 use crate::catalog::quoted_name;
 use crate::event::Event;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{keys, worker_groups};
 
 pub(crate) fn put_task(writes: &mut WriteSet<'_>, task: &Task) -> Outcome<()> {

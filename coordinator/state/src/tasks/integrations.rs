@@ -3,10 +3,10 @@
 use stevedore_types::Error;
 
 use super::{NotificationIntegration, Webhook, integration, tasks};
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::objects::{check_name, missing};
 use crate::event::Event;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{keys, sealing};
 
 const KIND: &str = "notification integration";

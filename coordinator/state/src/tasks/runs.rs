@@ -8,10 +8,10 @@ use uuid::Uuid;
 use super::command::{RunEnd, Tick};
 use super::define::put_task;
 use super::{Graph, Notification, Run, RunState, Schedule, Task, missing_task, task, task_run, tasks};
-use crate::apply::{Outcome, WriteSet, next, refuse};
 use crate::event::Event;
 use crate::keys;
 use crate::result::CommandResult;
+use crate::write_set::{Outcome, WriteSet, next, refuse};
 
 const MAX_TRIM: usize = 10_000;
 

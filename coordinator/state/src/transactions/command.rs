@@ -6,12 +6,12 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
 
 use super::{ClientTransaction, MOST_OPEN, TableChangeShape, TransactionPhase, commit, end, put, require};
-use crate::apply::{Counters, Outcome, WriteSet, next, refuse};
-use crate::command::{TableCommit, TableContents};
+use crate::changes::{TableCommit, TableContents};
 use crate::keys;
 use crate::result::{CommandResult, TransactionOutcome};
 use crate::streams::StreamMove;
 use crate::transactions::{TransactionJob, require_open, transaction, transaction_of_session};
+use crate::write_set::{Counters, Outcome, WriteSet, next, refuse};
 
 /// A change of transactions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,13 +11,13 @@ use super::{
     ClientTransaction, MOST_TABLES, PreparedJob, TableChangeShape, TableVersion, TransactionJob,
     TransactionPhase, TransactionTable, put, require, running_job, transaction_jobs, transaction_tables,
 };
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::{self, Table, tables};
-use crate::command::TableCommit;
+use crate::changes::TableCommit;
 use crate::jobs::commit::finish;
 use crate::jobs::create::{self, require_spec, wrong_phase};
 use crate::jobs::{self, JobPhase};
 use crate::result::TransactionOutcome;
+use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{keys, streams};
 
 /// Puts a job's rows into its transaction's version of the table.

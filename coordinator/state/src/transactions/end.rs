@@ -5,11 +5,11 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::TransactionId;
 
 use super::{ClientTransaction, TransactionPhase, put, require, running_job, transaction, transaction_jobs};
-use crate::apply::{Outcome, WriteSet};
 use crate::jobs::Job;
 use crate::jobs::end::{abort_by_id, clipped};
 use crate::keys;
 use crate::result::TransactionOutcome;
+use crate::write_set::{Outcome, WriteSet};
 
 /// A job has ended without a commit: so has its transaction, unless its statement runs again.
 pub(crate) fn lost_job(writes: &mut WriteSet<'_>, job: &Job) -> Outcome<()> {

@@ -22,12 +22,12 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
 use uuid::Uuid;
 
-use crate::apply::{Outcome, WriteSet, refuse};
 use crate::catalog::{self, Table};
-use crate::command::TableContents;
+use crate::changes::TableContents;
 use crate::jobs::JobSpec;
 use crate::keys;
 use crate::streams::StreamMove;
+use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Transactions that may be open at a time: each of them costs a look whenever a table changes.
 pub const MOST_OPEN: usize = 1_000;

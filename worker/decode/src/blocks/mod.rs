@@ -13,6 +13,7 @@
 //! It holds one block and one record at most; a record above `max_record_bytes` is an error of the file.
 
 mod blank_lines;
+pub(crate) mod elements;
 mod head;
 mod record_ends;
 

@@ -14,9 +14,9 @@ use stevedore_types::sql_type::SqlType;
 
 use super::{Env, Reject, arrow_error, as_strings, nulls_with, temporal, variant};
 use crate::errors::cut;
-use crate::parse::literal::literal_to_json;
 use crate::parse::parse_boolean;
 use crate::parse::values::{Native, TextRules, ValueText, WithParser, with_parser};
+use crate::variant::literal::literal_to_json;
 use crate::variant::{MAX_NESTING, canonical_into};
 
 /// Parses each string that is not NULL.

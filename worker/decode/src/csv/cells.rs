@@ -7,7 +7,7 @@ use stevedore_types::file_format::{EmptyFieldAs, FileFormat};
 use super::dialect::Dialect;
 use super::tokens::{MISSING, Tokens};
 use crate::Padded;
-use crate::parse::columns::{Cell, Cells, Glance};
+use crate::cells::{Cell, Cells, Glance};
 
 /// What fields mean, from the options of the format.
 #[derive(Debug, Clone)]

@@ -13,8 +13,8 @@ use stevedore_types::{Error, Result};
 use super::cells::{CsvCells, FieldRules};
 use super::dialect::Dialect;
 use super::tokens::{FieldCount, Tokeniser, Tokens};
+use crate::cells::{Cell, Cells};
 use crate::errors::some_names;
-use crate::parse::columns::{Cell, Cells};
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT};
 
 /// The most fields of a header.

@@ -5,11 +5,11 @@ use stevedore_types::sql_type::SqlType;
 use super::records::{Records, Span};
 use super::whole_row::{write_record, write_sorted};
 use crate::Padded;
+use crate::cells::{Cell, Cells, Glance};
 use crate::json::floats::is_float_word;
 use crate::json::scan::validate;
 use crate::json::unescape::unescape;
 use crate::parse::Reason;
-use crate::parse::columns::{Cell, Cells, Glance};
 
 /// What a sample of the records showed a field to hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,17 +3,14 @@
 //! Comes in: the bytes of a field. Goes out: the native value that an Arrow array of the type holds, or
 //! the reason why there is none, as the short text that ends a row error. No function here panics or
 //! allocates on the hot path; none guesses: a text that is not wholly a value is an error.
-//! `values` has the parsers by type, under the options of a statement; `columns` the builders that put the
-//! values into arrays.
+//! `values` has the parsers by type, under the options of a statement.
 
 pub mod binary;
-pub(crate) mod columns;
 pub mod datetime;
 pub mod decimal;
 pub mod epoch;
 pub mod epoch_unit;
 pub mod inference;
-pub(crate) mod literal;
 pub mod lossless;
 pub mod notation;
 pub mod number;

@@ -1,6 +1,6 @@
 //! From text to the native values of a type's array, each type as a parser that knows the options it needs.
 //!
-//! Fields of files ([`super::columns`]) and casts of text ([`crate::cast`]) both get theirs from [`with_parser`], so
+//! Fields of files ([`crate::columns`]) and casts of text ([`crate::cast`]) both get theirs from [`with_parser`], so
 //! that they obey the same options and say the same of what they refuse. A parser is a type of its own so that the
 //! loops over values are made for it. An option that few columns need is another one around it, and costs nothing
 //! where it is not asked for.

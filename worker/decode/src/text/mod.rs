@@ -5,7 +5,10 @@
 //! row numbers of the file from [`RowNumbering`]. Nothing here waits or does I/O. Bad rows are in the
 //! batches; an error means that the file cannot be read on.
 
+mod csv;
 mod joined;
+mod ndjson;
+pub(crate) mod raw_records;
 mod utf8_check;
 
 use std::ops::ControlFlow;
@@ -17,17 +20,18 @@ use stevedore_types::{Error, Result};
 
 pub use self::joined::decode_joined;
 use self::utf8_check::Utf8Check;
+use crate::blocks::elements::ElementCutter;
 use crate::blocks::{BlockCutter, TextBlock};
 use crate::charset::Transcoder;
-use crate::csv::CsvDecoder;
 use crate::csv::header::Header;
-use crate::csv::records::RecordDecoder;
 use crate::decompress::Decompressor;
 use crate::decompress::tar::TarCheck;
-use crate::json::elements::ElementCutter;
 use crate::limits::{DecompressLimits, TextLimits};
-use crate::ndjson::NdjsonDecoder;
+pub use crate::spec::EachBatch;
 use crate::spec::{DecodeSpec, DecodedBatch};
+use crate::text::csv::CsvDecoder;
+use crate::text::ndjson::NdjsonDecoder;
+use crate::text::raw_records::RecordDecoder;
 
 /// Decodes blocks of a text format. Blocks may be decoded at once and in any order.
 pub trait BlockDecoder: Send + Sync {
@@ -73,9 +77,6 @@ pub trait BlockDecoder: Send + Sync {
         self.decode_some(block, usize::MAX).map(|(batches, _)| batches)
     }
 }
-
-/// Takes batches, and breaks off where it has enough of them.
-pub type EachBatch<'a> = dyn FnMut(DecodedBatch) -> Result<ControlFlow<()>> + 'a;
 
 /// The decoder for a CSV, TSV, NDJSON or JSON specification.
 ///

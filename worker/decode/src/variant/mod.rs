@@ -7,6 +7,7 @@
 
 mod canonical;
 mod compare;
+pub(crate) mod literal;
 mod path;
 pub mod scan;
 mod write;

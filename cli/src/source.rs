@@ -10,7 +10,7 @@ use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
 /// Characters that begin a glob.
-pub(super) const GLOB: &[char] = &['*', '?', '[', '{'];
+pub(crate) const GLOB: &[char] = &['*', '?', '[', '{'];
 
 /// Files of a place.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -162,7 +162,7 @@ fn literal(c: char, expression: &mut String) {
 }
 
 /// The format of files by their extension, an extension of compression left out.
-pub(super) fn format_of(text: &str) -> Option<FormatKind> {
+pub(crate) fn format_of(text: &str) -> Option<FormatKind> {
     // Only the query of a URL begins with these; files may have them in their names.
     let path = if text.contains("://") { text.split(['?', '#']).next().unwrap_or(text) } else { text };
     let name = path.rsplit('/').next()?;

@@ -1,5 +1,5 @@
 //! Columns of composite values, from JSON text: VECTOR, ARRAY, TUPLE, MAP. A text that is no JSON may be a value as
-//! Databend writes it ([`crate::parse::literal`]).
+//! Databend writes it ([`crate::variant::literal`]).
 //!
 //! Every push appends exactly one entry, so a bad element inside leaves all children in step: the list or
 //! map keeps what was read so far under a NULL, and the row is dropped later.
@@ -15,17 +15,18 @@ use arrow::datatypes::{DataType, Field, Fields};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::{Builder, Cell, Cells, Marks, Room, ValueRules, builder};
+use super::{Builder, Marks, Room, ValueRules, builder};
+use crate::cells::{Cell, Cells};
 use crate::csv::cells::CsvCells;
 use crate::findings::Finding;
 use crate::json::floats::is_float_word;
 use crate::json::scan::{for_each_element, for_each_entry, validate};
 use crate::json::unescape::unescape;
 use crate::ndjson::cells::JsonCells;
-use crate::parse::literal::literal_to_json;
 use crate::parse::lossless::{CHANGED, float_keeps};
 use crate::parse::number::parse_float;
 use crate::parse::{Reason, WRONG_SIZE};
+use crate::variant::literal::literal_to_json;
 
 /// A builder that takes one JSON value at a time.
 trait JsonBuilder: Builder {

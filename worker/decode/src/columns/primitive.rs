@@ -8,7 +8,8 @@ use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
 use super::bitmap::Bitmap;
-use super::{Builder, Cells, Marks, text_of};
+use super::{Builder, Marks, text_of};
+use crate::cells::Cells;
 use crate::csv::cells::CsvCells;
 use crate::json::unescape::unescape;
 use crate::ndjson::cells::JsonCells;

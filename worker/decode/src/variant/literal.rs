@@ -7,8 +7,8 @@
 
 use stevedore_types::sql_type::SqlType;
 
-use super::Reason;
-use super::decimal::Digits;
+use crate::parse::Reason;
+use crate::parse::decimal::Digits;
 use crate::variant::{canonical_into, push_escaped};
 
 /// Appends the JSON of a value; on an error it has appended anything.

@@ -26,18 +26,18 @@ const COPY_OPTIONS: &str = "ON_ERROR, FORCE, PURGE, MAX_FILES, RETURN_FAILED_ONL
 
 /// One `NAME = value`.
 #[derive(Debug)]
-pub(super) struct OptionPair<'a> {
+pub(crate) struct OptionPair<'a> {
     /// In upper case.
-    pub(super) name: String,
-    pub(super) value: OptionValue,
+    pub(crate) name: String,
+    pub(crate) value: OptionValue,
     /// Whether a value in quotes (`"…"`) names an object exactly.
-    pub(super) exact: bool,
-    pub(super) token: &'a Token,
+    pub(crate) exact: bool,
+    pub(crate) token: &'a Token,
 }
 
 impl<'a> Parser<'a> {
     /// The name of an option at the cursor, in upper case, when `=` or `=>` follows it.
-    pub(super) fn option_name(&self) -> Option<String> {
+    pub(crate) fn option_name(&self) -> Option<String> {
         let Some(Tok::Word(name)) = self.peek().map(|token| &token.tok) else { return None };
         self.peek_at(1)
             .is_some_and(|token| token.is_sym("=") || token.is_sym("=>"))
@@ -45,12 +45,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Past `=` or `=>`.
-    pub(super) fn expect_equals(&mut self) -> Result<()> {
+    pub(crate) fn expect_equals(&mut self) -> Result<()> {
         if self.eat_sym("=") || self.eat_sym("=>") { Ok(()) } else { Err(self.expected("'='")) }
     }
 
     /// A value: a string, a word (hyphens allowed inside), a number, or a list of strings.
-    pub(super) fn option_value(&mut self) -> Result<(OptionValue, bool)> {
+    pub(crate) fn option_value(&mut self) -> Result<(OptionValue, bool)> {
         let negative = self.is_sym("-") && matches!(self.peek_at(1).map(|t| &t.tok), Some(Tok::Number(_)));
         if negative {
             self.pos += 1;
@@ -88,7 +88,7 @@ impl<'a> Parser<'a> {
     }
 
     /// `('a', 'b')`, also empty; a comma may stand behind the last.
-    pub(super) fn string_list(&mut self) -> Result<Vec<String>> {
+    pub(crate) fn string_list(&mut self) -> Result<Vec<String>> {
         self.expect_sym("(")?;
         let mut list = Vec::new();
         while !self.is_sym(")") {
@@ -102,7 +102,7 @@ impl<'a> Parser<'a> {
     }
 
     /// `( NAME = value [,] … )`.
-    pub(super) fn option_list(&mut self) -> Result<Vec<OptionPair<'a>>> {
+    pub(crate) fn option_list(&mut self) -> Result<Vec<OptionPair<'a>>> {
         self.expect_sym("(")?;
         let pairs = self.open_option_list()?;
         self.expect_sym(")")?;
@@ -110,7 +110,7 @@ impl<'a> Parser<'a> {
     }
 
     /// `NAME = value [,] …`, as far as it goes.
-    pub(super) fn open_option_list(&mut self) -> Result<Vec<OptionPair<'a>>> {
+    pub(crate) fn open_option_list(&mut self) -> Result<Vec<OptionPair<'a>>> {
         let mut pairs: Vec<OptionPair<'a>> = Vec::new();
         while let Some(token) = self.peek().filter(|token| !token.is_sym(")")) {
             let (Tok::Word(name) | Tok::Quoted(name)) = &token.tok else {
@@ -129,7 +129,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Refuses an option that stands twice.
-    pub(super) fn once<T>(
+    pub(crate) fn once<T>(
         &self,
         slot: &mut Option<T>,
         value: T,
@@ -146,7 +146,7 @@ impl<'a> Parser<'a> {
     // --- FILE_FORMAT ------------------------------------------------------------------------------
 
     /// `(FORMAT_NAME = 'x')` or `(TYPE = … options)`.
-    pub(super) fn file_format(&mut self) -> Result<FileFormatRef> {
+    pub(crate) fn file_format(&mut self) -> Result<FileFormatRef> {
         let open = self.peek();
         let pairs = self.option_list()?;
         if let Some(named) = pairs.iter().find(|pair| pair.name == "FORMAT_NAME") {
@@ -165,7 +165,7 @@ impl<'a> Parser<'a> {
     }
 
     /// The format of `TYPE = … options`; an error points at the option that it names.
-    pub(super) fn inline_file_format(
+    pub(crate) fn inline_file_format(
         &self,
         pairs: &[OptionPair<'a>],
         otherwise: Option<&Token>,
@@ -185,7 +185,7 @@ impl<'a> Parser<'a> {
     }
 
     /// What FILE_FORMAT is in the parentheses after a location: a name, or as elsewhere.
-    pub(super) fn file_format_argument(&mut self) -> Result<FileFormatRef> {
+    pub(crate) fn file_format_argument(&mut self) -> Result<FileFormatRef> {
         match self.peek().map(|token| &token.tok) {
             Some(Tok::Sym("(")) => self.file_format(),
             Some(Tok::Quoted(name)) => {
@@ -203,7 +203,7 @@ impl<'a> Parser<'a> {
     // --- CONNECTION -------------------------------------------------------------------------------
 
     /// `(CONNECTION_NAME = 'x')` or `(key = 'value' …)`, the storage type not known.
-    pub(super) fn connection_spec(&mut self) -> Result<(ConnectionSpec, Option<&'a Token>)> {
+    pub(crate) fn connection_spec(&mut self) -> Result<(ConnectionSpec, Option<&'a Token>)> {
         let open = self.peek();
         let pairs = self.option_list()?;
         if let Some(named) = pairs.iter().find(|pair| pair.name == "CONNECTION_NAME") {
@@ -223,7 +223,7 @@ impl<'a> Parser<'a> {
         Ok((ConnectionSpec::Inline(self.secret_pairs(&pairs)?), open))
     }
 
-    pub(super) fn secret_pairs(&self, pairs: &[OptionPair<'a>]) -> Result<Vec<(String, Secret<String>)>> {
+    pub(crate) fn secret_pairs(&self, pairs: &[OptionPair<'a>]) -> Result<Vec<(String, Secret<String>)>> {
         pairs
             .iter()
             .map(|pair| {
@@ -234,7 +234,7 @@ impl<'a> Parser<'a> {
     }
 
     /// The connection of a URI, or an error when the keys are not those of its storage type.
-    pub(super) fn connection_of(
+    pub(crate) fn connection_of(
         &self,
         spec: ConnectionSpec,
         storage_type: StorageType,
@@ -251,7 +251,7 @@ impl<'a> Parser<'a> {
     // --- locations --------------------------------------------------------------------------------
 
     /// `@stage/path`, `@~/path`, `'@stage/path'` or `'scheme://…'`, without a connection.
-    pub(super) fn location(&mut self, what: &str) -> Result<LocationRef> {
+    pub(crate) fn location(&mut self, what: &str) -> Result<LocationRef> {
         let token = self.peek();
         let location = match token.map(|token| &token.tok) {
             Some(Tok::At(at)) => self.stage_location(at, token)?,
@@ -287,7 +287,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Gives a location its CONNECTION.
-    pub(super) fn attach_connection(
+    pub(crate) fn attach_connection(
         &self,
         location: &mut LocationRef,
         spec: ConnectionSpec,
@@ -313,14 +313,14 @@ impl<'a> Parser<'a> {
 
     // --- FILES and PATTERN ------------------------------------------------------------------------
 
-    pub(super) fn pattern(&mut self) -> Result<String> {
+    pub(crate) fn pattern(&mut self) -> Result<String> {
         let token = self.peek();
         let pattern = self.string("a regular expression in quotes")?;
         crate::pattern::compile(&pattern).map_err(|e| self.at_token(e, token))?;
         Ok(pattern)
     }
 
-    pub(super) fn files(&mut self) -> Result<Vec<String>> {
+    pub(crate) fn files(&mut self) -> Result<Vec<String>> {
         let token = self.peek();
         let files = self.string_list()?;
         if files.is_empty() {
@@ -336,7 +336,7 @@ impl<'a> Parser<'a> {
     // --- copy options -----------------------------------------------------------------------------
 
     /// Takes one copy option, its `=` already read.
-    pub(super) fn copy_option(
+    pub(crate) fn copy_option(
         &mut self,
         options: &mut CopyOptions,
         name: &str,
@@ -482,7 +482,7 @@ impl<'a> Parser<'a> {
     }
 
     /// `COPY_OPTIONS = ( … )`, the `=` already read.
-    pub(super) fn copy_options(&mut self) -> Result<CopyOptions> {
+    pub(crate) fn copy_options(&mut self) -> Result<CopyOptions> {
         let mut options = CopyOptions::default();
         self.expect_sym("(")?;
         while !self.is_sym(")") {
@@ -538,7 +538,7 @@ impl Parser<'_> {
     // --- connections and file formats as objects --------------------------------------------------
 
     /// CREATE CONNECTION, after these words.
-    pub(super) fn create_connection(&mut self, or_replace: bool) -> Result<crate::ast::Statement> {
+    pub(crate) fn create_connection(&mut self, or_replace: bool) -> Result<crate::ast::Statement> {
         let mode = self.create_mode(or_replace)?;
         let name_token = self.peek();
         let name = self.object_name("the name of a connection")?;
@@ -571,7 +571,7 @@ impl Parser<'_> {
     }
 
     /// CREATE FILE FORMAT, after these words.
-    pub(super) fn create_file_format(&mut self, or_replace: bool) -> Result<crate::ast::Statement> {
+    pub(crate) fn create_file_format(&mut self, or_replace: bool) -> Result<crate::ast::Statement> {
         let mode = self.create_mode(or_replace)?;
         let token = self.peek();
         let name = self.object_name("the name of a file format")?;

@@ -19,6 +19,7 @@ use stevedore_types::file_format::BinaryFormat;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+use crate::cells::{Cell, Cells, Glance};
 use crate::csv::cells::CsvCells;
 use crate::findings::Findings;
 use crate::ndjson::cells::JsonCells;
@@ -28,45 +29,6 @@ use crate::parse::values::{TextRules, ValueText, WithParser, with_parser};
 use crate::parse::{Reason, lossy_head};
 use crate::spec::DecodeSpec;
 use crate::{Padded, errors};
-
-/// One field.
-pub(crate) enum Cell<'a> {
-    /// NULL.
-    Null,
-    /// The column's default.
-    Default,
-    /// A value, as text.
-    Text(&'a [u8]),
-    /// Text that the format itself cannot read.
-    Bad(&'a [u8], Reason),
-}
-
-/// What a glance at a field tells.
-pub(crate) enum Glance<'a> {
-    /// Its text stands in the block as it is.
-    Text(Padded<'a>),
-    Null,
-    /// [`Cells::text`] has to tell.
-    Other,
-}
-
-/// The fields of one column over a run of records.
-pub(crate) trait Cells {
-    /// Tells of a row what takes no look at the options; that is all of most fields.
-    fn glance<'s>(&'s self) -> impl Fn(usize) -> Glance<'s>;
-    /// How many.
-    fn rows(&self) -> usize;
-
-    /// The text of a value: quotes and escapes are gone, a JSON string is its content, other JSON is as
-    /// written. `scratch` is where unescaped text may live.
-    fn text<'s>(&'s self, row: usize, scratch: &'s mut Vec<u8>) -> Cell<'s>;
-
-    /// The value as JSON. For CSV and TSV this is [`Cells::text`], not yet checked.
-    fn json<'s>(&'s self, row: usize, scratch: &'s mut Vec<u8>) -> Cell<'s>;
-
-    /// Whether [`Cells::json`] has been checked already.
-    const JSON_IS_VALID: bool;
-}
 
 /// The text of a field. Where it has none, the row is marked as what it is.
 #[inline(always)]

@@ -11,11 +11,11 @@ use arrow::array::{ListBuilder, RecordBatch, StringBuilder};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::{Error, Result};
 
-use super::cells::{CsvCells, FieldRules};
-use super::dialect::Dialect;
-use super::tokens::{FieldCount, MISSING, Problem, Tokeniser, Tokens};
 use crate::blocks::TextBlock;
-use crate::parse::columns::{Cell, Cells};
+use crate::cells::{Cell, Cells};
+use crate::csv::cells::{CsvCells, FieldRules};
+use crate::csv::dialect::Dialect;
+use crate::csv::tokens::{FieldCount, MISSING, Problem, Tokeniser, Tokens};
 use crate::spec::{DecodeSpec, DecodedBatch, RowError};
 use crate::text::{BlockDecoder, EachBatch};
 

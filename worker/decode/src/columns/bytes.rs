@@ -12,7 +12,8 @@ use stevedore_types::file_format::BinaryFormat;
 
 use super::bitmap::Bitmap;
 use super::primitive::scalar_text;
-use super::{Builder, Cell, Cells, Marks, Room, ValueRules, text_of};
+use super::{Builder, Marks, Room, ValueRules, text_of};
+use crate::cells::{Cell, Cells};
 use crate::csv::cells::CsvCells;
 use crate::json::floats::{FLOATS_ONLY, is_float_word};
 use crate::json::scan::validate;

@@ -1,0 +1,117 @@
+//! What the handlers of commands work with: the pending writes and events of one command, and how it is refused.
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::{Error, Result};
+
+use crate::accounts::Grantee;
+use crate::event::Event;
+use crate::keys::{self, Key};
+use crate::level;
+use crate::overlay::Overlay;
+use crate::view::ReadView;
+
+/// Why a step of apply stops.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    /// The command may not happen.
+    Refused(Error),
+    /// The state cannot be read.
+    Failed(Error),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// The result of a step of apply.
+pub(crate) type Outcome<T> = Result<T, Stop>;
+
+/// Refuses the command.
+pub(crate) fn refuse<T>(error: Error) -> Outcome<T> {
+    Err(Stop::Refused(error))
+}
+
+/// The writes and events of one command.
+pub(crate) struct WriteSet<'a> {
+    pub(crate) overlay: Overlay<'a>,
+    pub(crate) events: Vec<Event>,
+    pub(crate) now_ms: UnixMillis,
+    /// Whose the objects are that the command creates.
+    pub(crate) owner: Option<Grantee>,
+}
+
+/// Numbers that are handed out once. All start at 1.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Counters {
+    pub(crate) databases: u64,
+    pub(crate) tables: u64,
+    pub(crate) connections: u64,
+    pub(crate) stages: u64,
+    pub(crate) file_formats: u64,
+    pub(crate) jobs: u64,
+    pub(crate) commits: u64,
+    pub(crate) stores: u32,
+    pub(crate) streams: u64,
+    pub(crate) tasks: u64,
+    pub(crate) task_runs: u64,
+    pub(crate) transactions: u64,
+}
+
+impl<'a> WriteSet<'a> {
+    pub(crate) fn new(view: &'a dyn ReadView, now_ms: UnixMillis) -> Self {
+        Self { overlay: Overlay::new(view), events: Vec::new(), now_ms, owner: None }
+    }
+
+    pub(crate) fn view(&self) -> &dyn ReadView {
+        &self.overlay
+    }
+
+    pub(crate) fn read<T: DeserializeOwned>(&self, key: &Key) -> Result<Option<T>> {
+        keys::read(&self.overlay, key)
+    }
+
+    /// The feature level: what is newer is not done yet.
+    pub(crate) fn level(&self) -> Result<u32> {
+        level::feature_level(&self.overlay)
+    }
+
+    pub(crate) fn put<T: Serialize>(&mut self, key: Key, record: &T) -> Result<()> {
+        let value = keys::encode(&key, record)?;
+        self.overlay.put(key, value);
+        Ok(())
+    }
+
+    pub(crate) fn put_bytes(&mut self, key: Key, value: impl Into<Bytes>) {
+        self.overlay.put(key, value);
+    }
+
+    pub(crate) fn delete(&mut self, key: impl Into<Bytes>) {
+        self.overlay.delete(key);
+    }
+
+    pub(crate) fn event(&mut self, event: Event) {
+        if !self.events.contains(&event) {
+            self.events.push(event);
+        }
+    }
+
+    /// Hands out a number.
+    pub(crate) fn count<T: Copy>(&mut self, next: impl FnOnce(&mut Counters) -> T) -> Result<T> {
+        let mut counters: Counters = self.read(&keys::counters())?.unwrap_or_default();
+        let number = next(&mut counters);
+        self.put(keys::counters(), &counters)?;
+        Ok(number)
+    }
+}
+
+/// Increments a counter and answers its new value.
+pub(crate) fn next(counter: &mut u64) -> u64 {
+    *counter += 1;
+    *counter
+}
