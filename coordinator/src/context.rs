@@ -6,14 +6,14 @@ use stevedore_state::jobs::{self, JobSpec};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
-use crate::committer::Committer;
+use crate::cluster::replica::Replica;
+use crate::cluster::worker_directory::WorkerDirectory;
 use crate::config::Scheduling;
-use crate::planner::plan::JobPlan;
-use crate::planner::spec::SpecContext;
-use crate::replica::Replica;
-use crate::stores::Stores;
-use crate::table_queues::TableQueues;
-use crate::worker_directory::WorkerDirectory;
+use crate::jobs::planner::plan::JobPlan;
+use crate::jobs::planner::spec::SpecContext;
+use crate::tables::committer::Committer;
+use crate::tables::stores::Stores;
+use crate::tables::table_queues::TableQueues;
 
 /// What the leader and the engine need for their work on jobs and tables.
 #[derive(Clone)]

@@ -43,30 +43,33 @@ use crate::api::sessions::Sessions;
 use crate::api::stage_service::StageFiles;
 use crate::api::worker_service::WorkerSessions;
 use crate::api::{databend, scaling};
-use crate::audit::AuditLog;
-use crate::backup::{self, Backups};
-use crate::committer::Committer;
+use crate::cluster::backup::Backups;
+use crate::cluster::members::founding::{Place, find_place};
+use crate::cluster::members::witness::Witness;
+use crate::cluster::peers::{PeerTransport, Peers};
+use crate::cluster::replica::Replica;
+use crate::cluster::state_machine::CommandMachine;
+use crate::cluster::vitals::Vitals;
+use crate::cluster::worker_directory::WorkerDirectory;
+use crate::cluster::workers::Workers;
+use crate::cluster::{backup, measures, members};
 use crate::config::{CoordinatorConfig, Stopping};
 use crate::context::Context;
-use crate::cron::task_driver::CronDriver;
 use crate::engine::Engine;
-use crate::flight_tokens::FlightTokens;
-use crate::key_ring::KeyRing;
-use crate::members::founding::{Place, find_place};
-use crate::members::witness::Witness;
-use crate::peers::{PeerTransport, Peers};
-use crate::progress::{LiveProgress, ProgressBoard};
-use crate::replica::Replica;
-use crate::scheduler::job_driver::Driver;
-use crate::scheduler::outages::{self, Outages};
-use crate::sealing::{self, Sealing};
-use crate::sign_in::{Issuer, SignIn, first_user, passwords};
-use crate::state_machine::CommandMachine;
-use crate::stores::{self, Stores};
-use crate::vitals::Vitals;
-use crate::worker_directory::WorkerDirectory;
-use crate::workers::Workers;
-use crate::{measures, members, upkeep};
+use crate::jobs::cron::task_driver::CronDriver;
+use crate::jobs::progress::{LiveProgress, ProgressBoard};
+use crate::jobs::scheduler::job_driver::Driver;
+use crate::jobs::scheduler::outages;
+use crate::jobs::scheduler::outages::Outages;
+use crate::security::audit::AuditLog;
+use crate::security::flight_tokens::FlightTokens;
+use crate::security::key_ring::KeyRing;
+use crate::security::sealing;
+use crate::security::sealing::Sealing;
+use crate::security::sign_in::{Issuer, SignIn, first_user, passwords};
+use crate::tables::committer::Committer;
+use crate::tables::stores::Stores;
+use crate::tables::{stores, upkeep};
 
 /// How long shutdown waits for another node to take leadership over.
 const HANDOVER: Duration = Duration::from_secs(10);
@@ -150,7 +153,7 @@ impl Coordinator {
     ) -> Result<Self> {
         let shutdown = CancellationToken::new();
         config.validate()?;
-        crate::data_folder::prepare(&config.data_dir)?;
+        crate::cluster::data_folder::prepare(&config.data_dir)?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let client_listener = bind(config.listen, "client").await?;
         let cluster_listener = bind(config.cluster_listen, "cluster").await?;
@@ -173,7 +176,7 @@ impl Coordinator {
                 allow_ambient_credentials: config.allow_ambient_credentials,
             },
         );
-        crate::data_folder::protect_warehouse(stores.warehouse());
+        crate::cluster::data_folder::protect_warehouse(stores.warehouse());
         let committer = Committer::new(stores.warehouse().file_io());
         let warehouse = stores.warehouse().store().clone();
         let dialer = Dialer::new(config.cluster_tls.as_ref())?;
@@ -189,7 +192,7 @@ impl Coordinator {
         }
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
         let replica = Self::start_raft(&config, options.raft_tick, &place, &peers, clock.clone()).await?;
-        crate::data_folder::restrict_state(&config.data_dir);
+        crate::cluster::data_folder::restrict_state(&config.data_dir);
         members::founding::is_founded(&config.data_dir)?;
         if config.join.is_some() {
             // Only its own state says who the others are.
@@ -208,7 +211,7 @@ impl Coordinator {
         let live = LiveProgress::new(progress.clone(), replica.clone());
         let measuring = shutdown
             .clone()
-            .run_until_cancelled_owned(crate::progress::measure(live.clone(), metrics.clone()));
+            .run_until_cancelled_owned(crate::jobs::progress::measure(live.clone(), metrics.clone()));
         let context = Context {
             replica: replica.clone(),
             stores: stores.clone(),
@@ -233,9 +236,11 @@ impl Coordinator {
         let journal = config.data_dir.join("unused-files");
         tasks.spawn(upkeep::delete_unused(context.clone(), journal, shutdown.clone()));
         let watched = context.clone();
-        let timeouts = crate::leadership::while_leading(replica.status(), shutdown.clone(), move |term| {
-            term.run_until_cancelled_owned(crate::statement_timeout::watch_jobs(watched.clone())).map(drop)
-        });
+        let timeouts =
+            crate::cluster::leadership::while_leading(replica.status(), shutdown.clone(), move |term| {
+                term.run_until_cancelled_owned(crate::jobs::statement_timeout::watch_jobs(watched.clone()))
+                    .map(drop)
+            });
         tasks.spawn(timeouts.map(Ok));
         let driving = driver.clone().run(shutdown.clone());
         tasks.spawn(async move {

@@ -5,6 +5,7 @@
 //! what is loaded: its report counts only once the replicated state has accepted it. Memory is bounded by its
 //! configuration, and nothing here knows the catalog.
 
+mod compat;
 pub mod condition;
 pub mod flight;
 pub mod flight_token;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use clap::Args;
-use stevedore_coordinator::restore::{
+use stevedore_coordinator::cluster::restore::{
     Options, Outcome, Progress, Report, RestoredTable, Source, restore_with, store_keys,
 };
 use stevedore_types::Result;
@@ -114,7 +114,7 @@ fn told(table: &RestoredTable) -> String {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_coordinator::restore::MadeUp;
+    use stevedore_coordinator::cluster::restore::MadeUp;
 
     use super::*;
 

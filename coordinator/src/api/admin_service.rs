@@ -16,17 +16,18 @@ use stevedore_types::ids::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::doors::{caller_of, require_super};
-use crate::audit::{AuditLog, Entry};
-use crate::backup::Backups;
-use crate::backup::folder::{self, Backup};
+use crate::cluster::backup::folder::Backup;
+use crate::cluster::backup::{Backups, folder};
+use crate::cluster::members::{admission, members};
+use crate::cluster::replica::Replica;
+use crate::cluster::vitals::Vitals;
+use crate::cluster::worker_directory::WorkerDirectory;
+use crate::cluster::workers::Workers;
 use crate::config::CoordinatorConfig;
-use crate::members::{admission, members};
-use crate::replica::Replica;
-use crate::sealing::{self, Sealing};
-use crate::vitals::Vitals;
-use crate::warehouse_health::Probe;
-use crate::worker_directory::WorkerDirectory;
-use crate::workers::Workers;
+use crate::security::audit::{AuditLog, Entry};
+use crate::security::sealing;
+use crate::security::sealing::Sealing;
+use crate::tables::warehouse_health::Probe;
 
 /// How long a transfer of leadership is waited for.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);

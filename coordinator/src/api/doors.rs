@@ -19,9 +19,9 @@ use tonic::body::Body;
 use tonic::transport::server::TcpConnectInfo;
 use tower::{Layer, Service};
 
-use crate::audit::{AuditLog, Entry, calling_from};
-use crate::replica::Replica;
-use crate::sign_in::{Caller, SignIn, basic_text, known_user};
+use crate::cluster::replica::Replica;
+use crate::security::audit::{AuditLog, Entry, calling_from};
+use crate::security::sign_in::{Caller, SignIn, basic_text, known_user};
 
 /// Services that everybody may call.
 const OPEN: [&str; 2] = ["/grpc.health.v1.Health/", "/grpc.reflection."];

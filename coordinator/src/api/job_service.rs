@@ -22,8 +22,8 @@ use tracing::Instrument;
 use super::doors::caller_of;
 use crate::engine::job_keys::{shown_key, stored_key};
 use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, seen_job};
-use crate::progress::shown_phase;
-use crate::sign_in::Caller;
+use crate::jobs::progress::shown_phase;
+use crate::security::sign_in::Caller;
 
 /// Between two answers of a watch, at least.
 const WATCH_EVERY: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ use stevedore_types::{Error, Result};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::replica::Replica;
+use crate::cluster::replica::Replica;
 
 /// A Raft thread that has not ticked for this long is stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);

@@ -16,16 +16,16 @@ use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::audit::{AuditLog, Newest};
+use crate::cluster::members::admission::admit;
+use crate::cluster::members::presence::{refusal, was_removed};
+use crate::cluster::peers::Progress;
+use crate::cluster::vitals::Vitals;
+use crate::cluster::workers::Workers;
 use crate::context::Context;
-use crate::key_ring::KeyRing;
-use crate::members::admission::admit;
-use crate::members::presence::{refusal, was_removed};
-use crate::peers::Progress;
-use crate::progress::ProgressBoard;
-use crate::table_turns;
-use crate::vitals::Vitals;
-use crate::workers::Workers;
+use crate::jobs::progress::ProgressBoard;
+use crate::security::audit::{AuditLog, Newest};
+use crate::security::key_ring::KeyRing;
+use crate::tables::table_turns;
 
 /// The service.
 #[derive(Clone)]

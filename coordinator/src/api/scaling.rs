@@ -14,8 +14,8 @@ use stevedore_state::jobs;
 use stevedore_types::Result;
 use stevedore_types::worker_group::WorkerGroup;
 
-use crate::replica::Replica;
-use crate::vitals::Vitals;
+use crate::cluster::replica::Replica;
+use crate::cluster::vitals::Vitals;
 
 /// Without a leader the state is taken as it is here.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::engine::{
     DEFAULT_USER, IDEMPOTENCY_KEY, SessionChange, StatementHandle, TransactionRef, change_values,
 };
-use crate::sign_in::Caller;
+use crate::security::sign_in::Caller;
 
 /// The cookie of Flight's session extension.
 pub const SESSION_COOKIE: &str = "arrow_flight_session_id";

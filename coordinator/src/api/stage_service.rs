@@ -25,9 +25,9 @@ use tonic::{Extensions, Request, Response, Status, Streaming};
 use super::doors::caller_of;
 use super::sessions::Sessions;
 use super::transfers::{Transfers, next_piece};
-use crate::audit::Entry;
 use crate::engine::Engine;
-use crate::stores::ResolvedSource;
+use crate::security::audit::Entry;
+use crate::tables::stores::ResolvedSource;
 
 /// Bytes of a message of a download.
 const MESSAGE_BYTES: usize = 1 << 20;

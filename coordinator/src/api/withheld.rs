@@ -6,7 +6,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
-use crate::replica::Replica;
+use crate::cluster::replica::Replica;
 
 /// The error of a job, without its message if that may show rows to a user who cannot read them.
 pub(super) fn without_values(replica: &Replica, job: JobId, error: Error) -> Error {

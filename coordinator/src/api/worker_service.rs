@@ -24,13 +24,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::cluster::peers::Progress;
+use crate::cluster::replica::Replica;
+use crate::cluster::workers::{Condition, WorkerInfo, Workers};
 use crate::config::Scheduling;
-use crate::flight_tokens::FlightTokens;
-use crate::peers::Progress;
-use crate::progress::ProgressBoard;
-use crate::replica::Replica;
-use crate::scheduler::job_driver::Driver;
-use crate::workers::{Condition, WorkerInfo, Workers};
+use crate::jobs::progress::ProgressBoard;
+use crate::jobs::scheduler::job_driver::Driver;
+use crate::security::flight_tokens::FlightTokens;
 
 /// Messages that wait for a worker.
 const OUTBOX: usize = 256;

@@ -6,7 +6,7 @@ use stevedore_state::accounts::{Grantee, Principal, Who};
 
 use super::core::{Engine, Execution};
 use super::session::handle::{NO_SESSION, StatementHandle};
-use crate::audit::Entry;
+use crate::security::audit::Entry;
 
 /// The user in the records of who asks; none where there are no accounts, and for tasks that a role owns.
 pub(super) fn user_of(who: &Who) -> Option<&str> {

@@ -10,7 +10,7 @@ use super::columns::answers::{
     SHOW_CREATE, SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VIEWS, WAREHOUSES,
     grant_columns, mutation_columns, unload_columns,
 };
-use crate::results::Columns;
+use crate::engine::results::Columns;
 
 /// EXPLAIN's flags: ANALYZE, VERBOSE.
 pub(super) type Explain = Option<(bool, bool)>;

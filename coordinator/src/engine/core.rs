@@ -17,16 +17,16 @@ use uuid::Uuid;
 
 use super::result_columns::ResultColumns;
 use super::session::handle::StatementHandle;
-use crate::audit::AuditLog;
-use crate::committer::Committer;
+use crate::cluster::replica::Replica;
+use crate::cluster::worker_directory::WorkerDirectory;
 use crate::config::Scheduling;
 use crate::context::Context;
-use crate::progress::LiveProgress;
-use crate::replica::Replica;
-use crate::results::{Columns, Value, batch_of, schema_of};
-use crate::stores::Stores;
-use crate::table_queues::TableQueues;
-use crate::worker_directory::WorkerDirectory;
+use crate::engine::results::{Columns, Value, batch_of, schema_of};
+use crate::jobs::progress::LiveProgress;
+use crate::security::audit::AuditLog;
+use crate::tables::committer::Committer;
+use crate::tables::stores::Stores;
+use crate::tables::table_queues::TableQueues;
 
 /// A change of the client's session that a statement asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]

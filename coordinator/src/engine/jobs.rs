@@ -15,8 +15,8 @@ use uuid::Uuid;
 
 use super::core::Engine;
 use super::session::handle::StatementHandle;
-use crate::planner::level;
-use crate::planner::plan::JobPlan;
+use crate::jobs::planner::level;
+use crate::jobs::planner::plan::JobPlan;
 
 /// The longest statement text that a job's record keeps, bytes.
 const MOST_STATEMENT: usize = 4 * 1024;

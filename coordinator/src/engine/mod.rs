@@ -20,6 +20,7 @@ mod names;
 mod parse;
 mod query;
 mod result_columns;
+pub mod results;
 mod retries;
 mod rows;
 mod session;
@@ -54,8 +55,8 @@ pub(crate) use self::session::settings::{DEFAULT_IDLE_SECONDS, IDEMPOTENCY_KEY, 
 use self::session::tuning;
 pub use self::statements::ingest::{IngestMode, IngestRequest};
 pub(crate) use self::statements::tasks::check_fits_task;
-use crate::audit::Entry;
-use crate::results::schema_of;
+use crate::engine::results::schema_of;
+use crate::security::audit::Entry;
 
 impl Engine {
     /// What a statement is and which rows it will give. Changes nothing.

@@ -10,7 +10,7 @@ use super::core::Engine;
 use super::session::handle::StatementHandle;
 use super::session::identity::IDENTIFY_AS;
 use super::session::settings::{self, WAREHOUSE};
-use crate::audit::Entry;
+use crate::security::audit::Entry;
 
 impl Engine {
     /// The statement of a handle, which whoever asks may run, and the handle with the settings that the statement has for

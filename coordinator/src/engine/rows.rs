@@ -3,7 +3,7 @@
 use arrow::array::RecordBatch;
 use stevedore_types::Result;
 
-use crate::results::{Columns, Value, batch_of};
+use crate::engine::results::{Columns, Value, batch_of};
 
 /// Rows that one statement may read, and their text in bytes: the answer travels in one message.
 pub(super) const MOST_ROWS: usize = 100_000;

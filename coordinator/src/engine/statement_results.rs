@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::core::{Engine, Execution};
 use super::session::handle::StatementHandle;
-use crate::proposal::Proposal;
-use crate::replica::Replica;
+use crate::cluster::proposal::Proposal;
+use crate::cluster::replica::Replica;
 
 /// Escaping can double a part, and its command must stay under the size limit.
 const PART_BYTES: usize = 24 * 1024;

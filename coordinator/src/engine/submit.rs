@@ -11,7 +11,7 @@ use super::core::Engine;
 use super::job_keys::stored_key;
 use super::jobs::SubmittedJob;
 use super::session::handle::StatementHandle;
-use crate::audit::Entry;
+use crate::security::audit::Entry;
 
 /// What tells one request under an idempotency key from another. Secrets have no part in it.
 fn digest(handle: &StatementHandle) -> String {

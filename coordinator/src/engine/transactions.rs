@@ -22,8 +22,8 @@ use super::class::{Class, Joins};
 use super::core::{Engine, Execution, Unrecorded};
 use super::session::handle::{StatementHandle, TransactionRef, age_ms};
 use super::session::settings::idle_limit_ms;
-use crate::replica::Replica;
-use crate::scheduler::transactions::{commit, propose, rolled_back};
+use crate::cluster::replica::Replica;
+use crate::jobs::scheduler::transactions::{commit, propose, rolled_back};
 
 /// How often a long answer says that its client is there.
 const SIGN_EVERY: Duration = Duration::from_secs(5);

@@ -12,7 +12,7 @@ use stevedore_decode::errors::cut;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind};
 
-use super::stage_scan::MAX_POSITION;
+use super::scans::stage_scan::MAX_POSITION;
 use crate::condition::unwritable;
 
 /// Wraps an error of ours so that it survives the way through DataFusion.

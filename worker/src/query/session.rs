@@ -38,27 +38,28 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::control::StopOnDrop;
 use super::error::{from_datafusion, of_spilling};
-use super::float_order::FloatOrder;
-use super::manifests::MetadataReader;
-use super::memory_guard::MemoryGuard;
-use super::normalize::natural_batch;
-use super::not_in::NotIn;
-use super::optimizer::{self, optimizes_scans};
-use super::origins::Origins;
-use super::plain_scan::{self, PlainScan, ScanFilter};
-use super::planning::{CATALOG, SCHEMA, analyze, run};
-use super::progress::ScanProgress;
-use super::readers::{Reader, Readers};
-use super::relations::Sources;
-use super::runtime::{CpuRuntime, CpuThreads};
-use super::scalar_subqueries::ScalarSubqueries;
-use super::simplifier_guards::SimplifierGuards;
-use super::stage_scan::StageReader;
-use super::table_scan::{IcebergTable, STORE_URL};
-use super::variant_coercion::VariantCoercion;
-use super::{batch_rows, functions, row_parameters};
+use super::execution::control::StopOnDrop;
+use super::execution::memory_guard::MemoryGuard;
+use super::execution::progress::ScanProgress;
+use super::execution::runtime::{CpuRuntime, CpuThreads};
+use super::functions;
+use super::planning::float_order::FloatOrder;
+use super::planning::normalize::natural_batch;
+use super::planning::not_in::NotIn;
+use super::planning::optimizer::optimizes_scans;
+use super::planning::scalar_subqueries::ScalarSubqueries;
+use super::planning::simplifier_guards::SimplifierGuards;
+use super::planning::variant_coercion::VariantCoercion;
+use super::planning::{CATALOG, SCHEMA, analyze, batch_rows, optimizer, row_parameters, run};
+use super::scans::manifests::MetadataReader;
+use super::scans::origins::Origins;
+use super::scans::plain_scan;
+use super::scans::plain_scan::{PlainScan, ScanFilter};
+use super::scans::readers::{Reader, Readers};
+use super::scans::relations::Sources;
+use super::scans::stage_scan::StageReader;
+use super::scans::table_scan::{IcebergTable, STORE_URL};
 
 /// Batches that may wait between the computing threads and whoever takes the results.
 const RESULT_BATCHES: usize = 2;
@@ -482,5 +483,4 @@ impl Stream for ResultStream {
 }
 
 #[cfg(test)]
-#[path = "session_tests.rs"]
 mod tests;

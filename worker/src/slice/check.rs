@@ -26,8 +26,8 @@ use stevedore_types::{Error, Result};
 use super::copy::{Input, Prepared, Ready};
 use super::{SliceRunner, missing, parse_target};
 use crate::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
-use crate::query::folder_columns::add_inferred;
-use crate::query::normalize::{natural_batch, natural_schema};
+use crate::query::planning::normalize::{natural_batch, natural_schema};
+use crate::query::scans::folder_columns::add_inferred;
 use crate::read::{Consumer, FileEvent, is_fault_of_file};
 use crate::transform::{target_columns, zero_text};
 

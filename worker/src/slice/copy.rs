@@ -27,9 +27,9 @@ use super::advice::Adviser;
 use super::errors::{ErrorPolicy, FileState, SkipRule};
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, schema_of, whole_files};
 use crate::infer::first_record_fields;
-use crate::query::folder_columns::columns_of;
+use crate::query::scans::folder_columns::columns_of;
+use crate::query::scans::stage_scan::StageFile;
 use crate::query::session::QueryEngine;
-use crate::query::stage_scan::StageFile;
 use crate::read::{
     Consumer, FileEvent, FileRead, Joining, WorkerResources, file_columns, is_fault_of_file, read_files_for,
 };

@@ -24,8 +24,8 @@ use stevedore_types::{Error, Result};
 
 use super::pass_through::copyable;
 use super::{SliceCounters, SliceRunner};
-use crate::query::normalize::natural_batch;
-use crate::query::plain_scan::{PlainScan, ScanFilter};
+use crate::query::planning::normalize::natural_batch;
+use crate::query::scans::plain_scan::{PlainScan, ScanFilter};
 use crate::read::{Consumer, FileEvent, FileRead, WorkerResources, filters_in_memory, read_files_for};
 use crate::write::BatchSink;
 

@@ -13,7 +13,7 @@ use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use stevedore_iceberg::row_lineage;
 use stevedore_types::{Error, Result};
 
-use crate::query::origins::Origins;
+use crate::query::scans::origins::Origins;
 
 /// Which rows those of a batch are. NULL: new ones.
 pub(super) struct Lineage {

@@ -53,7 +53,7 @@ use tokio_util::sync::CancellationToken;
 use crate::condition::{Condition, WorkFolder};
 use crate::flight_token::FlightToken;
 use crate::inbox::Inbox;
-use crate::query::stage_scan::StageReader;
+use crate::query::scans::stage_scan::StageReader;
 use crate::query::{QueryEngine, ScanProgress};
 use crate::read::WorkerResources;
 use crate::storage_access::storage_spec;

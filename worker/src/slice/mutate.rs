@@ -28,9 +28,9 @@ use super::insert::Insert;
 use super::lineage::Lineage;
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
 use crate::query::from_datafusion;
-use crate::query::numbered_scan::Number;
-use crate::query::row_set::RowSet;
-use crate::query::table_scan::DataFileFacts;
+use crate::query::scans::numbered_scan::Number;
+use crate::query::scans::row_set::RowSet;
+use crate::query::scans::table_scan::DataFileFacts;
 use crate::write::BatchSink;
 
 /// Columns before those of the new row: file, row, action; then which row it was.

@@ -23,8 +23,8 @@ use stevedore_types::{Error, Result};
 use super::filtered_files::FilteredRead;
 use super::{SliceCounters, SliceRunner};
 use crate::query::PlannedQuery;
-use crate::query::optimizer::optimizes_scans;
-use crate::query::plain_scan::PlainScan;
+use crate::query::planning::optimizer::optimizes_scans;
+use crate::query::scans::plain_scan::PlainScan;
 use crate::storage_access::storage_spec;
 use crate::write::{BatchSink, is_written_by_worker};
 

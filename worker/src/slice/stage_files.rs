@@ -24,8 +24,8 @@ use crate::infer::{
     FileDetection, FileLook, InferredColumn, ParquetFacts, Sample, columns_in_order, detect_all,
     first_record_fields, header_names, infer_columns, inspect_parquet, is_utf8_beyond_ascii,
 };
-use crate::query::folder_columns::add_inferred;
-use crate::query::stage_scan::{StageBatch, StageFile, StageReader, file_format};
+use crate::query::scans::folder_columns::add_inferred;
+use crate::query::scans::stage_scan::{StageBatch, StageFile, StageReader, file_format};
 use crate::read::{Consumer, FileEvent, FileRead, WorkerResources, file_columns, read_file, read_files_for};
 use crate::storage_access::storage_spec;
 

@@ -22,7 +22,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::query::EngineConfig;
-use crate::query::stage_scan::StageReader;
+use crate::query::scans::stage_scan::StageReader;
 
 struct Fixture {
     folder: tempfile::TempDir,

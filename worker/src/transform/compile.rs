@@ -35,18 +35,18 @@ use stevedore_types::{Error, Result};
 use super::defaults::DefaultValue;
 use super::rules::{LoadRules, with_epochs};
 use super::{Output, OutputSource, StandIn, Transform, TransformRequest};
-use crate::query::file_columns::{FileColumn, Metadata};
-use crate::query::folder_columns::{FolderColumn, is_same_name};
 use crate::query::from_datafusion;
 use crate::query::functions::{self, CAST};
-use crate::query::names::{self, RelationColumns, Relations};
-use crate::query::optimizer::optimizes_scans;
-use crate::query::planning::{parse, with_tables};
-use crate::query::row_filter::{exact_row_filter, row_filter};
+use crate::query::planning::names::{RelationColumns, Relations};
+use crate::query::planning::optimizer::optimizes_scans;
+use crate::query::planning::spelling::planned_names;
+use crate::query::planning::text_coercion::of_text_file;
+use crate::query::planning::{names, parse, with_tables};
+use crate::query::scans::file_columns::{FileColumn, Metadata};
+use crate::query::scans::folder_columns::{FolderColumn, is_same_name};
+use crate::query::scans::row_filter::{exact_row_filter, row_filter};
+use crate::query::scans::stage_scan::{WHOLE_ROW, position};
 use crate::query::session::{QueryEngine, simplified};
-use crate::query::spelling::planned_names;
-use crate::query::stage_scan::{WHOLE_ROW, position};
-use crate::query::text_coercion::of_text_file;
 
 impl Transform {
     /// Compiles what a COPY does to its rows.

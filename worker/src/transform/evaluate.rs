@@ -21,11 +21,11 @@ use stevedore_types::file_format::MissingFieldAs;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::{LoadedBatch, Output, OutputSource, Transform};
-use crate::query::file_columns::FileColumn;
-use crate::query::folder_columns::{FolderColumn, FolderValues};
 use crate::query::from_datafusion;
 use crate::query::functions::kernel;
-use crate::query::stage_scan::StageFile;
+use crate::query::scans::file_columns::FileColumn;
+use crate::query::scans::folder_columns::{FolderColumn, FolderValues};
+use crate::query::scans::stage_scan::StageFile;
 use crate::write::to_storage;
 
 /// What the values of an expression may take for a batch of rows.

@@ -29,9 +29,9 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use crate::query::file_columns::{FileColumn, wanted_files};
-use crate::query::folder_columns::{FolderColumn, FolderValues, is_same_name};
-use crate::query::stage_scan::StageFile;
+use crate::query::scans::file_columns::{FileColumn, wanted_files};
+use crate::query::scans::folder_columns::{FolderColumn, FolderValues, is_same_name};
+use crate::query::scans::stage_scan::StageFile;
 use crate::read::FileDefaults;
 
 /// What a transform is compiled from.

@@ -11,7 +11,7 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 
 use super::{Folders, LoadedBatch, Transform, TransformRequest};
-use crate::query::stage_scan::StageFile;
+use crate::query::scans::stage_scan::StageFile;
 use crate::query::test_support::{Fixture, column, text_rows};
 
 fn table(columns: Vec<Column>) -> TableSchema {

@@ -16,9 +16,9 @@ use uuid::Uuid;
 
 use super::Door;
 use super::messages::{REFRESH_TOKEN_ENDED, Refusal, SESSION_TOKEN_ENDED, discard};
-use crate::audit::calling_from;
 use crate::engine::DEFAULT_USER;
-use crate::sign_in::{Caller, basic_text, is_session_token};
+use crate::security::audit::calling_from;
+use crate::security::sign_in::{Caller, basic_text, is_session_token};
 
 pub(super) const LOGIN: &str = "/v1/session/login";
 pub(super) const REFRESH: &str = "/v1/session/refresh";

@@ -29,7 +29,7 @@ use super::entrance::Call;
 use super::messages::{Answer, Refusal, discard, json_answer, next_piece, task_failed};
 use super::session::{SentSession, Session};
 use super::statement::Statement;
-use crate::stores::ResolvedSource;
+use crate::tables::stores::ResolvedSource;
 
 /// Has the session of a streaming load, in both directions.
 const QUERY_CONTEXT: &str = "x-databend-query-context";

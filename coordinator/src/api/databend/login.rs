@@ -19,7 +19,7 @@ use super::messages::{Answer, Refusal, json_answer, read_json};
 use super::session::{DEFAULT, SESSION_COOKIE, Session};
 use crate::api::sessions::own_session_id;
 use crate::engine::{DATABEND_VERSION, Engine, WAREHOUSE};
-use crate::sign_in::{Caller, SESSION_LIFE_MS, SessionToken};
+use crate::security::sign_in::{Caller, SESSION_LIFE_MS, SessionToken};
 
 /// Drivers refresh only once this token has ended, so it must end long before the one that refreshes it.
 const TOKEN_LIFE_SECONDS: i64 = 3_600;

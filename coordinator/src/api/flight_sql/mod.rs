@@ -42,7 +42,7 @@ use crate::engine::{
     Description, Engine, Execution, IDEMPOTENCY_KEY, SessionChange, StatementHandle, StatementKind,
     TransactionRef,
 };
-use crate::sign_in::{Caller, Credential, SignIn};
+use crate::security::sign_in::{Caller, Credential, SignIn};
 
 type DoGetStream = Pin<Box<dyn Stream<Item = std::result::Result<FlightData, Status>> + Send + 'static>>;
 

@@ -45,10 +45,10 @@ use super::{
 };
 use crate::api::doors::caller_of;
 use crate::api::sessions::{ClientSession, bearer_token, new_token, session_id};
+use crate::cluster::peers::Peers;
 use crate::config::Peer;
 use crate::engine::{StatementHandle, StatementKind, TransactionRef};
-use crate::peers::Peers;
-use crate::sign_in::{Caller, basic_text};
+use crate::security::sign_in::{Caller, basic_text};
 
 /// The longest name of a user, bytes: with it the token stays within what a session's id may have.
 const MOST_USER: usize = 96;

@@ -30,7 +30,7 @@ use super::core::Engine;
 use super::formats::no_file_format;
 use super::names::{existing_database, existing_table, qualified};
 use super::session::handle::StatementHandle;
-use crate::audit::Entry;
+use crate::security::audit::Entry;
 
 /// What a need comes to.
 enum Verdict {

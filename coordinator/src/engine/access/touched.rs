@@ -7,9 +7,9 @@ use stevedore_state::streams;
 use stevedore_state::view::ReadView;
 
 use super::needs::{Need, Needs, On};
-use crate::audit::Entry;
 use crate::engine::names::qualified;
 use crate::engine::session::handle::StatementHandle;
+use crate::security::audit::Entry;
 
 /// Notes what needs name. `seen`: the state as whoever asks sees it; `made`: what is made where it is to be in a database.
 pub(super) fn touch(

@@ -2,8 +2,8 @@
 
 use stevedore_sql::ast::{Change, GrantsShown, MergeAction, Mutation, Unload};
 
-use crate::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
-use crate::results::Columns;
+use crate::engine::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
+use crate::engine::results::Columns;
 
 pub(crate) const DATABASES: Columns = &[("name", Text)];
 

@@ -3,8 +3,8 @@
 use stevedore_types::{Error, Result};
 
 use super::answers::{CONNECTIONS, FILE_FORMATS, JOBS, SETTINGS, STAGES, TASKS, VIEWS, WAREHOUSES};
-use crate::results::ColumnKind::{self, BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
-use crate::results::Columns;
+use crate::engine::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
+use crate::engine::results::{ColumnKind, Columns};
 
 /// Databases that are not in the catalog.
 pub(crate) const VIRTUAL_DATABASES: [&str; 2] = ["information_schema", "system"];

@@ -10,9 +10,9 @@ use stevedore_state::catalog::Table;
 use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 
-use crate::committer::METADATA_SUFFIX;
 use crate::engine::core::Engine;
 use crate::engine::session::handle::StatementHandle;
+use crate::tables::committer::METADATA_SUFFIX;
 
 /// What errors call the time that a table is read at.
 pub(crate) const AT_TIME: &str = "AT (TIMESTAMP => …)";

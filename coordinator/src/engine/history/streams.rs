@@ -15,9 +15,9 @@ use stevedore_types::ids::TransactionId;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
-use crate::committer::INSERTED_ROWS;
-use crate::committer::options::retention;
 use crate::engine::core::Engine;
+use crate::tables::committer::INSERTED_ROWS;
+use crate::tables::committer::options::retention;
 
 /// The columns of a stream on a table.
 pub(crate) fn with_change_columns(table: &TableSchema) -> Schema {

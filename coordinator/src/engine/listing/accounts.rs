@@ -17,8 +17,8 @@ use super::like::Like;
 use crate::engine::columns::answers::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::grantee_of;
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
 
 /// The names of objects that have no index by id.
 struct Names<'a> {

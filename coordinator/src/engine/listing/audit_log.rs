@@ -5,11 +5,11 @@ use stevedore_state::accounts::{self, Object, Rights};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{ErrorKind, Result};
 
-use crate::audit::{Newest, Record};
 use crate::config::Peer;
 use crate::engine::columns::system::AUDIT_LOG;
 use crate::engine::core::Engine;
-use crate::results::Value;
+use crate::engine::results::Value;
+use crate::security::audit::{Newest, Record};
 
 /// What the row of a coordinator says whose records are missing.
 const MISSING: &str = "missing";

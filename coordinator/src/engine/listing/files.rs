@@ -6,13 +6,13 @@ use stevedore_state::accounts::Who;
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
-use crate::audit::Entry;
 use crate::engine::access::Needs;
 use crate::engine::columns::answers::FILES;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::results::{Value, batch_of, schema_of};
 use crate::engine::session::handle::StatementHandle;
-use crate::results::{Value, batch_of, schema_of};
-use crate::stores::ResolvedSource;
+use crate::security::audit::Entry;
+use crate::tables::stores::ResolvedSource;
 
 /// Rows in one batch of LIST.
 const BATCH_ROWS: usize = 4096;

@@ -8,8 +8,8 @@ use stevedore_proto::v1::QuerySpec;
 use stevedore_types::{Error, Result};
 
 use crate::engine::core::Engine;
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
 
 impl Engine {
     pub(super) async fn function_rows(&self, handle: &StatementHandle) -> Result<Vec<Vec<Value>>> {

@@ -7,9 +7,9 @@ use stevedore_types::{Error, Result};
 
 use super::system_tables::all_tables;
 use crate::engine::core::Engine;
-use crate::results::Value;
-use crate::upkeep::compaction::{Candidates, Zeal};
-use crate::upkeep::history;
+use crate::engine::results::Value;
+use crate::tables::upkeep::compaction::{Candidates, Zeal};
+use crate::tables::upkeep::history;
 
 /// Tables looked at together.
 const AT_ONCE: usize = 8;

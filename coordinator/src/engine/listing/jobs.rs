@@ -13,10 +13,10 @@ use stevedore_types::ids::JobId;
 use super::like::Like;
 use crate::engine::columns::answers::JOBS;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::results::Value;
 use crate::engine::rows::PAGE;
 use crate::engine::session::handle::StatementHandle;
-use crate::progress::{Pace, shown_phase};
-use crate::results::Value;
+use crate::jobs::progress::{Pace, shown_phase};
 
 /// Ended jobs in `system.jobs`, at most.
 const ENDED_IN_TABLE: usize = 1_000;

@@ -16,10 +16,10 @@ use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::privilege::Privilege;
 
+use crate::cluster::replica::Replica;
 use crate::engine::columns::system::{COPY_HISTORY, LOAD_HISTORY};
+use crate::engine::results::{Columns, Value, schema_of};
 use crate::engine::rows::{MOST_ROWS, PAGE, Rows};
-use crate::replica::Replica;
-use crate::results::{Columns, Value, schema_of};
 
 /// What is told of a file, whatever the columns.
 struct Told {

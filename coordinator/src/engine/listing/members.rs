@@ -1,7 +1,7 @@
 //! `system.members`: the coordinators of the cluster, as the one that is asked finds them.
 
-use crate::members::Member;
-use crate::results::Value;
+use crate::cluster::members::Member;
+use crate::engine::results::Value;
 
 /// A coordinator; what it does not say is NULL.
 pub(super) fn member_row(member: Member) -> Vec<Value> {

@@ -15,10 +15,10 @@ use crate::engine::columns::answers::{
 };
 use crate::engine::core::{Engine, Execution};
 use crate::engine::formats::copy_options_of;
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::session::settings::SETTINGS;
 use crate::engine::session::variables;
-use crate::results::Value;
 
 pub(crate) fn file_format_row(format: NamedFileFormat) -> Vec<Value> {
     vec![format.name.into(), format.format.to_string().into()]

@@ -11,8 +11,8 @@ use crate::engine::columns::answers::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_
 use crate::engine::columns::system::{self, VIRTUAL_TABLES, is_virtual_database};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::view_of_name;
+use crate::engine::results::{ColumnKind, Value};
 use crate::engine::session::handle::StatementHandle;
-use crate::results::{ColumnKind, Value};
 
 impl Engine {
     pub(crate) async fn show_databases(

@@ -5,10 +5,10 @@ use iceberg::spec::{Snapshot, TableMetadata};
 use stevedore_state::catalog::Table;
 use stevedore_types::{Error, Result};
 
-use crate::committer::{JOB_ID, JOB_IDS};
 use crate::engine::columns::system::SNAPSHOTS;
+use crate::engine::results::Value;
 use crate::engine::rows::{MOST_ROWS, Rows};
-use crate::results::Value;
+use crate::tables::committer::{JOB_ID, JOB_IDS};
 
 fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
     let summary = snapshot.summary();

@@ -11,9 +11,9 @@ use crate::engine::columns::answers::SHOW_STREAMS;
 use crate::engine::columns::system::{CATALOG, STATUS};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::history::streams::{Standing, unreadable};
+use crate::engine::results::Value;
 use crate::engine::rows::Rows;
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
 
 impl Standing {
     fn shown_row(&self, database: &str) -> Vec<Value> {

@@ -21,13 +21,13 @@ use super::members::member_row;
 use super::tables::VIEW;
 use super::views::{all_views, schema_of_view, view_row};
 use super::{objects, tasks, transactions};
+use crate::cluster::members::members;
+use crate::cluster::worker_directory::group_of;
 use crate::engine::columns::system::{SCHEMATA, SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES, columns_of};
 use crate::engine::core::Engine;
+use crate::engine::results::Value;
 use crate::engine::rows::{MOST_ROWS, Rows};
 use crate::engine::session::handle::StatementHandle;
-use crate::members::members;
-use crate::results::Value;
-use crate::worker_directory::group_of;
 
 /// Metadata files that are read at a time.
 const METADATA_READS: usize = 16;

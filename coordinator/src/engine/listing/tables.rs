@@ -13,7 +13,7 @@ use super::views::{all_views, schema_of_view};
 use crate::engine::columns::system::{SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES};
 use crate::engine::core::Engine;
 use crate::engine::history::streams::with_change_columns;
-use crate::results::schema_of;
+use crate::engine::results::schema_of;
 
 /// What tables of the catalog are to clients that ask for their type.
 pub const TABLE: &str = "TABLE";

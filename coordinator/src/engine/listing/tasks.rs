@@ -20,9 +20,9 @@ use crate::engine::columns::answers::{INTEGRATIONS, TASKS};
 use crate::engine::columns::system::TASK_HISTORY;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::require_integration;
+use crate::engine::results::Value;
 use crate::engine::rows::{MOST_ROWS, Rows};
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
 
 /// Rows of TASK_HISTORY without RESULT_LIMIT.
 const DEFAULT_LIMIT: u64 = 100;

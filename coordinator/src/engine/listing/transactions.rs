@@ -4,8 +4,8 @@ use stevedore_state::transactions::{self, ClientTransaction};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 
+use crate::engine::results::Value;
 use crate::engine::rows::MOST_ROWS;
-use crate::results::Value;
 
 /// The rows of `system.transactions`, one more than fit an answer at most. Which tables one has changed is known
 /// until a while after its end.

@@ -11,8 +11,8 @@ use stevedore_types::schema::{Column, TableSchema};
 use super::like::Like;
 use crate::engine::columns::answers::VIEWS;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
 
 /// Each view with its database's name.
 pub(super) fn all_views(state: &dyn ReadView) -> Result<Vec<(String, View)>> {

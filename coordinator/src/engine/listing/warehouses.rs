@@ -12,11 +12,11 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 
 use super::like::Like;
+use crate::cluster::worker_directory::group_of;
 use crate::engine::columns::answers::WAREHOUSES;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
-use crate::worker_directory::group_of;
 
 /// Whoever asks for a job does not wait longer to learn whether it has workers.
 const ASK_FOR: Duration = Duration::from_millis(500);

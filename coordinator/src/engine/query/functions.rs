@@ -17,7 +17,7 @@ use crate::engine::listing::load_history::HistoryScan;
 use crate::engine::listing::snapshots;
 use crate::engine::names::location_of;
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::{RelationTarget, SchemaQuestion};
+use crate::jobs::planner::plan::{RelationTarget, SchemaQuestion};
 
 impl Engine {
     pub(super) async fn plan_function(

@@ -12,7 +12,7 @@ use crate::engine::core::Engine;
 use crate::engine::listing::load_history::HistoryScan;
 use crate::engine::rows::{MOST_BYTES, MOST_ROWS};
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::{RelationPlan, RelationTarget};
+use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
 
 /// The query that reads a relation.
 #[derive(Debug, Clone, Copy)]

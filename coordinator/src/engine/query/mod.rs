@@ -28,9 +28,9 @@ use self::streams::consumed_by_query;
 use super::class::Explain;
 use super::core::{Engine, Execution, RunningQuery};
 use super::session::handle::{Description, StatementHandle, StatementKind};
-use crate::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
-use crate::statement_timeout;
-use crate::stores::PlacePlan;
+use crate::jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
+use crate::jobs::statement_timeout;
+use crate::tables::stores::PlacePlan;
 
 /// Shorter planning is not listed: a KILL would come too late for it, and too early for the run that follows.
 const LISTED_AFTER: Duration = Duration::from_millis(500);
@@ -287,7 +287,7 @@ fn until_stopped(
 pub(super) fn query_plan(
     handle: &StatementHandle,
     sql: String,
-    relations: Vec<crate::planner::plan::RelationPlan>,
+    relations: Vec<crate::jobs::planner::plan::RelationPlan>,
     field_ids: Vec<i32>,
     new_table: Option<NewTablePlan>,
 ) -> QueryPlan {

@@ -23,9 +23,9 @@ use crate::engine::history::snapshots::{self, named, pin_of, pinned_metadata};
 use crate::engine::listing::load_history::HistoryScan;
 use crate::engine::listing::system_tables::all_tables;
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::{RelationPlan, RelationTarget};
-use crate::planner::relations;
-use crate::stores::SourcePlan;
+use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
+use crate::jobs::planner::relations;
+use crate::tables::stores::SourcePlan;
 
 impl Engine {
     /// What the query's relations are, tables pinned as the handle says, else to now.

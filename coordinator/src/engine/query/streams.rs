@@ -19,7 +19,7 @@ use crate::engine::history::snapshots::pinned_metadata;
 use crate::engine::history::streams::{read_up_to, unreadable};
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::statement_results;
-use crate::planner::plan::{RelationPlan, RelationTarget};
+use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
 
 /// What pins the range of a stream, beside the metadata of its table.
 fn pin_of(stream: StreamId) -> String {

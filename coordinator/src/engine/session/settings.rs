@@ -7,7 +7,7 @@ use stevedore_types::{Error, Result, scan_optimizations};
 
 use super::identity::{DATABEND, IDENTIFY_AS};
 use super::tuning::only_tunes;
-use crate::statement_timeout;
+use crate::jobs::statement_timeout;
 
 /// A setting.
 pub(crate) struct Setting {

@@ -7,7 +7,7 @@ use stevedore_sql::variables::{Variables, text_literal};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use crate::results::Value;
+use crate::engine::results::Value;
 
 /// A value as an expression that reads nothing.
 pub(crate) fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {

@@ -15,7 +15,7 @@ use stevedore_types::{Error, Result};
 use crate::engine::core::{Engine, Execution, SessionChange};
 use crate::engine::names::{grantee_of, mode_flags};
 use crate::engine::session::handle::StatementHandle;
-use crate::sign_in::passwords;
+use crate::security::sign_in::passwords;
 
 /// The privileges that a statement names for an object of this kind.
 fn privileges_on(kind: Kind, named: &[Privilege]) -> Result<BTreeSet<Privilege>> {

@@ -10,12 +10,12 @@ use stevedore_state::streams;
 use stevedore_types::schema::{Column, ColumnChange};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::committer::{Committer, Prepared, check_column_name, options};
+use crate::cluster::proposal::Proposal;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::view_of_name;
 use crate::engine::session::handle::StatementHandle;
-use crate::proposal::Proposal;
-use crate::table_turns;
+use crate::tables::committer::{Committer, Prepared, check_column_name, options};
+use crate::tables::table_turns;
 
 /// How often a change is rebased before the statement gives up.
 const MOST_REBASES: u32 = 50;

@@ -14,8 +14,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use crate::audit::Entry;
-use crate::committer::{self, Created, check_column_name, options};
+use crate::cluster::proposal::Proposal;
 use crate::engine::access::{Need, Needs, On};
 use crate::engine::columns::system::is_virtual_database;
 use crate::engine::core::{Engine, Execution};
@@ -25,8 +24,10 @@ use crate::engine::names::mode_flags;
 use crate::engine::query::query_plan;
 use crate::engine::query::streams::consumed;
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::{JobPlan, NewTablePlan};
-use crate::proposal::Proposal;
+use crate::jobs::planner::plan::{JobPlan, NewTablePlan};
+use crate::security::audit::Entry;
+use crate::tables::committer;
+use crate::tables::committer::{Created, check_column_name, options};
 
 fn transform_of(transform: PartitionTransform) -> Transform {
     match transform {

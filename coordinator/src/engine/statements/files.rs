@@ -13,11 +13,11 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::audit::Entry;
 use crate::engine::columns::answers::PRESIGNED;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
-use crate::stores::{ResolvedSource, SourcePlan};
+use crate::security::audit::Entry;
+use crate::tables::stores::{ResolvedSource, SourcePlan};
 
 /// What links are sealed for.
 const LINK_OWNER: &str = "link to a file";

@@ -28,17 +28,17 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::create_table::columns_of_query;
-use crate::audit::Entry;
+use crate::cluster::replica::Replica;
+use crate::cluster::worker_directory::no_worker;
 use crate::engine::access::{Need, Needs, On};
 use crate::engine::class::Joins;
 use crate::engine::core::Engine;
 use crate::engine::jobs::query_job;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::transactions;
-use crate::planner::plan::{IngestPlan, JobPlan, NewTablePlan};
-use crate::planner::spec;
-use crate::replica::Replica;
-use crate::worker_directory::no_worker;
+use crate::jobs::planner::plan::{IngestPlan, JobPlan, NewTablePlan};
+use crate::jobs::planner::spec;
+use crate::security::audit::Entry;
 
 /// The only slice of an ingestion.
 const SLICE: SliceIndex = SliceIndex(0);

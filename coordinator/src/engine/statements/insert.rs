@@ -13,7 +13,7 @@ use crate::engine::names::target_columns;
 use crate::engine::query::query_plan;
 use crate::engine::query::streams::consumed;
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::{JobPlan, QueryPlan};
+use crate::jobs::planner::plan::{JobPlan, QueryPlan};
 
 impl Engine {
     pub(crate) async fn insert(&self, handle: &StatementHandle, insert: &Insert) -> Result<Execution> {

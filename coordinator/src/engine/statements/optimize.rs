@@ -10,10 +10,10 @@ use stevedore_types::{ErrorKind, Result};
 use crate::context::Context;
 use crate::engine::columns::answers::OPTIMIZE_TABLE;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
-use crate::upkeep::compaction::{self, Candidates, Zeal};
-use crate::upkeep::history;
+use crate::tables::upkeep::compaction::{Candidates, Zeal};
+use crate::tables::upkeep::{compaction, history};
 
 /// What COMPACT does.
 const TOGETHER: &str = "write files together";

@@ -11,8 +11,8 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::recorded_text;
 use crate::engine::listing::jobs::{seen_job, user_value};
 use crate::engine::listing::like::Like;
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::results::Value;
 
 impl Engine {
     pub(crate) async fn show_processlist(

@@ -11,11 +11,11 @@ use stevedore_types::file_identity::FileEntry;
 use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
+use crate::cluster::pause_point::pause_point;
 use crate::engine::columns::answers::REMOVED;
 use crate::engine::core::{Engine, Execution};
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::pause_point::pause_point;
-use crate::results::Value;
 
 #[derive(Serialize, Deserialize)]
 struct Removal {

@@ -15,13 +15,13 @@ use stevedore_types::location::{Location, signatures};
 use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
-use crate::audit::Entry;
 use crate::engine::access::Needs;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::formats::option_pairs;
 use crate::engine::names::mode_flags;
 use crate::engine::session::handle::StatementHandle;
-use crate::stores::extract_signatures;
+use crate::security::audit::Entry;
+use crate::tables::stores::extract_signatures;
 
 fn holds_signatures(source: &StageSource) -> bool {
     matches!(source, StageSource::Inline { secrets, .. } if secrets.keys().any(|key| signatures::is_placeholder(key)))

@@ -13,7 +13,7 @@ use crate::engine::history::streams::between;
 use crate::engine::names::mode_flags;
 use crate::engine::query::streams::{consumed, consumption};
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::RelationPlan;
+use crate::jobs::planner::plan::RelationPlan;
 
 /// How far the clock of a worker, which evaluates times, may be ahead.
 const CLOCKS_DIFFER_MS: i64 = 60_000;

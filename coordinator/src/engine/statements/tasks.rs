@@ -22,7 +22,7 @@ use crate::engine::names::mode_flags;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::session::settings::{self, WAREHOUSE};
 use crate::engine::session::tuning::{self, only_tunes};
-use crate::schedule::Ticks;
+use crate::jobs::schedule::Ticks;
 
 /// Times that a statement on a task is tried when somebody else changes the task meanwhile.
 const TRIES: u64 = 8;

@@ -12,7 +12,7 @@ use crate::engine::columns::answers::NEW_TOKEN;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::mode_flags;
 use crate::engine::session::handle::StatementHandle;
-use crate::sign_in::access_tokens;
+use crate::security::sign_in::access_tokens;
 
 /// How long a token is taken whose statement does not say it.
 const USUAL_LIFE: Duration = Duration::from_secs(90 * 24 * 3_600);
@@ -70,7 +70,7 @@ impl Engine {
             made.name.into(),
             made.user.into(),
             text.expose().as_str().into(),
-            crate::results::Value::Int(made.ends_on_ms),
+            crate::engine::results::Value::Int(made.ends_on_ms),
         ];
         Execution::rows(NEW_TOKEN, &[row])
     }

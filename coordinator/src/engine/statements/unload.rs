@@ -17,11 +17,11 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::query_job;
 use crate::engine::query::query_plan;
 use crate::engine::query::streams::consumed;
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
-use crate::results::Value;
-use crate::scheduler::unload::unloaded_files;
-use crate::stores::{PlacePlan, ResolvedSource};
+use crate::jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
+use crate::jobs::scheduler::unload::unloaded_files;
+use crate::tables::stores::{PlacePlan, ResolvedSource};
 
 /// The most slices that read one table.
 const MOST_PARTS: u64 = 64;

@@ -9,9 +9,9 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
+use crate::cluster::worker_directory::group_of;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
-use crate::worker_directory::group_of;
 
 impl Engine {
     /// Makes a warehouse known that a task names before its workers come.

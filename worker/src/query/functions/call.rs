@@ -17,7 +17,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::kernel;
-use crate::query::normalize::natural_field;
+use crate::query::planning::normalize::natural_field;
 
 /// One evaluation.
 pub(super) struct Call<'a> {

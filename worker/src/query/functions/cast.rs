@@ -25,7 +25,7 @@ use stevedore_types::{Error, Result};
 
 use super::kernel;
 use crate::query::error::to_datafusion;
-use crate::query::normalize::natural_field;
+use crate::query::planning::normalize::natural_field;
 
 /// The name of the strict cast.
 pub(crate) const CAST: &str = "__cast";

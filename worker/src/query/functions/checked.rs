@@ -4,7 +4,7 @@
 //! Owns: the types of results. Of integers it is the next wider type, BIGINT at most, signed where a side is
 //! signed or one is subtracted; of decimals it is DataFusion's. Everything else (dates, intervals, floating
 //! point) stays DataFusion's. The functions are planned in place of the operators by
-//! [`crate::query::variant_coercion`].
+//! [`crate::query::planning::variant_coercion`].
 
 use std::any::Any;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::kernel::scalar_of;
-use crate::query::control::check_planning;
 use crate::query::error::{division_by_zero, to_datafusion};
+use crate::query::execution::control::check_planning;
 
 /// An operation that is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

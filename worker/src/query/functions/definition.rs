@@ -26,7 +26,7 @@ use stevedore_types::{Error, Result};
 use super::call::{Argument, Call};
 use super::kernel;
 use crate::query::error::to_datafusion;
-use crate::query::normalize::natural_field;
+use crate::query::planning::normalize::natural_field;
 
 /// What an argument is read as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use stevedore_decode::spec::CastOptions;
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
-use crate::query::storage_types::convert;
+use crate::query::scans::storage_types::convert;
 
 /// What a cast gave.
 #[derive(Debug)]

@@ -21,6 +21,7 @@ mod nested;
 mod now;
 mod numbers;
 mod regexp;
+pub(super) mod single_value;
 mod sum;
 #[cfg(test)]
 mod tests;

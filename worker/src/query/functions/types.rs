@@ -30,7 +30,8 @@ pub(super) fn definitions() -> Vec<Definition> {
             let field = call.raw(0)?.1;
             let name = match field.data_type() {
                 DataType::Null => "NULL".to_owned(),
-                _ => SqlType::from_arrow_field(&crate::query::normalize::natural_field(field))?.to_string(),
+                _ => SqlType::from_arrow_field(&crate::query::planning::normalize::natural_field(field))?
+                    .to_string(),
             };
             call.texts(|_, out| {
                 out.push_str(&name);

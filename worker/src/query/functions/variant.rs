@@ -18,7 +18,7 @@ use stevedore_types::{Error, Result};
 
 use super::nested;
 use crate::query::error::to_datafusion;
-use crate::query::normalize::natural_array;
+use crate::query::planning::normalize::natural_array;
 
 /// The name of the function that gives an element.
 pub(crate) const VARIANT_GET: &str = "__variant_get";

@@ -58,7 +58,7 @@ fn vectors(value: &ColumnarValue) -> Result<ArrayRef> {
     if !matches!(array.data_type(), DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8) {
         return Ok(array);
     }
-    let text = crate::query::normalize::natural_array(&array, &DataType::Utf8)?;
+    let text = crate::query::planning::normalize::natural_array(&array, &DataType::Utf8)?;
     let strings = text.as_string::<i32>();
     let dimension = strings.iter().flatten().next().map_or(1, |first| first.matches(',').count() + 1);
     let dimension = u16::try_from(dimension)

@@ -12,17 +12,17 @@ use stevedore_types::schema::{Column, TableSchema, new_iceberg_field};
 use stevedore_types::{Error, Result};
 
 use super::evolution::evolution_plan;
-use crate::audit::Entry;
-use crate::committer::Evolution;
 use crate::engine::access::Needs;
 use crate::engine::core::Engine;
 use crate::engine::formats::copy_options_of;
 use crate::engine::names::target_columns;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::session::settings::group_of;
-use crate::planner::evolution::columns_of_files;
-use crate::planner::plan::{CopyPlan, TransformPlan};
-use crate::stores::SourcePlan;
+use crate::jobs::planner::evolution::columns_of_files;
+use crate::jobs::planner::plan::{CopyPlan, TransformPlan};
+use crate::security::audit::Entry;
+use crate::tables::committer::Evolution;
+use crate::tables::stores::SourcePlan;
 
 /// A COPY, bound to the objects that it names.
 pub(crate) struct BoundCopy {

@@ -5,8 +5,8 @@ use stevedore_state::catalog::Table;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::{Error, Result};
 
-use crate::committer::options::takes_new_columns;
-use crate::planner::plan::EvolutionPlan;
+use crate::jobs::planner::plan::EvolutionPlan;
+use crate::tables::committer::options::takes_new_columns;
 
 /// How the columns are found that a COPY brings; `None`: it takes the table as it is.
 ///

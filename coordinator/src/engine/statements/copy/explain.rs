@@ -21,22 +21,22 @@ use stevedore_types::{Error, Result};
 
 use super::bind::{BoundCopy, copy_plan};
 use super::evolution::evolution_plan;
+use crate::cluster::workers::Fleet;
 use crate::engine::columns::answers::EXPLAIN_COPY;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::formats::copy_options_of;
 use crate::engine::names::target_columns;
+use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
 use crate::engine::session::settings::group_of;
-use crate::planner::copy_questions::CopyQuestion;
-use crate::planner::plan::{CopyPlan, TransformPlan};
-use crate::planner::planning::pack_rule;
-use crate::planner::screening::{Screened, Screening, fingerprint};
-use crate::planner::slices::{PackFile, pack};
-use crate::planner::slots;
-use crate::planner::splitting::can_split;
-use crate::results::Value;
-use crate::stores::{PlacePlan, SourcePlan};
-use crate::workers::Fleet;
+use crate::jobs::planner::copy_questions::CopyQuestion;
+use crate::jobs::planner::plan::{CopyPlan, TransformPlan};
+use crate::jobs::planner::planning::pack_rule;
+use crate::jobs::planner::screening::{Screened, Screening, fingerprint};
+use crate::jobs::planner::slices::{PackFile, pack};
+use crate::jobs::planner::slots;
+use crate::jobs::planner::splitting::can_split;
+use crate::tables::stores::{PlacePlan, SourcePlan};
 
 /// Files that are listed at most.
 const MOST_LISTED: usize = 1_000_000;

@@ -9,10 +9,10 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::uploaded_file::{upload_path, upload_prefix};
 use stevedore_types::{Error, Result};
 
-use crate::audit::Entry;
 use crate::engine::access::Needs;
 use crate::engine::core::Engine;
 use crate::engine::session::handle::StatementHandle;
+use crate::security::audit::Entry;
 
 impl Engine {
     /// The status of each file in the ledger of a table.

@@ -17,7 +17,7 @@ use crate::engine::columns::answers::INSERT;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::recorded_text;
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::plan::JobPlan;
+use crate::jobs::planner::plan::JobPlan;
 
 impl Engine {
     pub(crate) async fn copy_into_table(

@@ -6,12 +6,12 @@ use stevedore_state::jobs::{self, ErrorMode, FileStatus, FileStatusKind, Job};
 use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
+use crate::cluster::replica::Replica;
 use crate::engine::columns::answers::COPY_INTO;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::listing::files::MOST_SORTED;
-use crate::planner::plan::JobPlan;
-use crate::replica::Replica;
-use crate::results::{Value, batch_of, schema_of};
+use crate::engine::results::{Value, batch_of, schema_of};
+use crate::jobs::planner::plan::JobPlan;
 
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;

@@ -16,9 +16,9 @@ use stevedore_types::{Error, Result};
 use super::bind::BoundCopy;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
-use crate::planner::copy_questions::{CopyQuestion, copy_check};
-use crate::planner::relations::MOST_QUERY_FILES;
-use crate::planner::screening::Screening;
+use crate::jobs::planner::copy_questions::{CopyQuestion, copy_check};
+use crate::jobs::planner::relations::MOST_QUERY_FILES;
+use crate::jobs::planner::screening::Screening;
 
 fn question_of(mode: ValidationMode) -> CopyQuestion {
     match mode {

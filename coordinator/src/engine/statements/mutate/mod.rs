@@ -29,11 +29,12 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::{MOST_RUNS, job_of_run, query_job};
 use crate::engine::query::streams::consumed;
 use crate::engine::query::{check_parameters, query_plan};
+use crate::engine::results::Value;
 use crate::engine::session::handle::{Description, StatementHandle, StatementKind};
-use crate::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
-use crate::planner::spec::number_target;
-use crate::results::Value;
-use crate::table_turns::{self, Turn};
+use crate::jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
+use crate::jobs::planner::spec::number_target;
+use crate::tables::table_turns;
+use crate::tables::table_turns::Turn;
 
 /// How often somebody who waits for a table looks what for.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

@@ -1,0 +1,144 @@
+//! Backups of the replicated state: the catalog, the ledger, jobs, tasks, streams and sealed secrets.
+//!
+//! Each is of one applied index, taken while the cluster works, and sealed with the cluster's key. The rows of the tables
+//! are not in it: they lie in the warehouse, which also says what has happened since a backup (`checkpoint`,
+//! `committer::load_record`). `restore` puts both together. Backups in the warehouse are made on demand and by the leader,
+//! and kept by number and age.
+
+pub(crate) mod checkpoint;
+pub(crate) mod checkpoint_writer;
+pub mod file;
+pub mod folder;
+pub mod schedule;
+
+use std::fs::File;
+use std::io::{BufWriter, Seek};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
+use stevedore_storage::Store;
+use stevedore_types::{Error, Result};
+use tokio_util::io::ReaderStream;
+use uuid::Uuid;
+
+use self::file::Header;
+use self::folder::Backup;
+use crate::cluster::replica::Replica;
+use crate::security::key_ring::KeyRing;
+
+/// Bytes that are sent at a time.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// Makes backups.
+#[derive(Clone)]
+pub struct Backups {
+    replica: Replica,
+    warehouse: Store,
+    keys: Arc<KeyRing>,
+    cluster_id: String,
+    /// On the coordinator's own disk.
+    scratch: PathBuf,
+}
+
+/// A backup that is made and has no place yet.
+#[derive(Debug)]
+pub struct Made {
+    /// What it says of itself.
+    pub header: Header,
+    /// Bytes.
+    pub size: u64,
+    file: File,
+}
+
+impl Made {
+    /// Its bytes.
+    pub fn pieces(self) -> impl Stream<Item = Result<Bytes>> {
+        ReaderStream::with_capacity(tokio::fs::File::from_std(self.file), PIECE_BYTES).map_err(Error::from)
+    }
+}
+
+impl Backups {
+    /// Of a replica's state; `scratch` is a folder on this coordinator's disk.
+    pub fn new(
+        replica: Replica,
+        warehouse: Store,
+        keys: Arc<KeyRing>,
+        cluster_id: String,
+        scratch: PathBuf,
+    ) -> Self {
+        Self { replica, warehouse, keys, cluster_id, scratch }
+    }
+
+    /// Those in the warehouse, the newest first.
+    ///
+    /// # Errors
+    /// Storage.
+    pub async fn list(&self) -> Result<Vec<Backup>> {
+        folder::list(&self.warehouse).await
+    }
+
+    /// A backup of the state as it is now. It is written to this coordinator's disk first, since the state stays in
+    /// memory as it was for as long as it is read.
+    ///
+    /// # Errors
+    /// Unsupported, while a coordinator of an older version may lead; unavailable; storage.
+    pub async fn make(&self) -> Result<Made> {
+        // An older one would leave no word of what it loads.
+        self.replica.require_level(1, "a backup")?;
+        self.replica.handle().read_index().await?;
+        let view = self.replica.handle().state_view();
+        let key = self.keys.sealing();
+        let header = Header {
+            cluster_id: self.cluster_id.clone(),
+            created_on_ms: self.replica.now_ms(),
+            applied: view.applied(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            key_id: key.id().to_owned(),
+        };
+        let path = self.scratch.join(format!("backup-{}", Uuid::new_v4().simple()));
+        let write = move || {
+            let file = File::options().read(true).write(true).create_new(true).open(&path)?;
+            // It goes with whoever has it open.
+            std::fs::remove_file(&path)?;
+            file::write(&view, &header, &key, BufWriter::with_capacity(PIECE_BYTES, &file))?;
+            let size = (&file).stream_position()?;
+            (&file).rewind()?;
+            Ok(Made { header, size, file })
+        };
+        let made = tokio::task::spawn_blocking(write).await;
+        made.map_err(|e| Error::internal(format!("making a backup: {e}")))?
+            .map_err(|e: Error| e.context("making a backup"))
+    }
+
+    /// Makes a backup in the warehouse.
+    ///
+    /// # Errors
+    /// As [`Backups::make`].
+    pub async fn create(&self) -> Result<Backup> {
+        let made = self.make().await?;
+        let (header, size, path) =
+            (made.header.clone(), made.size, folder::path_of(&folder::name(&made.header)));
+        let mut writer = self.warehouse.writer(&path).await?;
+        let copied = async {
+            let mut pieces = std::pin::pin!(made.pieces());
+            while let Some(piece) = pieces.try_next().await? {
+                writer.write(piece).await?;
+            }
+            Ok::<(), Error>(())
+        };
+        if let Err(error) = copied.await {
+            let _ = writer.abort().await;
+            return Err(error.context("storing a backup"));
+        }
+        writer.finish().await?;
+        tracing::info!(backup = self.warehouse.uri(&path), size, applied = header.applied, "backup made");
+        Ok(Backup { path, size, created_on_ms: header.created_on_ms, applied: header.applied })
+    }
+
+    /// Where a backup of the warehouse is.
+    pub fn uri(&self, backup: &Backup) -> String {
+        self.warehouse.uri(&backup.path)
+    }
+}

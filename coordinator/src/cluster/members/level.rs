@@ -1,0 +1,70 @@
+//! The feature level of the cluster: raised by whoever leads, once all coordinators know it.
+//!
+//! Comes in: what the others answer to Hello. Goes out: the command that raises the level of the state. A coordinator
+//! that does not answer may be of any version, and holds it back.
+
+use std::time::Duration;
+
+use stevedore_state::command::Command;
+use stevedore_types::Result;
+use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
+use stevedore_types::ids::NodeId;
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::leadership::while_leading;
+use crate::cluster::replica::Replica;
+
+/// Between two rounds of questions.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The first ones follow sooner: coordinators of a new cluster start together.
+const FIRST_ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// Raises the level whenever this node leads and it can be raised, until shutdown.
+pub async fn keep_raised(replica: Replica, shutdown: CancellationToken) {
+    let status = replica.status();
+    while_leading(status, shutdown, move |term| raise(replica.clone(), term)).await;
+}
+
+async fn raise(replica: Replica, term: CancellationToken) {
+    let mut pause = FIRST_ASK_AGAIN_AFTER;
+    let raised = async {
+        loop {
+            match try_to_raise(&replica).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => tracing::debug!(%error, "the feature level was not raised yet"),
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(ASK_AGAIN_AFTER);
+        }
+    };
+    tokio::select! {
+        () = term.cancelled() => {}
+        () = raised => {}
+    }
+}
+
+/// Answers whether there is nothing left to do.
+async fn try_to_raise(replica: &Replica) -> Result<bool> {
+    let current = replica.level()?;
+    if current >= KNOWN_LEVEL {
+        return Ok(true);
+    }
+    let level = level_of_all(replica).await;
+    if level > current {
+        let version = first_version(level).to_owned();
+        replica.propose(Command::RaiseLevel { level, version }).await?;
+        tracing::info!(level, "every coordinator knows the feature level: the cluster has been raised to it");
+    }
+    Ok(level >= KNOWN_LEVEL)
+}
+
+/// The level that every member of the group knows.
+async fn level_of_all(replica: &Replica) -> u32 {
+    let members = replica.status().borrow().membership.clone();
+    let answers = replica.peers().hello().await;
+    let others =
+        members.voters.into_iter().chain(members.learners).map(NodeId).filter(|id| *id != replica.id());
+    let known = others.map(|id| answers.get(&id).map_or(0, |answer| answer.feature_level));
+    known.min().unwrap_or(KNOWN_LEVEL).min(KNOWN_LEVEL)
+}

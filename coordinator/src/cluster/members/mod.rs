@@ -1,0 +1,60 @@
+//! The coordinators of the cluster: who takes part, where they answer, and what all of them know.
+//!
+//! The replicated state says who is to take part ([`admission`]); the leader brings the Raft group in line with it, one
+//! step at a time ([`steward`]). A new coordinator finds its cluster by the warehouse ([`founding`]).
+
+pub mod admission;
+pub mod founding;
+pub mod leader_log;
+pub mod level;
+pub mod presence;
+pub mod steward;
+pub mod witness;
+
+use stevedore_types::feature_level::KNOWN_LEVEL;
+
+use crate::cluster::replica::Replica;
+use crate::config::Peer;
+
+/// A coordinator as this one finds it.
+pub struct Member {
+    /// Its id, name and addresses.
+    pub peer: Peer,
+    /// `leader`, `voter`, `learner`, or `joining`: it does not have the log yet.
+    pub role: &'static str,
+    /// The version of its program; empty where it does not say.
+    pub version: String,
+    /// The highest feature level that it knows.
+    pub level: u32,
+    /// Whether it answers.
+    pub is_reachable: bool,
+}
+
+/// All coordinators, by id. Takes as long as one that does not answer is waited for.
+pub async fn members(replica: &Replica) -> Vec<Member> {
+    presence::follow(replica);
+    let answers = replica.peers().hello().await;
+    let status = replica.status().borrow().clone();
+    let member = |peer: Peer| {
+        let answer = answers.get(&peer.id);
+        let is_self = peer.id == replica.id();
+        Member {
+            role: match () {
+                () if status.leader == Some(peer.id) => "leader",
+                () if status.membership.learners.contains(&peer.id.0) => "learner",
+                () if status.membership.voters.contains(&peer.id.0) => "voter",
+                () => "joining",
+            },
+            version: match is_self {
+                true => env!("CARGO_PKG_VERSION").to_owned(),
+                false => answer.map(|answer| answer.version.clone()).unwrap_or_default(),
+            },
+            level: if is_self { KNOWN_LEVEL } else { answer.map_or(0, |answer| answer.feature_level) },
+            is_reachable: is_self || answer.is_some(),
+            peer,
+        }
+    };
+    let mut peers = replica.peers().all();
+    peers.sort_by_key(|peer| peer.id);
+    peers.into_iter().map(member).collect()
+}

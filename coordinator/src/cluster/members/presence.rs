@@ -1,0 +1,113 @@
+//! This coordinator among the others: it says where it answers, hears where they do, and ends when it no longer takes
+//! part.
+
+use std::time::Duration;
+
+use stevedore_raft::Membership;
+use stevedore_state::command::Command;
+use stevedore_state::members::{self, Description, Member, MemberCommand};
+use stevedore_types::ids::NodeId;
+use stevedore_types::{Error, ErrorKind, Result};
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::replica::Replica;
+use crate::config::Peer;
+
+/// Between two looks, unless something changes.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// Keeps this coordinator and the others known to each other, until shutdown. `addresses` are where others may answer
+/// that cannot be found otherwise.
+///
+/// # Errors
+/// That it was removed; that another one has its name.
+pub async fn keep(replica: Replica, addresses: Vec<String>, shutdown: CancellationToken) -> Result<()> {
+    let work = async {
+        loop {
+            look(&replica, &addresses).await?;
+            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        }
+    };
+    tokio::select! {
+        () = shutdown.cancelled() => Ok(()),
+        ended = work => ended,
+    }
+}
+
+/// Takes over who takes part now.
+pub fn follow(replica: &Replica) {
+    // Where the state cannot be read the node is ending.
+    if let Ok(known) = members::members(&*replica.local()) {
+        replica.peers().follow(&known, &replica.status().borrow().membership);
+    }
+}
+
+async fn look(replica: &Replica, addresses: &[String]) -> Result<()> {
+    let known = members::members(&*replica.local())?;
+    let status = replica.status().borrow().clone();
+    replica.peers().follow(&known, &status.membership);
+    let own = known.iter().find(|member| member.id == replica.id());
+    if let Some(own) = own.filter(|own| is_gone(own, &status.membership)) {
+        return Err(members::removed(own.id, &own.description.name));
+    }
+    if status.leader.is_some() {
+        return announce(replica, own).await;
+    }
+    replica.peers().look_for(addresses).await;
+    if replica.peers().hello().await.values().any(|answer| answer.removed) {
+        let me = replica.peers().me();
+        return Err(members::removed(me.id, &me.name));
+    }
+    Ok(())
+}
+
+/// Whether a coordinator was removed, and the group has let it go.
+fn is_gone(member: &Member, group: &Membership) -> bool {
+    member.removed_on_ms.is_some() && !group.has(member.id.0)
+}
+
+/// Whether a coordinator that says hello no longer takes part: it was removed, or has an id that is another disk's.
+///
+/// # Errors
+/// Storage.
+pub fn was_removed(replica: &Replica, id: NodeId, incarnation: &str) -> Result<bool> {
+    if incarnation.is_empty() {
+        return Ok(false);
+    }
+    let known = members::member(&*replica.local(), id)?;
+    let group = replica.status().borrow().membership.clone();
+    Ok(known.is_some_and(|known| known.description.incarnation != incarnation || is_gone(&known, &group)))
+}
+
+fn describe(replica: &Replica, me: &Peer) -> Description {
+    Description {
+        name: me.name.clone(),
+        incarnation: replica.handle().incarnation().to_owned(),
+        cluster_address: me.cluster_address.clone(),
+        client_address: me.client_address.clone(),
+    }
+}
+
+/// Says who and where this coordinator is, where the state does not have it so.
+async fn announce(replica: &Replica, known: Option<&Member>) -> Result<()> {
+    let description = describe(replica, replica.peers().me());
+    if replica.level()? == 0 || known.is_some_and(|known| known.description == description) {
+        return Ok(());
+    }
+    let command = MemberCommand::Describe { id: replica.id(), description };
+    match replica.propose(Command::Member(command)).await {
+        Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::PermissionDenied) => {
+            Err(error)
+        }
+        Err(error) => {
+            tracing::debug!(%error, "the others do not know yet where this coordinator answers");
+            Ok(())
+        }
+        Ok(_) => Ok(()),
+    }
+}
+
+/// That the one who asks no longer takes part.
+pub fn refusal(id: u64) -> Error {
+    Error::denied(format!("coordinator {id} was removed from the cluster"))
+}

@@ -1,0 +1,384 @@
+//! The replicated state as the rest of the coordinator uses it: typed proposals from any node, reads that
+//! are linearizable or local, events.
+//!
+//! Owns: the retry of a proposal until its outcome is known. A proposal goes to the leader, wherever it
+//! is, always under the same (proposer, sequence), so that trying again can never apply it twice. Fails
+//! with `unavailable` when it certainly did not happen and with `outcome unknown` when it may have.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use stevedore_raft::{Event as RaftEvent, ProposeError, RaftHandle, Role};
+use stevedore_state::command::{Command, Envelope};
+use stevedore_state::event::Event;
+use stevedore_state::jobs::{self, Job};
+use stevedore_state::level::feature_level;
+use stevedore_state::result::CommandResult;
+use stevedore_state::statements::StatementCommand;
+use stevedore_state::transactions::TransactionCommand;
+use stevedore_state::view::ReadView;
+use stevedore_types::clock::Clock;
+use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
+use stevedore_types::ids::{JobId, NodeId};
+use stevedore_types::{Error, ErrorKind, Result};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout};
+use uuid::Uuid;
+
+use crate::cluster::peers::Peers;
+use crate::cluster::proposal::Proposal;
+
+/// How long a proposal is tried.
+const PROPOSE_FOR: Duration = Duration::from_secs(30);
+/// The state is looked at this often while a job runs, whatever events say.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How long a job that was created may take to show in this node's state.
+const CATCH_UP_FOR: Duration = Duration::from_secs(30);
+/// Between two tries.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long a statement waits for its checkpoint. It succeeds either way, since it has been applied.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// This node's view of the group.
+#[derive(Clone)]
+pub struct Replica {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    handle: RaftHandle,
+    peers: Arc<Peers>,
+    proposer: String,
+    sequence: AtomicU64,
+    clock: Arc<dyn Clock>,
+    events: broadcast::Sender<Event>,
+    /// The feature level that the state had when it was last asked for: it never falls.
+    level: AtomicU32,
+    checkpoint_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<()>>>,
+}
+
+impl Replica {
+    /// Over a running node.
+    pub fn new(handle: RaftHandle, peers: Arc<Peers>, clock: Arc<dyn Clock>) -> Self {
+        let (events, _) = broadcast::channel(4096);
+        let inner = Inner {
+            handle,
+            peers,
+            proposer: Uuid::new_v4().simple().to_string(),
+            sequence: AtomicU64::new(1),
+            clock,
+            events,
+            level: AtomicU32::new(0),
+            checkpoint_requests: OnceLock::new(),
+        };
+        let replica = Self { inner: Arc::new(inner) };
+        replica.forward_events();
+        replica
+    }
+
+    fn forward_events(&self) {
+        let mut applied = self.inner.handle.events();
+        let events = self.inner.events.clone();
+        tokio::spawn(async move {
+            while let Some(event) = applied.next().await {
+                // `ReadStateAgain` needs no relay: whoever listens looks at the state now and then as well.
+                if let RaftEvent::Applied { event, .. } = event
+                    && let Ok(event) = serde_json::from_slice::<Event>(&event)
+                {
+                    // Nobody listening is fine: the state is the truth.
+                    let _ = events.send(event);
+                }
+            }
+        });
+    }
+
+    /// The feature level of the state: what is above it is neither proposed nor asked of workers.
+    ///
+    /// # Errors
+    /// Storage.
+    pub fn level(&self) -> Result<u32> {
+        let known = self.inner.level.load(Ordering::Relaxed);
+        if known >= KNOWN_LEVEL {
+            return Ok(known);
+        }
+        let level = feature_level(&*self.local())?;
+        self.inner.level.store(level, Ordering::Relaxed);
+        Ok(level)
+    }
+
+    /// Checks that something that a user asks for can be done already.
+    ///
+    /// # Errors
+    /// Unsupported, while a coordinator does not know the level.
+    pub fn require_level(&self, level: u32, what: &str) -> Result<()> {
+        let current = self.level()?;
+        if level <= current {
+            return Ok(());
+        }
+        Err(Error::not_supported(format!(
+            "{what} is new in Stevedore {}, and not all coordinators of the cluster are known to have it",
+            first_version(level)
+        ))
+        .hint("upgrade and start all of them; system.members says what each has")
+        .retryable(true))
+    }
+
+    /// Proposes a command and waits for what it answered; a refusal is an error. What the cluster's feature level cannot
+    /// say yet is left out ([`Command::at_level`]).
+    ///
+    /// # Errors
+    /// The refusal; unavailable; outcome unknown; internal, for a command above the cluster's feature level.
+    pub async fn propose(&self, command: Command) -> Result<CommandResult> {
+        self.submit(command).await.into_result()
+    }
+
+    /// [`Replica::propose`] for a caller that has written files for the command and must know whether to keep them.
+    pub(crate) async fn submit(&self, command: Command) -> Proposal {
+        let sequence = self.inner.sequence.fetch_add(1, Ordering::Relaxed);
+        self.submit_as(self.inner.proposer.clone(), sequence, command).await
+    }
+
+    /// Proposes under a key of the caller's, so that whoever proposes it again gets the same answer.
+    ///
+    /// # Errors
+    /// As [`Replica::propose`].
+    pub async fn propose_as(
+        &self,
+        proposer: String,
+        sequence: u64,
+        command: Command,
+    ) -> Result<CommandResult> {
+        self.submit_as(proposer, sequence, command).await.into_result()
+    }
+
+    pub(crate) async fn submit_as(&self, proposer: String, sequence: u64, command: Command) -> Proposal {
+        let name = command.name();
+        let needs_checkpoint = needs_checkpoint(&command);
+        let proposal = match self.encode(proposer, sequence, command) {
+            Ok(bytes) => retry(name, || self.propose_once(bytes.clone())).await,
+            Err(error) => Proposal::NotApplied(Err(error)),
+        };
+        if needs_checkpoint && matches!(proposal, Proposal::Applied(_)) {
+            self.wait_for_checkpoint().await;
+        }
+        proposal
+    }
+
+    /// Requests to write a checkpoint to the warehouse and then reply. Only the first caller receives any.
+    pub(crate) fn checkpoint_requests(&self) -> mpsc::UnboundedReceiver<oneshot::Sender<()>> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let _ = self.inner.checkpoint_requests.set(sender);
+        receiver
+    }
+
+    /// Has a checkpoint written, and waits a while for it.
+    pub(crate) async fn wait_for_checkpoint(&self) {
+        let (request, written) = oneshot::channel();
+        if self.inner.checkpoint_requests.get().is_some_and(|requests| requests.send(request).is_ok()) {
+            let _ = timeout(CHECKPOINT_TIMEOUT, written).await;
+        }
+    }
+
+    fn encode(&self, proposer: String, sequence: u64, command: Command) -> Result<Bytes> {
+        let name = command.name();
+        let level = self.level()?;
+        let command = command.at_level(level);
+        if command.level() > level {
+            return Err(Error::internal(format!(
+                "command {name} is of feature level {}, the cluster is at {level}",
+                command.level()
+            )));
+        }
+        let envelope = Envelope { proposer, sequence, time_ms: self.inner.clock.now_ms(), command };
+        envelope.encode().map(Bytes::from)
+    }
+
+    async fn propose_once(&self, bytes: Bytes) -> Result<Bytes> {
+        match self.inner.handle.propose(bytes.clone()).await {
+            Ok(applied) => Ok(applied.result),
+            Err(ProposeError::NotLeader { leader: Some(leader) }) if leader != self.inner.handle.id() => {
+                self.inner.peers.propose(leader, bytes).await
+            }
+            Err(error) => Err(propose_error(error)),
+        }
+    }
+
+    /// Proposes on this node only: for other coordinators, which forward to the leader.
+    ///
+    /// # Errors
+    /// Unavailable, when this node does not lead.
+    pub async fn propose_locally(&self, bytes: Bytes) -> Result<(Bytes, u64)> {
+        let applied = self.inner.handle.propose(bytes).await.map_err(propose_error)?;
+        Ok((applied.result, applied.index))
+    }
+
+    /// The state as of now or later: waits for a ReadIndex round.
+    ///
+    /// # Errors
+    /// Unavailable, when no leader answers in time.
+    pub async fn read(&self) -> Result<Arc<dyn ReadView>> {
+        self.inner.handle.read_index().await?;
+        Ok(self.inner.handle.view())
+    }
+
+    /// The state as applied here, which may be behind.
+    pub fn local(&self) -> Arc<dyn ReadView> {
+        self.inner.handle.view()
+    }
+
+    /// What happens, from now on. A lagging receiver must read the state.
+    pub fn events(&self) -> broadcast::Receiver<Event> {
+        self.inner.events.subscribe()
+    }
+
+    /// Waits until the job ended, or its rows are in the table, or in its transaction's version of it.
+    ///
+    /// # Errors
+    /// Unavailable, if the job does not show in this node's state.
+    pub async fn wait_for_job(&self, id: JobId) -> Result<Job> {
+        let mut events = self.events();
+        let created = Instant::now();
+        loop {
+            let job = jobs::job(&*self.local(), id)?;
+            match job {
+                Some(job) if job.phase.is_ended() || job.prepared => {
+                    let spec = jobs::job_spec(&*self.local(), id)?;
+                    if job.phase.is_committed() && spec.is_some_and(|spec| !spec.consumes.is_empty()) {
+                        self.wait_for_checkpoint().await;
+                    }
+                    return Ok(job);
+                }
+                None if created.elapsed() > CATCH_UP_FOR => {
+                    return Err(Error::unavailable(format!(
+                        "job {id} is not known here; this coordinator lags behind"
+                    )));
+                }
+                _ => {}
+            }
+            let of_this_job = async {
+                loop {
+                    match events.recv().await {
+                        Ok(Event::JobChanged { job, .. }) if job == id => return,
+                        Ok(_) => {}
+                        Err(_) => return,
+                    }
+                }
+            };
+            let _ = timeout(LOOK_EVERY, of_this_job).await;
+        }
+    }
+
+    /// Role, leader, term, indexes.
+    pub fn status(&self) -> watch::Receiver<stevedore_raft::Status> {
+        self.inner.handle.status()
+    }
+
+    /// Whether this node leads.
+    pub fn is_leader(&self) -> bool {
+        self.inner.handle.status().borrow().role == Role::Leader
+    }
+
+    /// The leader, if one is known.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.inner.handle.status().borrow().leader
+    }
+
+    /// The links to the other coordinators.
+    pub fn peers(&self) -> &Peers {
+        &self.inner.peers
+    }
+
+    /// This node.
+    pub fn id(&self) -> NodeId {
+        self.inner.handle.id()
+    }
+
+    /// The Raft node itself, for the services of the cluster port.
+    pub fn handle(&self) -> &RaftHandle {
+        &self.inner.handle
+    }
+
+    /// The clock that stamps commands.
+    pub fn now_ms(&self) -> i64 {
+        self.inner.clock.now_ms()
+    }
+}
+
+/// Whether a restore could not tell from the tables' own files that the command was applied.
+fn needs_checkpoint(mut command: &Command) -> bool {
+    while let Command::Owned { command: inner, .. }
+    | Command::Statement(StatementCommand::Run { command: inner, .. }) = command
+    {
+        command = inner;
+    }
+    matches!(command, Command::Stream(_) | Command::Transaction(TransactionCommand::Commit { .. }))
+}
+
+/// Repeats `attempt` until the state returns a result, an error is permanent, or the time is up.
+async fn retry<F: Future<Output = Result<Bytes>>>(name: &str, attempt: impl Fn() -> F) -> Proposal {
+    let deadline = Instant::now() + PROPOSE_FOR;
+    let mut in_doubt = false;
+    loop {
+        let error = match attempt().await.map(|bytes| CommandResult::decode(&bytes)) {
+            Ok(Ok(result)) => return Proposal::of_result(result, in_doubt),
+            // The command is in the log, but its result is unreadable.
+            Ok(Err(error)) => return Proposal::of_error(name, error, true),
+            Err(error) => error,
+        };
+        match error.kind() {
+            ErrorKind::OutcomeUnknown => in_doubt = true,
+            ErrorKind::Unavailable => {}
+            _ => return Proposal::of_error(name, error, in_doubt),
+        }
+        if Instant::now() >= deadline {
+            let unsent = Error::unavailable(format!("command {name} could not be proposed: {error}"));
+            return Proposal::of_error(name, if in_doubt { error } else { unsent }, in_doubt);
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}
+
+fn propose_error(error: ProposeError) -> Error {
+    match error {
+        ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
+        ProposeError::WrongSize { .. } => Error::exhausted(error.to_string()),
+        ProposeError::NotLeader { .. } | ProposeError::Dropped { .. } | ProposeError::Stopped => {
+            Error::unavailable(error.to_string())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    async fn outcome(attempts: Vec<Result<Bytes>>) -> Proposal {
+        let attempts = Mutex::new(attempts.into_iter());
+        retry("test", || std::future::ready(attempts.lock().next().unwrap())).await
+    }
+
+    fn is_unknown(proposal: &Proposal) -> bool {
+        matches!(proposal, Proposal::Unknown(Err(error)) if error.kind() == ErrorKind::OutcomeUnknown)
+    }
+
+    #[tokio::test]
+    async fn an_error_after_an_attempt_in_doubt_leaves_the_outcome_unknown() {
+        let (unsent, lost) = (Error::unavailable("no leader"), Error::outcome_unknown("leadership was lost"));
+        let denied = Error::denied("another cluster");
+        let certain = outcome(vec![Err(unsent.clone()), Err(denied.clone())]).await;
+        assert_eq!(certain, Proposal::NotApplied(Err(denied.clone())));
+        assert!(is_unknown(&outcome(vec![Err(lost.clone()), Err(unsent), Err(denied)]).await));
+        let done = Ok(CommandResult::Done.encode().unwrap().into());
+        assert_eq!(outcome(vec![Err(lost), done]).await, Proposal::Applied(CommandResult::Done));
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_result_leaves_the_outcome_unknown() {
+        assert!(is_unknown(&outcome(vec![Ok(Bytes::from_static(b"?"))]).await));
+    }
+}

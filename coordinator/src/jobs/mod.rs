@@ -1,0 +1,8 @@
+//! Planning and scheduling of jobs, and scheduled tasks.
+
+pub mod cron;
+pub mod planner;
+pub mod progress;
+pub mod schedule;
+pub mod scheduler;
+pub(crate) mod statement_timeout;

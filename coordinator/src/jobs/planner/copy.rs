@@ -1,0 +1,275 @@
+//! The first phase of a COPY: listing and claiming; then its slices are planned ([`super::planning`]).
+//!
+//! Runs on the leader, from the job's plan alone, so a new leader does it again from the start: a file
+//! that the job holds already keeps its index. Files that the ledger has
+//! as loaded are not sent through the log one by one: a COPY that runs every minute over a large folder costs
+//! its listing and a look at each name. Between claiming and planning there is time to look into the files that
+//! were claimed.
+//!
+//! Nothing here grows with the number of files: the listing is claimed as it comes. No view of the state is held
+//! meanwhile, since it would keep in memory what is overwritten.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures::stream::FuturesOrdered;
+use futures::{FutureExt, StreamExt};
+use stevedore_state::catalog;
+use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
+use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
+use stevedore_state::ledger::{LedgerChange, LoadedBy, StoreLedger};
+use stevedore_state::result::{ClaimOutcome, CommandResult};
+use stevedore_state::view::ReadView;
+use stevedore_types::ids::{FileIndex, JobId};
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::{Error, Result};
+
+use super::screening::{Screened, Screening};
+use super::symlinks::changed_links;
+use crate::cluster::replica::Replica;
+use crate::tables::stores::ResolvedSource;
+
+/// Most files of one statement.
+const MOST_FILES: usize = 10_000_000;
+/// Commands of one statement that are on their way at a time: the log is made durable for several at once.
+pub(super) const PROPOSED_AT_ONCE: usize = 4;
+/// Bytes of the names of files that are not sent to be claimed; they travel in one command.
+const UNSENT_NAME_BYTES: usize = 32 << 10;
+
+/// What a job has claimed; the files themselves are in the state.
+#[derive(Debug)]
+pub struct Claimed {
+    files: u32,
+    pub(super) took: Duration,
+    /// What the user should know of the files.
+    pub(super) notes: Vec<String>,
+}
+
+impl Claimed {
+    /// Whether there is nothing to load.
+    pub fn is_empty(&self) -> bool {
+        self.files == 0
+    }
+}
+
+/// Lists and claims.
+///
+/// # Errors
+/// What listing says, naming the location; refusals (the job was cancelled meanwhile).
+pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
+    claim_files(replica, source, job, async { Ok(None) }).await
+}
+
+/// [`list_and_claim`], skipping the files whose rows a load with this fingerprint has all rejected.
+pub(crate) async fn claim_files(
+    replica: &Replica,
+    source: &ResolvedSource,
+    job: JobId,
+    fingerprint: impl Future<Output = Result<Option<String>>>,
+) -> Result<Claimed> {
+    let started = Instant::now();
+    let notes = claim(replica, job, source, fingerprint).await?;
+    metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
+    // Those of a listing before this one too, by a leader before this one: they are the job's as well.
+    let files = record_of(&*replica.read().await?, job)?.files;
+    Ok(Claimed { files, took: started.elapsed(), notes })
+}
+
+pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {
+    jobs::job(view, job)?.ok_or_else(|| Error::not_found(format!("job {job} is gone")))
+}
+
+/// Proposes a chunk of the listing.
+async fn propose_chunk(replica: &Replica, chunk: Command) -> Result<Vec<ClaimOutcome>> {
+    match replica.propose(chunk).await? {
+        CommandResult::Claims(outcomes) => Ok(outcomes),
+        result => Err(Error::internal(format!("unexpected answer to a claim: {result:?}"))),
+    }
+}
+
+/// Files that need not be sent to be claimed, since the ledger here says already what would become of them.
+#[derive(Default)]
+struct Unsent {
+    skipped: BTreeMap<SkipReason, SkippedFiles>,
+    name_bytes: usize,
+}
+
+impl Unsent {
+    fn add(&mut self, reason: SkipReason, name: &str) {
+        let group = self.skipped.entry(reason).or_insert_with(|| SkippedFiles {
+            reason,
+            by: None,
+            count: 0,
+            names: Vec::new(),
+        });
+        group.count += 1;
+        if group.count <= MAX_SKIPPED_NAMES && self.name_bytes + name.len() < UNSENT_NAME_BYTES {
+            self.name_bytes += name.len() + 8;
+            group.names.push(name.to_owned());
+        }
+    }
+}
+
+/// Loads under other names on their way into the ledger under the listed paths, so that each is looked up once.
+#[derive(Default)]
+struct Adopted {
+    files: Vec<(String, LoadedBy)>,
+    bytes: usize,
+}
+
+impl Adopted {
+    fn add(&mut self, path: &str, loaded: LoadedBy) {
+        self.bytes += path.len() + 400;
+        self.files.push((path.to_owned(), loaded));
+    }
+
+    async fn propose(&mut self, replica: &Replica, job: JobId) -> Result<()> {
+        let Self { files, .. } = std::mem::take(self);
+        if files.is_empty() {
+            return Ok(());
+        }
+        change_ledger(replica, job, LedgerChange::AdoptLoads(files)).await
+    }
+}
+
+/// Below feature level 2 the ledger stays as it is, and only the screening keeps files from being loaded again.
+async fn change_ledger(replica: &Replica, job: JobId, change: LedgerChange) -> Result<()> {
+    if replica.level()? >= 2 {
+        replica.propose(Command::ChangeLedger { job, change }).await?;
+    }
+    Ok(())
+}
+
+/// Records which of these local files are symbolic links, before they are claimed.
+async fn record_links(replica: &Replica, job: JobId, ledger: &StoreLedger, paths: Vec<String>) -> Result<()> {
+    let mut links = changed_links(replica, ledger, paths).await?;
+    while !links.is_empty() {
+        let mut bytes = 0;
+        let fits = |(path, target): &&(String, Option<String>)| {
+            bytes += path.len() + target.as_ref().map_or(0, String::len) + 16;
+            bytes < CHUNK_BYTES
+        };
+        let rest = links.split_off(links.iter().take_while(fits).count().max(1));
+        change_ledger(replica, job, LedgerChange::LinkFiles(std::mem::replace(&mut links, rest))).await?;
+    }
+    Ok(())
+}
+
+/// Returns what the user should know of the files.
+async fn claim(
+    replica: &Replica,
+    job: JobId,
+    source: &ResolvedSource,
+    fingerprint: impl Future<Output = Result<Option<String>>>,
+) -> Result<Vec<String>> {
+    let (table, rule) = {
+        let view = replica.local();
+        let spec = jobs::job_spec(&*view, job)?
+            .ok_or_else(|| Error::internal(format!("job {job} has no specification")))?;
+        let table = spec.table.map(|table| catalog::table_by_id(&*view, table)).transpose()?.flatten();
+        let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} is gone")))?;
+        (table, ClaimRule { force: spec.force, max_files: spec.max_files })
+    };
+    let mut screening = Screening::open(replica, &table, source, rule, fingerprint).await?;
+    let linked = StoreLedger::open(&*replica.local(), &table, std::slice::from_ref(&source.identity))?;
+    for alias in screening.aliases() {
+        if !linked.covers(&*replica.local(), alias)? {
+            change_ledger(replica, job, LedgerChange::LinkStores(vec![alias.clone()])).await?;
+        }
+    }
+    let (mut unsent, mut adopted) = (Unsent::default(), Adopted::default());
+    let mut listing = source.data_files()?;
+    let counted = metrics::counter!("stevedore_listed_files_total");
+    let mut proposed = FuturesOrdered::new();
+    let mut chunk: Vec<ListedFile> = Vec::new();
+    // The local files of the chunk that are not loaded under their own paths.
+    let (is_local, mut new_paths) = (source.identity.kind == StorageType::Fs.as_str(), Vec::new());
+    let (mut bytes, mut number, mut listed) = (0, 0u32, 0usize);
+    // Files that are claimed for certain.
+    let mut taken = 0u32;
+    // Files that seemed new, and are loaded under another path.
+    let mut duplicates = 0u64;
+    loop {
+        let file = listing.next().await?;
+        let last = file.is_none();
+        if let Some(file) = file {
+            listed += 1;
+            counted.increment(1);
+            if listed > MOST_FILES {
+                return Err(Error::exhausted(format!("more than {MOST_FILES} files match"))
+                    .hint("narrow the path, or set MAX_FILES and repeat the statement"));
+            }
+            let name = source.name_of(&file.path);
+            let Screened { skip, earlier_load, .. } = screening.screen(&file, taken).await?;
+            if let Some(loaded) = earlier_load {
+                adopted.add(&file.path, loaded);
+                if adopted.bytes >= CHUNK_BYTES {
+                    adopted.propose(replica, job).await?;
+                }
+            }
+            match skip {
+                // Under FORCE it may be one that this very job holds.
+                Some(SkipReason::OverMaxFiles) if rule.force => {}
+                // Once it was loaded it stays so, as long as the load lives: TRUNCATE ends the load too.
+                Some(
+                    reason @ (SkipReason::AlreadyLoaded | SkipReason::OverMaxFiles | SkipReason::Rejected),
+                ) => {
+                    unsent.add(reason, name);
+                    continue;
+                }
+                None if is_local => new_paths.push(file.path.clone()),
+                Some(SkipReason::Changed | SkipReason::Claimed | SkipReason::Empty) | None => {}
+            }
+            let name = name.to_owned();
+            bytes += file.path.len() + name.len() + 160;
+            chunk.push(ListedFile { path: file.path, name, version: file.version });
+        }
+        if !last && bytes < CHUNK_BYTES - 4096 {
+            continue;
+        }
+        adopted.propose(replica, job).await?;
+        if !new_paths.is_empty() {
+            record_links(replica, job, &linked, std::mem::take(&mut new_paths)).await?;
+        }
+        // First polled below, in this order: so they are proposed, and applied, in this order.
+        if last && !unsent.skipped.is_empty() {
+            let skipped = std::mem::take(&mut unsent.skipped).into_values().collect();
+            proposed.push_back(propose_chunk(replica, Command::SkipFiles { job, chunk: number, skipped }));
+            number += 1;
+        }
+        if !chunk.is_empty() {
+            let files = std::mem::take(&mut chunk);
+            proposed.push_back(propose_chunk(replica, Command::ClaimFiles { job, chunk: number, files }));
+            number += 1;
+            bytes = 0;
+        }
+        loop {
+            let answer = match last || proposed.len() >= PROPOSED_AT_ONCE {
+                true => proposed.next().await,
+                false => proposed.next().now_or_never().flatten(),
+            };
+            let Some(answer) = answer else { break };
+            for outcome in answer? {
+                duplicates += u64::from(outcome == ClaimOutcome::AlreadyLoaded);
+                // A path that is listed twice (FILES, overlapping globs) is one file.
+                if let ClaimOutcome::Claimed(FileIndex(index)) = outcome {
+                    taken = taken.max(index.saturating_add(1));
+                }
+            }
+        }
+        if last {
+            break;
+        }
+    }
+    // What a leader before this one has recorded of a listing in more chunks is counted no longer.
+    let chunks = jobs::job(&*replica.local(), job)?.map_or(0, |job| job.chunks);
+    for chunk in number..chunks {
+        replica.propose(Command::SkipFiles { job, chunk, skipped: Vec::new() }).await?;
+    }
+    let no_match = if listed == 0 { Some(source.no_match_note().await) } else { None };
+    let of_links = (duplicates > 0 && linked.has_links(&*replica.local())?).then(|| {
+        let files = if duplicates == 1 { "1 path".to_owned() } else { format!("{duplicates} paths") };
+        format!("{files} skipped because a symbolic link and its target are one file (FORCE = TRUE loads each path)")
+    });
+    Ok(no_match.into_iter().chain(of_links).chain(screening.notes()).chain(source.notes(&listing)).collect())
+}

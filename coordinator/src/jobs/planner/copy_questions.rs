@@ -1,0 +1,92 @@
+//! Questions to workers about the files of a COPY; nothing is written.
+
+use iceberg::spec::TableMetadata;
+use stevedore_proto::v1;
+use stevedore_types::Result;
+use stevedore_types::file_identity::FileEntry;
+use stevedore_types::schema::Column;
+
+use super::copy_files::{copy_files, file_task};
+use super::plan::{CopyPlan, EvolutionPlan};
+use super::relations::INFERRED_RECORDS;
+use super::spec::table_target;
+use crate::tables::stores::ResolvedSource;
+
+/// What is asked about the files of a COPY that is not run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CopyQuestion {
+    /// The rows that it would reject.
+    Errors,
+    /// The rows that it would load, up to a number, or all.
+    Rows(Option<u64>),
+    /// Where its columns come from.
+    Columns,
+}
+
+/// A question about the files of a COPY, for a worker, `columns` being those that the COPY brings. Nothing is written.
+///
+/// # Errors
+/// What the dialect cannot hold.
+pub fn copy_check(
+    source: &ResolvedSource,
+    metadata: &TableMetadata,
+    table_name: &str,
+    plan: &CopyPlan,
+    files: &[FileEntry],
+    columns: &[Column],
+    question: CopyQuestion,
+) -> Result<v1::QuerySpec> {
+    let field_ids = if plan.evolution.is_some() { &Vec::new() } else { &plan.field_ids };
+    let schema = metadata.current_schema();
+    let (kind, rows) = match question {
+        CopyQuestion::Errors => (v1::CopyCheckKind::CheckErrors, 0),
+        CopyQuestion::Rows(most) => (v1::CopyCheckKind::CheckRows, most.unwrap_or(0)),
+        CopyQuestion::Columns => (v1::CopyCheckKind::CheckColumns, 0),
+    };
+    let check = v1::CopyCheck {
+        copy: Some(copy_files(source, plan, tasks_of(source, files))?),
+        target: Some(table_target(metadata, schema, columns, table_name, field_ids)?),
+        kind: kind.into(),
+        rows,
+        max_records_per_file: INFERRED_RECORDS,
+        max_records: 0,
+    };
+    Ok(check_spec(plan, check))
+}
+
+/// The question which columns files have.
+///
+/// # Errors
+/// Internal, for a format that cannot be encoded.
+pub fn file_columns(
+    source: &ResolvedSource,
+    plan: &CopyPlan,
+    evolution: &EvolutionPlan,
+    files: &[FileEntry],
+) -> Result<v1::QuerySpec> {
+    let check = v1::CopyCheck {
+        copy: Some(copy_files(source, plan, tasks_of(source, files))?),
+        target: None,
+        kind: v1::CopyCheckKind::CheckFileColumns.into(),
+        rows: 0,
+        max_records_per_file: evolution.sample_records_per_file,
+        max_records: evolution.sample_total_records,
+    };
+    Ok(check_spec(plan, check))
+}
+
+fn tasks_of(source: &ResolvedSource, files: &[FileEntry]) -> Vec<v1::FileTask> {
+    let task = |(file, index): (&FileEntry, u32)| {
+        file_task(index, &file.path, source.name_of(&file.path), &file.version)
+    };
+    files.iter().zip(0..).map(task).collect()
+}
+
+fn check_spec(plan: &CopyPlan, check: v1::CopyCheck) -> v1::QuerySpec {
+    v1::QuerySpec {
+        settings: plan.settings.clone().into_iter().collect(),
+        traceparent: plan.traceparent.clone().unwrap_or_default(),
+        check: Some(check),
+        ..v1::QuerySpec::default()
+    }
+}

@@ -1,0 +1,71 @@
+//! The feature level that coordinators must know to carry out the plan of a job, whoever comes to lead.
+
+use stevedore_types::file_format::{FileFormat, FormatKind};
+use stevedore_types::scan_optimizations;
+
+use super::plan::{CopyPlan, JobPlan, MutationPlan, QueryPlan, RelationTarget, SchemaQuestion};
+use crate::tables::stores::SourcePlan;
+
+/// Of a plan.
+pub fn of_plan(plan: &JobPlan) -> u32 {
+    of_options(plan).max(scan_optimizations::level(plan.settings().get(scan_optimizations::SETTING)))
+}
+
+fn of_options(plan: &JobPlan) -> u32 {
+    match plan {
+        JobPlan::Copy(plan) => {
+            let CopyPlan { source, format, lossless, .. } = &**plan;
+            of_source(source).max(format.level()).max(u32::from(*lossless))
+        }
+        JobPlan::Query(plan) => of_query(plan),
+        JobPlan::Unload(plan) => of_query(&plan.query).max(plan.format.unload_level()),
+        JobPlan::Mutation(plan) => {
+            let MutationPlan { query, rewritten, .. } = &**plan;
+            of_query(query).max(u32::from(!rewritten.is_empty()))
+        }
+        JobPlan::Ingest(_) => 0,
+    }
+}
+
+fn of_source(source: &SourcePlan) -> u32 {
+    u32::from(source.folder_columns.is_some())
+}
+
+fn of_query(plan: &QueryPlan) -> u32 {
+    let of_format = |format: &Option<Box<FileFormat>>| format.as_ref().map_or(1, |format| format.level());
+    let of_target = |target: &RelationTarget| match target {
+        RelationTarget::Stage { source, format } => of_source(source).max(of_format(format)),
+        RelationTarget::Schema { source, format, question } => {
+            let question = match question {
+                SchemaQuestion::InferSchema { .. } | SchemaQuestion::InspectParquet => 0,
+                SchemaQuestion::InferFormat { .. } => 1,
+            };
+            question.max(of_source(source)).max(of_format(format))
+        }
+        RelationTarget::Table { .. } | RelationTarget::Stream { .. } | RelationTarget::Rows(_) => 0,
+    };
+    plan.relations.iter().map(|relation| of_target(&relation.target)).max().unwrap_or_default()
+}
+
+/// Has a plan do what it did at level 0, where a statement does not say otherwise: folders are no columns, and files
+/// without a format are Parquet.
+pub fn without_news(plan: &mut JobPlan) {
+    let query = match plan {
+        JobPlan::Copy(plan) => {
+            plan.source.folder_columns = None;
+            return;
+        }
+        JobPlan::Query(plan) => plan,
+        JobPlan::Unload(plan) => &mut plan.query,
+        JobPlan::Mutation(plan) => &mut plan.query,
+        JobPlan::Ingest(_) => return,
+    };
+    for relation in &mut query.relations {
+        if let RelationTarget::Stage { source, format } | RelationTarget::Schema { source, format, .. } =
+            &mut relation.target
+        {
+            source.folder_columns = None;
+            format.get_or_insert_with(|| Box::new(FileFormat::defaults(FormatKind::Parquet)));
+        }
+    }
+}

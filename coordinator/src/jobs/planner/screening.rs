@@ -1,0 +1,288 @@
+//! What a COPY would do with a listed file, judged from the local copy of the ledger, and the notes that follow from it.
+//!
+//! Shared by the load, EXPLAIN and VALIDATION_MODE. Writes nothing: a file that is found new here is still claimed in the
+//! replicated state, which has the last word.
+
+use sha2::{Digest, Sha256};
+use stevedore_state::catalog::Table;
+use stevedore_state::jobs::{ClaimRule, SkipReason};
+use stevedore_state::ledger::{LedgerEntry, LoadedBy, StoreLedger, known_stores};
+use stevedore_state::result::ClaimOutcome;
+use stevedore_state::view::ReadView;
+use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
+use stevedore_types::file_identity::{FileEntry, StoreIdentity};
+use stevedore_types::location::aliases::{is_same_store, kinds_like};
+use stevedore_types::location::signatures;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::storage_type::StorageType;
+use stevedore_types::uploaded_file::UPLOAD_FOLDER;
+use stevedore_types::{Error, Result};
+
+use super::earlier_uploads::EarlierUploads;
+use super::plan::CopyPlan;
+use crate::cluster::replica::Replica;
+use crate::tables::stores::ResolvedSource;
+
+/// A digest of all that decides, beside its content, whether the rows of a file are rejected.
+///
+/// # Errors
+/// Internal, for a plan that cannot be encoded.
+pub(crate) fn fingerprint(plan: &CopyPlan, schema: &TableSchema) -> Result<String> {
+    let CopyPlan {
+        source,
+        format,
+        transform,
+        field_ids,
+        case_sensitive,
+        disable_variant_check,
+        lossless,
+        on_error,
+        return_failed_only: _,
+        settings,
+        traceparent: _,
+        evolution,
+    } = plan;
+    let options =
+        (case_sensitive, disable_variant_check, lossless, on_error, evolution, source.folder_columns);
+    let all = (env!("CARGO_PKG_VERSION"), format, transform, field_ids, options, settings, schema);
+    let json =
+        serde_json::to_vec(&all).map_err(|e| Error::internal(format!("a plan cannot be encoded: {e}")))?;
+    Ok(hex::encode(&Sha256::digest(json)[..16]))
+}
+
+/// The verdict on a listed file.
+#[derive(Debug)]
+pub(crate) struct Screened {
+    /// What a claim would return.
+    pub(crate) outcome: ClaimOutcome,
+    /// Why the file is skipped; `None`: it is to be loaded.
+    pub(crate) skip: Option<SkipReason>,
+    /// Its load under another name, which the ledger does not have under its path yet.
+    pub(crate) earlier_load: Option<LoadedBy>,
+}
+
+/// Screens the files of one listing.
+pub(crate) struct Screening<'a> {
+    replica: &'a Replica,
+    source: &'a ResolvedSource,
+    rule: ClaimRule,
+    /// Other names of the store, known or declared.
+    aliases: Vec<StoreIdentity>,
+    /// `None` where nothing is recorded: a first load reads no entry.
+    ledger: Option<StoreLedger>,
+    /// The fingerprint of this load, and where rejections are recorded; `None` where there are none.
+    rejections: Option<(String, StoreLedger)>,
+    uploads: Option<EarlierUploads>,
+    /// Buckets of the same name at other endpoints, from which the table has loaded files.
+    namesakes: Vec<Namesake>,
+    partial: FileTally,
+    changed: FileTally,
+    rejected: FileTally,
+    /// New URLs whose file was loaded with another query.
+    signed_again: FileTally,
+}
+
+struct Namesake {
+    endpoint: String,
+    ledger: StoreLedger,
+    /// New files that it has too, with equal size and ETag.
+    matches: FileTally,
+}
+
+impl<'a> Screening<'a> {
+    /// `fingerprint` is only awaited if there are files whose rows were all rejected. Without one they count as new.
+    ///
+    /// # Errors
+    /// Storage.
+    pub(crate) async fn open(
+        replica: &'a Replica,
+        table: &Table,
+        source: &'a ResolvedSource,
+        rule: ClaimRule,
+        fingerprint: impl Future<Output = Result<Option<String>>>,
+    ) -> Result<Self> {
+        let state = replica.local();
+        let view = &*state;
+        let (mut aliases, others) = stores_of_the_same_bucket(view, source)?;
+        aliases.push(source.identity.clone());
+        let ledger = StoreLedger::open(view, table, &aliases)?;
+        aliases.pop();
+        let (mut namesakes, mut uploads) = (Vec::new(), None);
+        if !rule.force {
+            for store in others {
+                let theirs = StoreLedger::open(view, table, std::slice::from_ref(&store))?;
+                let mut is_covered = ledger.covers(view, &store)?;
+                for Namesake { ledger, .. } in &namesakes {
+                    is_covered |= ledger.covers(view, &store)?;
+                }
+                if !is_covered && !theirs.is_empty(view)? {
+                    namesakes.push(Namesake {
+                        endpoint: store.endpoint,
+                        ledger: theirs,
+                        matches: FileTally::default(),
+                    });
+                }
+            }
+            if source.identity.kind == StorageType::Fs.as_str() {
+                uploads = EarlierUploads::open(view, table)?;
+            }
+        }
+        let (is_empty, has_rejections) = (ledger.is_empty(view)?, ledger.has_rejections(view)?);
+        drop(state);
+        let fingerprint = if has_rejections && !rule.force { fingerprint.await? } else { None };
+        let rejections = fingerprint.map(|fingerprint| (fingerprint, ledger.clone()));
+        Ok(Self {
+            replica,
+            source,
+            rule,
+            aliases,
+            ledger: (!is_empty).then_some(ledger),
+            rejections,
+            uploads,
+            namesakes,
+            partial: FileTally::default(),
+            changed: FileTally::default(),
+            rejected: FileTally::default(),
+            signed_again: FileTally::default(),
+        })
+    }
+
+    /// Other names of the store, known or declared.
+    pub(crate) fn aliases(&self) -> &[StoreIdentity] {
+        &self.aliases
+    }
+
+    /// The verdict on a file, for a COPY that has taken `taken` files.
+    ///
+    /// # Errors
+    /// Storage; a retryable conflict while a job is loading the file under another name.
+    pub(crate) async fn screen(&mut self, file: &FileEntry, taken: u32) -> Result<Screened> {
+        let mut entry = match &self.ledger {
+            Some(ledger) => ledger.entry(&*self.replica.local(), &file.path)?,
+            None => LedgerEntry::default(),
+        };
+        let mut earlier_load = None;
+        if entry.is_empty() && file.version.size > 0 {
+            earlier_load = match &mut self.uploads {
+                Some(uploads) => uploads.load_of(self.replica, &self.source.store, file).await?,
+                None => self.load_of_signed_url(file)?,
+            };
+            entry.loaded_by.clone_from(&earlier_load);
+        }
+        let outcome = self.rule.outcome(&entry, &file.version, taken);
+        let skip = match outcome {
+            ClaimOutcome::Claimed(_) => self.screen_new(file)?,
+            ClaimOutcome::AlreadyLoaded => Some(SkipReason::AlreadyLoaded),
+            ClaimOutcome::Changed => Some(SkipReason::Changed),
+            ClaimOutcome::ClaimedBy(_) => Some(SkipReason::Claimed),
+            ClaimOutcome::Empty => Some(SkipReason::Empty),
+            ClaimOutcome::OverMaxFiles => Some(SkipReason::OverMaxFiles),
+        };
+        let was_loaded = matches!(outcome, ClaimOutcome::AlreadyLoaded | ClaimOutcome::Changed);
+        if was_loaded && entry.loaded_by.is_some_and(|loaded| loaded.errors > 0) {
+            self.partial.add(&file.path);
+        }
+        // An upload's path includes a hash of its content: only the time of the upload has changed.
+        if outcome == ClaimOutcome::Changed && !file.path.starts_with(UPLOAD_FOLDER) {
+            self.changed.add(&file.path);
+        }
+        Ok(Screened { outcome, skip, earlier_load })
+    }
+
+    /// Below feature level 2, the ledger got the URL of a file with its signature.
+    fn load_of_signed_url(&self, file: &FileEntry) -> Result<Option<LoadedBy>> {
+        let Some(ledger) = self.ledger.as_ref().filter(|_| file.path.contains('?')) else { return Ok(None) };
+        let signed = signatures::restore(&file.path, &self.source.spec.secrets);
+        let entry = ledger.entry(&*self.replica.local(), &signed)?;
+        match entry.claims.first() {
+            Some(claim) if entry.loaded_by.is_none() && signed != file.path => Err(Error::conflict(format!(
+                "job {} is loading '{}'",
+                claim.job,
+                self.source.name_of(&file.path)
+            ))
+            .hint("run the statement again when that job has ended")
+            .retryable(true)),
+            _ => Ok(entry.loaded_by),
+        }
+    }
+
+    fn screen_new(&mut self, file: &FileEntry) -> Result<Option<SkipReason>> {
+        if let Some((fingerprint, ledger)) = &self.rejections
+            && ledger.was_rejected(&*self.replica.local(), &file.path, &file.version, fingerprint)?
+        {
+            self.rejected.add(&file.path);
+            return Ok(Some(SkipReason::Rejected));
+        }
+        if let (Some(ledger), Some((address, query))) = (&self.ledger, file.path.split_once('?'))
+            && query.split(['&', '=']).any(signatures::is_placeholder)
+            && let Some(other) = ledger.first_under(&*self.replica.local(), &format!("{address}?"))?
+            && other
+                .loaded_by
+                .is_some_and(|loaded| !self.rule.force && loaded.version.same_content(&file.version))
+        {
+            self.signed_again.add(&file.path);
+        }
+        for namesake in &mut self.namesakes {
+            let Some(loaded) = namesake.ledger.entry(&*self.replica.local(), &file.path)?.loaded_by else {
+                continue;
+            };
+            let (theirs, ours) = (&loaded.version, &file.version);
+            if ours.etag.is_some() && (&theirs.etag, theirs.size) == (&ours.etag, ours.size) {
+                namesake.matches.add(&file.path);
+            }
+        }
+        Ok(None)
+    }
+
+    /// What the user should know of the files so far.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let name_of = |path: &str| self.source.name_of(path).to_owned();
+        let of_namesake = |Namesake { endpoint, matches, .. }: &Namesake| {
+            let endpoint = if endpoint.is_empty() { self.source.default_endpoint() } else { endpoint };
+            let what = format!(
+                "counted as new, although loaded from another endpoint with the same path, size and ETag (if it is the \
+                 same store, add ENDPOINT_ALIASES = '{endpoint}' to the connection)"
+            );
+            matches.note(&what, name_of)
+        };
+        let rejected = "skipped because an earlier COPY rejected every row (retried when the file, format, transform or \
+                        table changes)";
+        let signed_again =
+            "counted as new, although loaded before with another signature or query in the URL";
+        let others = [
+            (&self.signed_again, signed_again),
+            (&self.partial, SKIPPED_PARTIAL),
+            (&self.changed, SKIPPED_CHANGED),
+            (&self.rejected, rejected),
+        ];
+        let others = others.into_iter().filter_map(|(files, what)| files.note(what, name_of));
+        self.namesakes.iter().filter_map(of_namesake).chain(others).collect()
+    }
+}
+
+/// The other identities with the source's bucket: those that are the same store, and the rest.
+fn stores_of_the_same_bucket(
+    view: &dyn ReadView,
+    source: &ResolvedSource,
+) -> Result<(Vec<StoreIdentity>, Vec<StoreIdentity>)> {
+    let own = &source.identity;
+    let (mut aliases, mut others) = (source.declared_aliases().to_vec(), Vec::new());
+    if source.is_internal() {
+        return Ok((aliases, others));
+    }
+    for kind in kinds_like(&own.kind) {
+        for store in known_stores(view, kind)? {
+            if store.container != own.container || store == *own || aliases.contains(&store) {
+                continue;
+            }
+            match std::iter::once(own)
+                .chain(source.declared_aliases())
+                .any(|name| is_same_store(name, &store))
+            {
+                true => aliases.push(store),
+                false => others.push(store),
+            }
+        }
+    }
+    Ok((aliases, others))
+}

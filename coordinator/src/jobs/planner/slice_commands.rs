@@ -1,0 +1,104 @@
+//! Slices on their way into the state, in commands of bounded size.
+
+use futures::stream::Stream;
+use futures::{StreamExt, TryStreamExt};
+use stevedore_state::command::{Command, NewSlice};
+use stevedore_types::ids::{JobId, SliceIndex};
+use stevedore_types::{Error, Result};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::copy::PROPOSED_AT_ONCE;
+use crate::cluster::pause_point::pause_point;
+use crate::cluster::replica::Replica;
+
+/// Most file parts in one slice command (each is a few dozen bytes).
+const PARTS_A_COMMAND: usize = 500;
+
+/// Plans slices in commands of bounded size.
+///
+/// # Errors
+/// Refusals.
+pub async fn plan_slices(replica: &Replica, job: JobId, slices: Vec<NewSlice>) -> Result<u32> {
+    let (sender, commands) = mpsc::channel(PROPOSED_AT_ONCE);
+    let cutting = tokio::task::spawn_blocking(move || {
+        let mut commands = SliceCommands::new(job, SliceIndex(0), sender);
+        slices.into_iter().try_for_each(|slice| commands.add(slice))?;
+        commands.finish()
+    });
+    propose_in_order(replica, job, ReceiverStream::new(commands)).await?;
+    planned(cutting).await
+}
+
+/// Several are on their way at a time; each is first polled, and so proposed, in its turn.
+pub(super) async fn propose_in_order(
+    replica: &Replica,
+    job: JobId,
+    commands: impl Stream<Item = Command>,
+) -> Result<()> {
+    commands
+        .enumerate()
+        .then(|(number, command)| async move {
+            if number > 0 {
+                pause_point("plan-more-slices").await;
+            }
+            command
+        })
+        .map(|command| replica.propose(command))
+        .buffered(PROPOSED_AT_ONCE)
+        .try_for_each(|answer| {
+            tracing::debug!(%job, ?answer, "planned slices");
+            std::future::ready(Ok(()))
+        })
+        .await
+}
+
+/// What a thread has planned.
+pub(super) async fn planned<T>(planning: JoinHandle<Result<T>>) -> Result<T> {
+    planning.await.map_err(|error| Error::internal(format!("planning slices failed: {error}")))?
+}
+
+/// Slices on their way into commands of bounded size. Blocks while the receiver has enough of them.
+pub(super) struct SliceCommands {
+    job: JobId,
+    first: SliceIndex,
+    slices: Vec<NewSlice>,
+    parts: usize,
+    sender: mpsc::Sender<Command>,
+}
+
+impl SliceCommands {
+    pub(super) fn new(job: JobId, first: SliceIndex, sender: mpsc::Sender<Command>) -> Self {
+        Self { job, first, slices: Vec::new(), parts: 0, sender }
+    }
+
+    pub(super) fn add(&mut self, slice: NewSlice) -> Result<()> {
+        let parts = slice.files.len().max(1);
+        if self.parts + parts > PARTS_A_COMMAND {
+            self.send()?;
+        }
+        self.parts += parts;
+        self.slices.push(slice);
+        Ok(())
+    }
+
+    fn send(&mut self) -> Result<()> {
+        if self.slices.is_empty() {
+            return Ok(());
+        }
+        let slices = std::mem::take(&mut self.slices);
+        let first = self.first;
+        self.first = SliceIndex(first.0 + slices.len() as u32);
+        self.parts = 0;
+        // Who proposes them tells why it stopped.
+        let gone = |_| Error::cancelled(format!("planning slices of job {} was stopped", self.job));
+        self.sender.blocking_send(Command::PlanSlices { job: self.job, first, slices }).map_err(gone)
+    }
+
+    /// Sends what is left; answers how many slices the job has.
+    pub(super) fn finish(mut self) -> Result<u32> {
+        self.send()?;
+        Ok(self.first.0)
+    }
+}

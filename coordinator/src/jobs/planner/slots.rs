@@ -1,0 +1,55 @@
+//! For how many of the workers' slots a load is planned: pure.
+//!
+//! Each slice makes its own files, takes its own samples and holds its own buffers, so fewer slices cost less. But there have to be
+//! enough to keep the cores busy.
+
+use iceberg::spec::TableMetadata;
+
+use crate::cluster::workers::Fleet;
+#[allow(deprecated)]
+pub use crate::compat::for_load;
+
+/// Each slice writes a file for each partition, and these on several cores.
+const SLOTS_A_PARTITIONED_SLICE: u32 = 4;
+
+/// The fleet with a slot for each slice that a load into `table` should run at a time.
+pub fn for_table(fleet: Fleet, table: &TableMetadata) -> Fleet {
+    if table.default_partition_spec().is_unpartitioned() {
+        return fleet;
+    }
+    Fleet { slots: (fleet.slots / SLOTS_A_PARTITIONED_SLICE).max(fleet.workers), ..fleet }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use iceberg::spec::{
+        FormatVersion, NestedField, PrimitiveType, Schema, SortOrder, TableMetadataBuilder, Transform,
+        UnboundPartitionSpec,
+    };
+
+    use super::*;
+
+    fn table(is_partitioned: bool) -> TableMetadata {
+        let fields = [NestedField::optional(1, "c1", PrimitiveType::Date.into()).into()];
+        let schema = Schema::builder().with_fields(fields).build().unwrap();
+        let mut spec = UnboundPartitionSpec::builder();
+        if is_partitioned {
+            spec = spec.add_partition_field(1, "c1", Transform::Identity).unwrap();
+        }
+        let (spec, order) = (spec.build(), SortOrder::unsorted_order());
+        let builder =
+            TableMetadataBuilder::new(schema, spec, order, "file:///t".into(), FormatVersion::V2, [].into());
+        builder.unwrap().build().unwrap().metadata
+    }
+
+    #[test]
+    fn slices_get_several_slots_where_a_table_has_partitions() {
+        for (workers, slots, for_partitioned) in [(0, 0, 0), (1, 1, 1), (1, 2, 1), (1, 32, 8), (3, 6, 3)] {
+            let fleet = Fleet { workers, slots };
+            assert_eq!(for_table(fleet, &table(false)), fleet);
+            assert_eq!(for_table(fleet, &table(true)), Fleet { workers, slots: for_partitioned });
+        }
+    }
+}

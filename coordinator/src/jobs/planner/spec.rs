@@ -1,0 +1,235 @@
+//! From plans to the slices that are sent to workers, with the credentials they need.
+//!
+//! Built anew at every lease, from the state as it is then. Nothing here is kept: the messages hold
+//! secrets.
+
+use std::collections::BTreeMap;
+
+use iceberg::spec::{Schema, TableMetadata};
+use stevedore_proto::v1;
+use stevedore_state::jobs::{self, JobSpec};
+use stevedore_state::level::feature_level;
+use stevedore_state::transactions;
+use stevedore_state::view::ReadView;
+use stevedore_types::ids::{AttemptKey, JobId};
+use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::{Error, Result};
+
+use super::copy_files::{copy_source, format_json};
+use super::plan::{JobPlan, UnloadPlan};
+use super::relations::query_source;
+use crate::config::Scheduling;
+use crate::tables::committer::options::{COMPATIBLE, RECOMPRESS, SERIALIZATION_POLICY, target_file_bytes};
+use crate::tables::committer::{Committer, Evolution, with_columns};
+use crate::tables::stores::{Stores, access_of};
+
+/// What slices are built from.
+#[derive(Debug, Clone, Copy)]
+pub struct SpecContext<'a> {
+    /// The stores.
+    pub stores: &'a Stores,
+    /// The tables' metadata.
+    pub committer: &'a Committer,
+    /// Sizes and times.
+    pub scheduling: &'a Scheduling,
+}
+
+/// The spec of a slice under an attempt.
+///
+/// # Errors
+/// Not found, when something it needs is gone; storage.
+pub async fn slice(
+    view: &dyn ReadView,
+    context: SpecContext<'_>,
+    attempt: AttemptKey,
+    job: &JobSpec,
+    plan: &JobPlan,
+) -> Result<v1::SliceSpec> {
+    if let JobPlan::Unload(unload) = plan {
+        return unload_slice(view, context, attempt, unload).await;
+    }
+    let (target, options) = target(view, context, attempt.slice.job, job, plan).await?;
+    let (source, traceparent) = match plan {
+        JobPlan::Copy(plan) => {
+            let mut copy = copy_source(view, context.stores, attempt.slice, plan)?;
+            copy.takes_all = job.max_files.is_some();
+            (v1::slice_spec::Source::Copy(copy), &plan.traceparent)
+        }
+        JobPlan::Query(plan) => {
+            let query = query_source(view, context.stores, plan).await?;
+            (v1::slice_spec::Source::Query(query), &plan.traceparent)
+        }
+        JobPlan::Mutation(plan) => {
+            let mut query = query_source(view, context.stores, &plan.query).await?;
+            let part = attempt.slice.slice.0;
+            let share = match &plan.insertions {
+                Some(insertions) if part >= plan.parts => {
+                    query.sql.clone_from(insertions);
+                    None
+                }
+                _ => Some((part, plan.parts)),
+            };
+            let rewritten = plan.rewritten.get(part as usize).cloned().unwrap_or_default();
+            let share = share.filter(|_| rewritten.is_empty());
+            number_target(&mut query, &plan.target, share);
+            let target = plan.target.clone();
+            let mutation = v1::MutationSource { changes: Some(query), target, rewritten };
+            (v1::slice_spec::Source::Mutation(mutation), &plan.query.traceparent)
+        }
+        JobPlan::Ingest(plan) => (v1::slice_spec::Source::Ingest(v1::IngestSource {}), &plan.traceparent),
+        JobPlan::Unload(_) => return Err(Error::internal("an unload has no target table")),
+    };
+    Ok(v1::SliceSpec {
+        slice: Some(slice_ref(attempt)),
+        target: Some(target),
+        source: Some(source),
+        settings: plan.settings().clone().into_iter().collect(),
+        traceparent: traceparent.clone().unwrap_or_default(),
+        lease_ms: context.scheduling.lease_ms.max(0) as u64,
+        target_file_bytes: target_file_bytes(&options, context.scheduling),
+        compatible_encodings: options.get(SERIALIZATION_POLICY).is_some_and(|policy| policy == COMPATIBLE),
+        recompress: options.get(RECOMPRESS).is_none_or(|value| value != "false"),
+        helpers: Vec::new(),
+        helper_tokens: Vec::new(),
+        portion_bytes: context.scheduling.portion_bytes(),
+        feature_level: feature_level(view)?,
+    })
+}
+
+/// Gives the relation that a statement changes the numbers of its rows, and a share of its files.
+pub fn number_target(query: &mut v1::QuerySpec, target: &str, share: Option<(u32, u32)>) {
+    for relation in query.relations.iter_mut().filter(|relation| relation.name == target) {
+        if let Some(v1::relation::Relation::Table(scan)) = &mut relation.relation {
+            scan.numbered = true;
+            (scan.part, scan.parts) = share.unwrap_or_default();
+        }
+    }
+}
+
+async fn unload_slice(
+    view: &dyn ReadView,
+    context: SpecContext<'_>,
+    attempt: AttemptKey,
+    plan: &UnloadPlan,
+) -> Result<v1::SliceSpec> {
+    let target = context.stores.resolve(view, &plan.target)?;
+    let folder = plan.folder(&target.prefix);
+    let raw_name = if plan.raw_path { &target.prefix[folder.len()..] } else { "" };
+    let mut query = query_source(view, context.stores, &plan.query).await?;
+    if plan.parts > 1 {
+        for relation in &mut query.relations {
+            if let Some(v1::relation::Relation::Table(scan)) = &mut relation.relation {
+                (scan.part, scan.parts) = (attempt.slice.slice.0, plan.parts);
+            }
+        }
+    }
+    let source = v1::UnloadSource {
+        query: Some(query),
+        storage: Some(target.access()),
+        folder: folder.to_owned(),
+        file_format: format_json(&plan.format)?,
+        single: plan.single,
+        max_file_bytes: plan.max_file_bytes,
+        partitioned: plan.partitioned,
+        query_id: if plan.include_query_id { attempt.slice.job.to_string() } else { String::new() },
+        raw_name: raw_name.to_owned(),
+    };
+    Ok(v1::SliceSpec {
+        slice: Some(slice_ref(attempt)),
+        target: None,
+        source: Some(v1::slice_spec::Source::Unload(source)),
+        settings: plan.query.settings.clone().into_iter().collect(),
+        traceparent: plan.query.traceparent.clone().unwrap_or_default(),
+        lease_ms: context.scheduling.lease_ms.max(0) as u64,
+        target_file_bytes: 0,
+        compatible_encodings: false,
+        recompress: false,
+        helpers: Vec::new(),
+        helper_tokens: Vec::new(),
+        portion_bytes: 0,
+        feature_level: feature_level(view)?,
+    })
+}
+
+/// An attempt as messages name it.
+pub fn slice_ref(attempt: AttemptKey) -> v1::SliceRef {
+    v1::SliceRef {
+        job_id: attempt.slice.job.to_string(),
+        slice: attempt.slice.slice.0,
+        attempt: attempt.attempt.0,
+    }
+}
+
+/// The table that a job writes to, and its options.
+async fn target(
+    view: &dyn ReadView,
+    context: SpecContext<'_>,
+    id: JobId,
+    job: &JobSpec,
+    plan: &JobPlan,
+) -> Result<(v1::TableTarget, BTreeMap<String, String>)> {
+    let new_table = plan.new_table();
+    let field_ids = match plan {
+        JobPlan::Copy(plan) => &plan.field_ids,
+        JobPlan::Query(plan) => &plan.field_ids,
+        JobPlan::Ingest(plan) => &plan.field_ids,
+        JobPlan::Mutation(plan) => &plan.query.field_ids,
+        JobPlan::Unload(_) => return Err(Error::internal("an unload has no target table")),
+    };
+    let (metadata_location, options) = match (new_table, job.table) {
+        (Some(new), _) => (new.metadata_location.clone(), new.options.clone()),
+        (None, Some(table)) => {
+            let table = transactions::table_of_job(view, job.transaction, table)?
+                .ok_or_else(|| Error::not_found("the table was dropped while the statement was running"))?;
+            (table.metadata_location, table.options)
+        }
+        (None, None) => return Err(Error::internal("a job without a table has no target")),
+    };
+    let metadata = context.committer.load(&metadata_location).await?;
+    // The schema that the plan rests on, whatever was added meanwhile: all slices write alike, and the
+    // commit compares it with the one that is current then.
+    let brought = jobs::job_columns(view, id)?;
+    let schema_id = brought.as_ref().map_or(job.schema_id, |brought| brought.schema_id);
+    let (columns, field_ids) = match brought {
+        Some(brought) => (brought.reserved(), &Vec::new()),
+        None => (Vec::new(), field_ids),
+    };
+    let schema = metadata.schema_by_id(schema_id).ok_or_else(|| {
+        Error::conflict(format!(
+            "the columns of table '{}' changed while the statement was running",
+            job.table_name
+        ))
+        .hint("run the statement again")
+    })?;
+    let mut target = table_target(&metadata, schema, &columns, &job.table_name, field_ids)?;
+    target.data_location = format!("{}/data", metadata.location().trim_end_matches('/'));
+    target.warehouse = Some(access_of(context.stores.warehouse().spec()));
+    Ok((target, options))
+}
+
+/// A table as a worker needs to know it, with columns that a load brings and without a place to write to.
+pub(super) fn table_target(
+    metadata: &TableMetadata,
+    schema: &Schema,
+    columns: &[Column],
+    name: &str,
+    field_ids: &[i32],
+) -> Result<v1::TableTarget> {
+    Evolution { columns: columns.to_vec() }.check_names(metadata)?;
+    let (schema, types) = with_columns(schema, columns)?;
+    let mut properties = metadata.properties().clone();
+    properties.extend(types);
+    // Refuses here what the dialect cannot hold, rather than on the worker.
+    TableSchema::from_iceberg(&schema, &properties)?;
+    let json = |e: serde_json::Error| Error::internal(format!("table metadata cannot be encoded: {e}"));
+    Ok(v1::TableTarget {
+        name: name.to_owned(),
+        table_uuid: metadata.uuid().to_string(),
+        iceberg_schema: serde_json::to_string(&schema).map_err(json)?,
+        partition_spec: serde_json::to_string(metadata.default_partition_spec().as_ref()).map_err(json)?,
+        properties,
+        data_location: String::new(),
+        warehouse: None,
+        field_ids: field_ids.to_vec(),
+    })
+}

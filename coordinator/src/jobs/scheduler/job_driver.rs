@@ -1,0 +1,545 @@
+//! What the leader does: drives every live job from phase to phase, and slices to workers.
+//!
+//! Comes in: events of the state, and time. Goes out: proposals, messages to workers. Everything it knows
+//! beyond the state (which tasks run, which leases it granted) is memory: a new leader starts from the
+//! state alone. A step that fails for a moment is tried again; one that cannot succeed aborts its job.
+
+use std::collections::{HashMap, HashSet};
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use prost::Message as _;
+use stevedore_proto::MAX_MESSAGE_BYTES;
+use stevedore_proto::v1::{CancelSlice, coordinator_message};
+use stevedore_state::command::{Command, JobEnding};
+use stevedore_state::event::Event;
+use stevedore_state::jobs::{self, FileReport, Job, JobKind, JobPhase, SliceState};
+use stevedore_state::result::CommandResult;
+use stevedore_state::view::ReadView;
+use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, ErrorKind, Result};
+use tokio::sync::{Notify, broadcast};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::decide::{Assignment, JobView, assign};
+use super::housekeeping::Housekeeping;
+use super::outages::{Outages, Verdict};
+use super::phases;
+use super::waits::Waits;
+use crate::cluster::leadership::while_leading;
+use crate::cluster::message_levels;
+use crate::cluster::pause_point::pause_point;
+use crate::cluster::supervisor::{Supervisor, propagate_panic};
+use crate::cluster::workers::Workers;
+use crate::context::Context;
+use crate::jobs::planner::plan::JobPlan;
+use crate::jobs::planner::spec;
+use crate::tables::upkeep::Keeper;
+use crate::tables::warehouse_health::WarehouseHealth;
+
+/// The state is looked at this often, whatever events say.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// So many times as long as a look took, nobody looks again.
+const REST: u32 = 3;
+/// Pending slices of one job that one round looks at.
+const LOOK_AHEAD: usize = 64;
+/// A load of files up to this size is a small job.
+const SMALL_BYTES: u64 = 64 << 10;
+/// Tries of a step that fails for a moment, before its job is aborted.
+const MOST_TRIES: u32 = 8;
+/// The same while files are listed: nothing is lost yet, and somebody waits to hear that a bucket cannot
+/// be reached.
+const MOST_TRIES_OF_LISTING: u32 = 3;
+
+/// The driver of one coordinator; it does something only while its node leads.
+pub struct Driver {
+    context: Context,
+    workers: Arc<Workers>,
+    wake: Arc<Notify>,
+    leasing: Mutex<HashSet<SliceKey>>,
+    /// Those of them that are done: a look that began before does not know what became of them.
+    leased: Mutex<Vec<SliceKey>>,
+    plans: Mutex<HashMap<JobId, Arc<JobPlan>>>,
+    /// The feature levels that jobs were found to need of their workers.
+    levels: Mutex<HashMap<JobId, u32>>,
+    /// Attempts that have failed, while it is being decided whether that counts.
+    failing: Mutex<HashSet<AttemptKey>>,
+    outages: Outages,
+    waits: Waits,
+    supervisor: Supervisor,
+}
+
+impl Driver {
+    /// A driver over what the phases of jobs need, and the workers of this node. Its jobs do not wait for the warehouse.
+    pub fn new(context: Context, workers: Arc<Workers>) -> Arc<Self> {
+        let health = Arc::new(WarehouseHealth::new(context.stores.warehouse().store().clone()));
+        Self::with_outages(context, workers, Outages::new(health, Duration::ZERO))
+    }
+
+    pub(crate) fn with_outages(context: Context, workers: Arc<Workers>, outages: Outages) -> Arc<Self> {
+        Arc::new(Self {
+            context,
+            workers,
+            wake: Arc::new(Notify::new()),
+            leasing: Mutex::default(),
+            leased: Mutex::default(),
+            plans: Mutex::default(),
+            levels: Mutex::default(),
+            failing: Mutex::default(),
+            outages,
+            waits: Waits::default(),
+            supervisor: Supervisor::default(),
+        })
+    }
+
+    /// Has the driver look at the state now: a slot became free.
+    pub fn wake(&self) {
+        self.wake.notify_one();
+    }
+
+    /// Spawns work that jobs depend on: if it panics, so does [`Driver::run`].
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.supervisor.spawn(work);
+    }
+
+    /// Runs until shutdown, leading whenever the node does.
+    pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
+        let leading = while_leading(self.context.replica.status(), shutdown, |term| {
+            let driver = self.clone();
+            async move {
+                driver.clone().lead(term).await;
+                driver.workers.clear();
+            }
+        });
+        self.supervisor.watch(leading).await;
+    }
+
+    async fn lead(self: Arc<Self>, term: CancellationToken) {
+        tracing::info!("leading: driving jobs");
+        self.leasing.lock().clear();
+        let led_since = self.context.replica.now_ms();
+        let mut events = self.context.replica.events();
+        let mut jobs: JoinSet<JobId> = JoinSet::new();
+        let mut driven: HashSet<JobId> = HashSet::new();
+        let mut small: HashMap<JobId, bool> = HashMap::new();
+        let housekeeping = Housekeeping::new(self.context.clone(), self.workers.clone());
+        let housekeeping = self.supervisor.spawn(housekeeping.run(term.clone()));
+        let keeper = self.supervisor.spawn(Keeper::new(self.context.clone()).run(term.clone()));
+        let mut next_look = Instant::now();
+        let mut is_due = true;
+        loop {
+            if is_due && next_look <= Instant::now() {
+                pause_point("scheduler").await;
+                let began = Instant::now();
+                if let Err(error) = self.look(led_since, &mut jobs, &mut driven, &mut small) {
+                    tracing::error!(%error, "the state could not be read");
+                }
+                // Looking costs more the more jobs there are: it takes a part of the time, whatever happens.
+                next_look = Instant::now() + (began.elapsed() * REST).min(LOOK_EVERY);
+                is_due = false;
+            }
+            let look_at = if is_due { next_look } else { next_look + LOOK_EVERY };
+            tokio::select! {
+                () = term.cancelled() => break,
+                () = self.wake.notified() => {}
+                () = tokio::time::sleep_until(look_at.into()) => {}
+                Some(ended) = jobs.join_next() => {
+                    if let Some(job) = propagate_panic(ended) {
+                        driven.remove(&job);
+                    }
+                }
+                event = next_event(&mut events) => if let Some((job, phase)) = event && phase.is_ended() {
+                    self.plans.lock().remove(&job);
+                    self.levels.lock().remove(&job);
+                    self.stop_slices(job);
+                },
+            }
+            is_due = true;
+        }
+        jobs.shutdown().await;
+        housekeeping.abort();
+        keeper.abort();
+        tracing::info!("no longer leading");
+    }
+
+    fn stop_slices(&self, job: JobId) {
+        for attempt in self.workers.attempts_of(job) {
+            let cancel =
+                CancelSlice { slice: Some(spec::slice_ref(attempt)), reason: "the job ended".into() };
+            self.workers.send_to_holder(attempt, coordinator_message::Message::Cancel(cancel));
+            self.workers.ended(attempt);
+        }
+        self.workers.forget(job);
+    }
+
+    /// One look at the state: starts what is to be done.
+    fn look(
+        self: &Arc<Self>,
+        led_since: i64,
+        tasks: &mut JoinSet<JobId>,
+        driven: &mut HashSet<JobId>,
+        small: &mut HashMap<JobId, bool>,
+    ) -> Result<()> {
+        for slice in self.leased.lock().drain(..) {
+            self.leasing.lock().remove(&slice);
+        }
+        let view = self.context.replica.local();
+        let view = &*view;
+        let now = self.context.replica.now_ms();
+        let lease_ms = self.context.scheduling.lease_ms;
+        for lost in self.workers.expire(now, lease_ms) {
+            self.release(lost, "its worker was not heard for longer than the lease");
+        }
+        let mut running = Vec::new();
+        let mut known = std::mem::take(small);
+        let live = jobs::live_jobs(view)?;
+        self.outages.retain(|job| live.contains(job));
+        for id in live {
+            small.extend(known.remove_entry(&id));
+            // With many writers most jobs are in somebody's hands: their records are not even read.
+            if driven.contains(&id) || (small.get(&id) == Some(&true) && self.is_leased(id)) {
+                continue;
+            }
+            let Some(job) = jobs::job(view, id)?.filter(|job| !job.prepared) else { continue };
+            if job.phase == JobPhase::Running && !job.all_accepted() && job.reopening.is_none() {
+                small.entry(id).or_insert_with(|| is_small(view, &job));
+                running.push(job);
+            } else {
+                driven.insert(id);
+                let driver = self.clone();
+                tasks.spawn(async move {
+                    driver.drive_or_abort(id).await;
+                    id
+                });
+            }
+        }
+        // After a change of leaders, workers that do not come back have a lease's time to do so.
+        let settled = now - led_since > lease_ms;
+        let is_small = |job| small.get(&job) == Some(&true);
+        let mut views = Vec::new();
+        for job in &running {
+            let leased = self.leased(view, job, settled)?;
+            if self.outages.is_paused(job.id) {
+                continue;
+            }
+            let leasing = self.leasing.lock();
+            let pending = jobs::pending_slices(view, job.id, None, LOOK_AHEAD)?
+                .into_iter()
+                .filter(|slice| !leasing.contains(&SliceKey { job: job.id, slice: *slice }))
+                .collect();
+            let failed = self.workers.failures_of(job.id);
+            views.push(JobView {
+                job: job.id,
+                group: job.group.clone(),
+                level: self.levels.lock().get(&job.id).copied().unwrap_or_default(),
+                is_background: job.kind == JobKind::Compact,
+                is_small: is_small(job.id),
+                running: leased,
+                pending,
+                failed,
+            });
+        }
+        self.waits.note(&views, Instant::now());
+        for assignment in assign(&views, &self.workers.views(is_small)) {
+            if self.leasing.lock().insert(assignment.slice) {
+                self.workers.promise(&assignment.worker, assignment.slice);
+                let driver = self.clone();
+                self.spawn(async move { driver.lease(assignment).await });
+            }
+        }
+        Ok(())
+    }
+
+    fn is_leased(&self, job: JobId) -> bool {
+        self.leasing.lock().iter().any(|slice| slice.job == job) || !self.workers.attempts_of(job).is_empty()
+    }
+
+    /// How many slices of a job are leased; leases that nobody holds are taken back.
+    fn leased(self: &Arc<Self>, view: &dyn ReadView, job: &Job, settled: bool) -> Result<u32> {
+        let mut count = 0;
+        let mut after = None;
+        loop {
+            let page = jobs::leased_slices(view, job.id, after, 256)?;
+            let Some((last, _)) = page.last() else { return Ok(count) };
+            after = Some(*last);
+            for (index, slice) in page {
+                let key = SliceKey { job: job.id, slice: index };
+                let attempt = AttemptKey { slice: key, attempt: slice.attempt };
+                let SliceState::Leased { worker, incarnation, .. } = &slice.state else { continue };
+                let is_held = self.workers.holds(attempt)
+                    || self.failing.lock().contains(&attempt)
+                    || self.leasing.lock().contains(&key);
+                if is_held || !(settled || self.workers.has_dropped(attempt, worker, incarnation)) {
+                    count += 1;
+                } else {
+                    self.release(attempt, "no worker holds it");
+                }
+            }
+        }
+    }
+
+    fn release(self: &Arc<Self>, attempt: AttemptKey, reason: &str) {
+        if !self.leasing.lock().insert(attempt.slice) {
+            return;
+        }
+        let driver = self.clone();
+        let reason = reason.to_owned();
+        self.spawn(async move {
+            driver.workers.ended(attempt);
+            let command = Command::ReleaseSlice { attempt, reason, failure: false };
+            if let Err(error) = driver.context.replica.propose(command).await {
+                tracing::debug!(%attempt, %error, "a lease was not released");
+            }
+            driver.leased.lock().push(attempt.slice);
+            driver.wake();
+        });
+    }
+
+    async fn lease(self: Arc<Self>, assignment: Assignment) {
+        pause_point("lease").await;
+        let slice = assignment.slice;
+        if let Err(error) = self.lease_slice(&assignment).await {
+            tracing::warn!(%slice, worker = %assignment.worker, %error, "a slice was not leased");
+        }
+        self.workers.withdraw(&assignment.worker, slice);
+        self.leased.lock().push(slice);
+        self.wake();
+    }
+
+    async fn lease_slice(&self, assignment: &Assignment) -> Result<()> {
+        let Assignment { slice, worker } = assignment;
+        let replica = &self.context.replica;
+        let Some(job) = jobs::job(&*replica.local(), slice.job)? else { return Ok(()) };
+        let Some(incarnation) = self.workers.incarnation(worker, &job.group) else { return Ok(()) };
+        let command = Command::LeaseSlice {
+            job: slice.job,
+            slice: slice.slice,
+            worker: worker.clone(),
+            incarnation: incarnation.clone(),
+            steal: false,
+        };
+        let CommandResult::Leased { attempt } = replica.propose(command).await? else { return Ok(()) };
+        let attempt = AttemptKey { slice: *slice, attempt };
+        let now = replica.now_ms();
+        self.workers.assigned(worker, attempt, now);
+        let spec = self.spec(attempt).await.and_then(|spec| match spec.encoded_len() {
+            bytes if bytes < MAX_MESSAGE_BYTES => Ok(spec),
+            bytes => Err(Error::exhausted(format!(
+                "the statement takes {bytes} bytes on its way to a worker; at most {MAX_MESSAGE_BYTES} are sent"
+            ))
+            .hint("load large values from files, or in several statements")),
+        });
+        let failure = match spec {
+            Ok(mut spec) => {
+                let level = message_levels::of_slice(&spec);
+                for (address, token) in self.helpers(&job, worker, level) {
+                    spec.helpers.push(address);
+                    spec.helper_tokens.push(token.expose().clone());
+                }
+                // An older worker would misread it: the next one is chosen by that.
+                let is_understood = self.workers.level(worker) >= level;
+                if !is_understood {
+                    self.levels.lock().insert(slice.job, level);
+                }
+                let is_same = self.workers.incarnation(worker, &job.group) == Some(incarnation);
+                if is_same
+                    && is_understood
+                    && self.workers.send(worker, coordinator_message::Message::Assign(spec))
+                {
+                    return Ok(());
+                }
+                None
+            }
+            Err(error) => Some(error),
+        };
+        self.workers.ended(attempt);
+        let command = match failure {
+            Some(error) => match self.command_for_outage(attempt, &error).await {
+                Some(command) => command,
+                None if error.is_retryable() => {
+                    Command::ReleaseSlice { attempt, reason: error.to_string(), failure: true }
+                }
+                // The plan cannot be carried out: not the worker's fault, and no other one could.
+                None => Command::EndJob { job: slice.job, end: JobEnding::Aborted(error) },
+            },
+            None => {
+                let reason = "its worker went away, or is of an older version".into();
+                Command::ReleaseSlice { attempt, reason, failure: false }
+            }
+        };
+        replica.propose(command).await.map(|_| ())
+    }
+
+    /// Records the failure that a worker reports.
+    pub(crate) async fn fail_slice(
+        &self,
+        attempt: AttemptKey,
+        error: Error,
+        permanent: bool,
+        file: Option<FileReport>,
+    ) {
+        self.failing.lock().insert(attempt);
+        // What another attempt may get past is this worker's: its disk, its way to the store.
+        let error = match self.workers.failed(attempt) {
+            Some(worker) if !permanent => error.context(format!("worker '{worker}'")),
+            _ => error,
+        };
+        // The rows of a bulk ingestion arrive only once. Without the plan, which a new leader may lack, that is unknown.
+        let is_repeatable = !permanent
+            || (error.kind() == ErrorKind::PermissionDenied
+                && self
+                    .plans
+                    .lock()
+                    .get(&attempt.slice.job)
+                    .is_some_and(|plan| !matches!(**plan, JobPlan::Ingest(_))));
+        let for_outage = if is_repeatable { self.command_for_outage(attempt, &error).await } else { None };
+        let command = for_outage.unwrap_or(Command::FailSlice { attempt, error, permanent, file });
+        if let Err(error) = self.context.replica.propose(command).await {
+            // A refusal: another attempt is current, or the job ended. Else the lease runs out.
+            tracing::debug!(%attempt, %error, "a failure was not recorded");
+        }
+        self.failing.lock().remove(&attempt);
+        self.wake();
+    }
+
+    /// The command that ends a failed attempt, if the warehouse caused the failure.
+    async fn command_for_outage(&self, attempt: AttemptKey, error: &Error) -> Option<Command> {
+        let job = jobs::job(&*self.context.replica.local(), attempt.slice.job).ok()??;
+        match self.outages.judge(&job, error).await {
+            Verdict::Unrelated => None,
+            Verdict::Retry(_) => {
+                Some(Command::ReleaseSlice { attempt, reason: error.to_string(), failure: false })
+            }
+            Verdict::GiveUp(error) => {
+                Some(Command::FailSlice { attempt, error, permanent: true, file: None })
+            }
+        }
+    }
+
+    /// The workers that may read for the holder of a slice: all others of the job's group, where the job has no slice
+    /// for each.
+    fn helpers(&self, job: &Job, holder: &WorkerId, level: u32) -> Vec<(String, Secret<String>)> {
+        let fleet = self.workers.fleet(&job.group);
+        if self.context.scheduling.lane_bytes().is_none() || job.slices >= fleet.workers {
+            return Vec::new();
+        }
+        self.workers.others(holder, level)
+    }
+
+    async fn spec(&self, attempt: AttemptKey) -> Result<stevedore_proto::v1::SliceSpec> {
+        let view = self.context.replica.local();
+        let job = attempt.slice.job;
+        let record = jobs::job_spec(&*view, job)?
+            .ok_or_else(|| Error::internal(format!("job {job} has no specification")))?;
+        let known = self.plans.lock().get(&job).cloned();
+        let plan = match known {
+            Some(plan) => plan,
+            None => {
+                let plan =
+                    Arc::new(JobPlan::load(&record.plan, self.context.stores.warehouse().store()).await?);
+                self.plans.lock().insert(job, plan.clone());
+                plan
+            }
+        };
+        spec::slice(&*view, self.context.spec_context(), attempt, &record, &plan).await
+    }
+
+    /// Aborts a job whose step panics before the panic ends the process, so that the job does not end the next leader too.
+    async fn drive_or_abort(&self, id: JobId) {
+        if let Err(panic) = AssertUnwindSafe(self.drive(id)).catch_unwind().await {
+            let error = Error::internal("the leader panicked while it ran the job; its log has the details");
+            self.abort(id, error).await;
+            resume_unwind(panic);
+        }
+    }
+
+    async fn abort(&self, id: JobId, error: Error) {
+        tracing::warn!(job = %id, %error, "a job is aborted");
+        let end = Command::EndJob { job: id, end: JobEnding::Aborted(error) };
+        if let Err(error) = self.context.replica.propose(end).await {
+            tracing::warn!(job = %id, %error, "a job was not aborted yet");
+        }
+    }
+
+    /// Takes a job through the phases in which the leader itself is at work.
+    async fn drive(&self, id: JobId) {
+        let mut tries = 0;
+        loop {
+            let error = match self.drive_once(id, tries + 1 >= MOST_TRIES).await {
+                Ok(()) => return,
+                Err(error) => error,
+            };
+            let job = jobs::job(&*self.context.replica.local(), id).ok().flatten();
+            let Some(job) = job.filter(|job| !job.phase.is_ended()) else { return };
+            let phase = job.phase;
+            if phase != JobPhase::Purging {
+                match self.outages.judge(&job, &error).await {
+                    Verdict::Unrelated => {}
+                    Verdict::Retry(pause) => {
+                        tracing::info!(job = %id, %error, "a job waits for the warehouse");
+                        tokio::time::sleep(pause).await;
+                        continue;
+                    }
+                    Verdict::GiveUp(error) => return self.abort(id, error).await,
+                }
+            }
+            tries += 1;
+            let transient = error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown;
+            let most = if phase == JobPhase::Claiming { MOST_TRIES_OF_LISTING } else { MOST_TRIES };
+            // A committed job is never given up: the last try of its purge leaves what cannot be deleted.
+            if phase == JobPhase::Purging || (transient && tries < most) {
+                tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");
+                tokio::time::sleep(Duration::from_millis(100 << tries.min(7))).await;
+                continue;
+            }
+            return self.abort(id, error).await;
+        }
+    }
+
+    async fn drive_once(&self, id: JobId, is_last_try: bool) -> Result<()> {
+        pause_point("job-step").await;
+        // No view of the state is held while a phase is carried out: it would keep in memory what is overwritten.
+        let Some(job) = jobs::job(&*self.context.replica.local(), id)? else { return Ok(()) };
+        match job.phase {
+            JobPhase::Claiming => phases::claim(&self.context, id, self.workers.fleet(&job.group)).await,
+            JobPhase::Running | JobPhase::Committing => {
+                let started = Instant::now();
+                phases::commit(&self.context, &job).await?;
+                metrics::histogram!("stevedore_load_phase_seconds", "phase" => "committing")
+                    .record(started.elapsed());
+                Ok(())
+            }
+            JobPhase::Purging => phases::purge(&self.context, &job, is_last_try).await,
+            JobPhase::Committed | JobPhase::Aborted | JobPhase::Cancelled => Ok(()),
+        }
+    }
+}
+
+/// Whether a job is one slice that takes a moment: a few bytes of files, or rows that stand in its statement.
+fn is_small(view: &dyn ReadView, job: &Job) -> bool {
+    let plan = || JobPlan::inline(&jobs::job_spec(view, job.id).ok()??.plan);
+    match job.kind {
+        JobKind::Copy => job.slices == 1 && job.bytes <= SMALL_BYTES,
+        JobKind::Insert => {
+            matches!(plan(), Some(JobPlan::Query(query)) if query.relations.is_empty() && query.sql.starts_with("VALUES"))
+        }
+        _ => false,
+    }
+}
+
+/// The next change of a job; `None` where events were missed or are of something else.
+async fn next_event(events: &mut broadcast::Receiver<Event>) -> Option<(JobId, JobPhase)> {
+    match events.recv().await {
+        Ok(Event::JobChanged { job, phase }) => Some((job, phase)),
+        Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => None,
+        Err(broadcast::error::RecvError::Closed) => {
+            // The node has ended; the term's token follows.
+            std::future::pending().await
+        }
+    }
+}

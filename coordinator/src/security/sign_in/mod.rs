@@ -1,0 +1,314 @@
+//! Who calls: passwords, the tokens of sessions and of an issuer, and slower answers to whoever guesses.
+//!
+//! Comes in: what a call shows in its `authorization` header, and where it comes from. Goes out: the [`Caller`], or why
+//! he is not let in. Users are in the replicated state; tokens are sealed and carry what they mean, so that every
+//! coordinator knows those of the others. What is decided here may rest on a state that is a moment old: what somebody may
+//! do is decided again, on the latest one, by whoever does it.
+
+pub mod access_tokens;
+mod attempts;
+pub mod first_user;
+mod issuer;
+pub mod passwords;
+mod tokens;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use serde::{Deserialize, Serialize};
+use stevedore_state::accounts::{self, AccountCommand, Principal, User, Who};
+use stevedore_state::command::Command;
+use stevedore_state::sealing::sealing_keys;
+use stevedore_state::view::ReadView;
+use stevedore_types::secret::Secret;
+use stevedore_types::{Error, Result};
+
+use self::access_tokens::is_access_token;
+use self::attempts::Attempts;
+pub use self::issuer::{Issued, Issuer};
+use self::passwords::Passwords;
+use self::tokens::Tokens;
+pub use self::tokens::{LIFE_MS as SESSION_LIFE_MS, SessionToken, is_session_token};
+use crate::cluster::replica::Replica;
+use crate::security::key_ring::KeyRing;
+
+/// Drivers written in Go leave the padding out.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// By what a user has signed in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Credential {
+    /// His password.
+    Password,
+    /// An access token of this number.
+    AccessToken(u64),
+    /// A token of the issuer, which says this of him.
+    Issuer(Issued),
+}
+
+impl Credential {
+    fn issued(&self) -> Option<&Issued> {
+        match self {
+            Self::Issuer(issued) => Some(issued),
+            Self::Password | Self::AccessToken(_) => None,
+        }
+    }
+}
+
+/// Who makes a call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Caller {
+    /// There are no accounts: everybody may do everything, and is called what he says.
+    Anybody,
+    /// A user who has signed in.
+    User {
+        /// The name.
+        name: String,
+        /// The session whose token the call shows; none: it shows the password.
+        session: Option<SessionToken>,
+        /// By what he has signed in.
+        credential: Credential,
+    },
+}
+
+impl Caller {
+    /// On whose behalf the call is, with the user's usual roles.
+    pub fn who(&self) -> Who {
+        match self {
+            Self::User { name, credential, .. } => Who {
+                principal: Principal::User(name.clone()),
+                by_token: matches!(credential, Credential::AccessToken(_)),
+                of_session: credential.issued().map(|issued| issued.roles.clone()).unwrap_or_default(),
+                ..Who::default()
+            },
+            Self::Anybody => Who::default(),
+        }
+    }
+
+    /// The user's name, where there are accounts.
+    pub fn user(&self) -> Option<&str> {
+        match self {
+            Self::User { name, .. } => Some(name),
+            Self::Anybody => None,
+        }
+    }
+}
+
+/// What lets callers in.
+pub struct SignIn {
+    replica: Replica,
+    tokens: Tokens,
+    passwords: Passwords,
+    attempts: Attempts,
+    /// Whose tokens are taken besides those of the cluster.
+    issuer: Option<Issuer>,
+    /// Nobody is let in before there is a user.
+    waits_for_users: bool,
+}
+
+impl SignIn {
+    /// For this node. With `waits_for_users` the first user is about to be made, and nobody comes before.
+    pub fn new(
+        replica: Replica,
+        keys: Arc<KeyRing>,
+        issuer: Option<Issuer>,
+        waits_for_users: bool,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            replica,
+            tokens: Tokens::new(keys),
+            passwords: Passwords::default(),
+            attempts: Attempts::default(),
+            issuer,
+            waits_for_users,
+        })
+    }
+
+    /// Who makes a call that shows this in its `authorization` header.
+    ///
+    /// # Errors
+    /// Unauthenticated, with what is wrong; unavailable, while there is no user yet.
+    pub async fn caller(&self, authorization: Option<&str>, from: Option<IpAddr>) -> Result<Caller> {
+        let shown = authorization.and_then(|header| header.trim().split_once(' '));
+        let shown = shown.map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest.trim()));
+        let view = self.replica.local();
+        if !accounts::has_users(&*view)? {
+            return match self.waits_for_users {
+                false => Ok(Caller::Anybody),
+                true => Err(Error::unavailable("the cluster's first administrator is being created")),
+            };
+        }
+        // Without an account the command line shows a random name for its session.
+        match shown.filter(|(scheme, token)| scheme != "bearer" || uuid::Uuid::try_parse(token).is_err()) {
+            None => Err(Error::unauthenticated("this cluster has accounts, and nobody has signed in")
+                .hint("give a user's name and password; the command line takes --user")),
+            Some((scheme, token)) if scheme == "bearer" && is_access_token(token) => {
+                drop(view);
+                self.of_access_token(token, None, from).await
+            }
+            Some((scheme, token)) if scheme == "bearer" && issuer::is_token(token) => {
+                drop(view);
+                self.of_issuer(token, None, from).await
+            }
+            Some((scheme, token)) if scheme == "bearer" => self.of_token(&*view, token),
+            Some((scheme, basic)) if scheme == "basic" => {
+                drop(view);
+                self.of_password(basic, from).await
+            }
+            Some(_) => Err(Error::unauthenticated("the authorization header is neither Basic nor Bearer")),
+        }
+    }
+
+    fn of_token(&self, view: &dyn ReadView, token: &str) -> Result<Caller> {
+        let now_ms = self.replica.now_ms();
+        let session = self.tokens.open(token, sealing_keys(view)?.as_ref(), now_ms)?;
+        let stamp = match session.credential {
+            // It goes on when the password is changed.
+            Credential::AccessToken(id) => {
+                let token = accounts::access_token(view, id)?.ok_or_else(|| {
+                    Error::unauthenticated("the access token that this session began with was dropped")
+                })?;
+                access_tokens::check_usable(view, &token, now_ms)?;
+                Some(token.stamp)
+            }
+            Credential::Password | Credential::Issuer(_) => {
+                accounts::user(view, &session.user)?.filter(|user| !user.disabled).map(|user| user.stamp)
+            }
+        };
+        if stamp != Some(session.stamp) {
+            return Err(Error::unauthenticated(format!(
+                "user '{}' was changed since this session began: its token has ended",
+                session.user
+            ))
+            .hint("sign in again"));
+        }
+        if accounts::is_closed(view, session.id)? {
+            return Err(Error::unauthenticated("the session of this token was closed").hint("sign in again"));
+        }
+        let credential = session.credential.clone();
+        Ok(Caller::User { name: session.user.clone(), session: Some(session), credential })
+    }
+
+    async fn of_password(&self, basic: &str, from: Option<IpAddr>) -> Result<Caller> {
+        let given = basic_text(basic);
+        let given = given.as_deref().and_then(|text| text.split_once(':'));
+        let Some((name, password)) = given else {
+            return Err(Error::unauthenticated("the authorization header holds no user and password"));
+        };
+        if is_access_token(password) {
+            return self.of_access_token(password, Some(name), from).await;
+        }
+        if self.issuer.is_some() && issuer::is_token(password) {
+            return self.of_issuer(password, Some(name), from).await;
+        }
+        let user = self.check(name, &Secret::new(password.to_owned()), from).await?;
+        Ok(Caller::User { name: user.name, session: None, credential: Credential::Password })
+    }
+
+    /// The user of a name and password.
+    async fn check(&self, name: &str, password: &Secret<String>, from: Option<IpAddr>) -> Result<User> {
+        let user = known_user(&*self.replica.local(), name)?.filter(|user| !user.password.is_none());
+        // What was right a moment ago is not slowed down by what others guess.
+        let remembered = || user.as_ref().filter(|user| self.passwords.was_right(user, password));
+        if let Some(user) = remembered() {
+            return enabled(user);
+        }
+        let _turn = self.attempts.turn_of(name).await;
+        if let Some(user) = remembered() {
+            return enabled(user);
+        }
+        tokio::time::sleep(self.attempts.begin(name, from, self.replica.now_ms())?).await;
+        let is_right = self.passwords.is_right(user.as_ref(), password).await?;
+        match user.as_ref().filter(|_| is_right) {
+            Some(user) => {
+                self.attempts.succeeded(name, from);
+                enabled(user)
+            }
+            None => {
+                metrics::counter!("stevedore_failed_sign_ins_total").increment(1);
+                // A name that is nobody's may be a password, typed into the wrong field.
+                let known = user.as_ref().map(|user| user.name.as_str());
+                tracing::warn!(user = known, ?from, "a sign-in failed");
+                Err(Error::unauthenticated(format!(
+                    "there is no user '{}' with this password",
+                    name.chars().take(100).collect::<String>()
+                )))
+            }
+        }
+    }
+
+    /// A token for a new session of a user who has signed in, which ends with what he did it by.
+    ///
+    /// # Errors
+    /// Unauthenticated, if the user or the access token has gone meanwhile.
+    pub async fn begin_session(&self, name: &str, credential: Credential) -> Result<String> {
+        self.tokens.seal(&self.new_session(name, credential).await?)
+    }
+
+    /// A token of a session that lasts `life_ms` from now at most.
+    ///
+    /// # Errors
+    /// Internal, if the cipher fails.
+    pub fn token_lasting(&self, session: &SessionToken, life_ms: i64) -> Result<String> {
+        self.tokens.seal(&session.lasting(life_ms, self.replica.now_ms()))
+    }
+
+    /// A new session, not sealed yet.
+    ///
+    /// # Errors
+    /// As [`SignIn::begin_session`].
+    pub async fn new_session(&self, name: &str, credential: Credential) -> Result<SessionToken> {
+        let view = self.replica.read().await?;
+        let stamp = match credential {
+            Credential::AccessToken(id) => accounts::access_token(&*view, id)?.map(|token| token.stamp),
+            Credential::Password | Credential::Issuer(_) => {
+                accounts::user(&*view, name)?.map(|user| user.stamp)
+            }
+        };
+        let stamp = stamp.ok_or_else(|| {
+            Error::unauthenticated(format!("user '{name}' or the token was dropped a moment ago"))
+        })?;
+        Ok(SessionToken::new(name, stamp, credential, self.replica.now_ms()))
+    }
+
+    /// A newer token of the same session, once half of the time is over. Drivers take it from the answer to any call.
+    pub fn renewed(&self, session: &SessionToken) -> Option<String> {
+        let renewed = session.renewed(self.replica.now_ms())?;
+        self.tokens.seal(&renewed).ok()
+    }
+
+    /// Ends a session, on all coordinators.
+    ///
+    /// # Errors
+    /// Unavailable; outcome unknown.
+    pub async fn close(&self, session: &SessionToken) -> Result<()> {
+        let ends_on_ms = self.replica.now_ms() + tokens::LIFE_MS;
+        let command = AccountCommand::CloseSession { session: session.id, ends_on_ms };
+        self.replica.propose(Command::Account(command)).await.map(drop)
+    }
+}
+
+/// `user:password` of basic authentication.
+pub fn basic_text(shown: &str) -> Option<String> {
+    BASE64.decode(shown.trim()).ok().and_then(|text| String::from_utf8(text).ok())
+}
+
+fn enabled(user: &User) -> Result<User> {
+    if user.disabled {
+        return Err(Error::unauthenticated(format!("user '{}' is disabled", user.name)));
+    }
+    Ok(user.clone())
+}
+
+/// A user by the name that somebody types: as it is, or in lower case, which names without quotes have.
+pub fn known_user(view: &dyn ReadView, name: &str) -> Result<Option<User>> {
+    match accounts::user(view, name)? {
+        Some(user) => Ok(Some(user)),
+        None => accounts::user(view, &name.to_lowercase()),
+    }
+}

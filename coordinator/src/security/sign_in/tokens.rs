@@ -1,0 +1,234 @@
+//! Tokens of sessions: sealed, so that nobody reads or makes one without the cluster's key, and any coordinator takes
+//! those of the others.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use stevedore_state::sealing::SealingKeys;
+use stevedore_types::clock::UnixMillis;
+use stevedore_types::secret::{Sealed, SealingKey, Secret};
+use stevedore_types::{Error, Result};
+use uuid::Uuid;
+
+use super::Credential;
+use crate::security::key_ring::KeyRing;
+
+/// How long a token is taken. Clients that take newer ones stay signed in.
+pub const LIFE_MS: i64 = 24 * 3_600 * 1_000;
+/// What tokens begin with, so that they are known for what they are wherever they turn up.
+const PREFIX: &str = "stevedore-session-";
+const OWNER: &str = "session";
+
+/// What the token of a session says.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionToken {
+    /// Names the session; no secret.
+    pub id: Uuid,
+    /// Whose it is.
+    pub user: String,
+    /// What it began with.
+    pub(super) credential: Credential,
+    /// The stamp that the user, or the access token, had when the session began.
+    pub(super) stamp: u64,
+    ends_on_ms: UnixMillis,
+    /// It was sealed with a key that may go before it ends.
+    #[serde(skip)]
+    is_of_older_key: bool,
+}
+
+/// Whether a text has the form of a session's token.
+pub fn is_session_token(text: &str) -> bool {
+    text.starts_with(PREFIX)
+}
+
+/// When a token ends that is given now.
+fn end(credential: &Credential, now_ms: UnixMillis) -> UnixMillis {
+    let latest = credential.issued().map_or(UnixMillis::MAX, |issued| issued.ends_on_ms);
+    latest.min(now_ms + LIFE_MS)
+}
+
+impl SessionToken {
+    pub(super) fn new(user: &str, stamp: u64, credential: Credential, now_ms: UnixMillis) -> Self {
+        let (id, user, ends_on_ms) = (Uuid::new_v4(), user.to_owned(), end(&credential, now_ms));
+        Self { id, user, credential, stamp, ends_on_ms, is_of_older_key: false }
+    }
+
+    /// The same session with a token for `life_ms` from now, or for as long as its credential lasts.
+    pub(super) fn lasting(&self, life_ms: i64, now_ms: UnixMillis) -> Self {
+        Self { ends_on_ms: end(&self.credential, now_ms).min(now_ms + life_ms), ..self.clone() }
+    }
+
+    /// The same session from now on, if half of the token's time is over, or the sealing key has changed.
+    pub(super) fn renewed(&self, now_ms: UnixMillis) -> Option<Self> {
+        let ends_on_ms = end(&self.credential, now_ms);
+        let is_half_over = self.ends_on_ms - now_ms < LIFE_MS / 2 && ends_on_ms > self.ends_on_ms;
+        let is_due = self.is_of_older_key || is_half_over;
+        is_due.then(|| Self { ends_on_ms, is_of_older_key: false, ..self.clone() })
+    }
+}
+
+/// Seals and opens tokens.
+pub(super) struct Tokens(Arc<KeyRing>);
+
+/// Tokens have a key of their own, which all coordinators derive from the cluster's.
+fn derived(key: &SealingKey) -> SealingKey {
+    key.derive_key("tokens of sessions")
+}
+
+impl Tokens {
+    pub(super) fn new(keys: Arc<KeyRing>) -> Self {
+        Self(keys)
+    }
+
+    pub(super) fn seal(&self, session: &SessionToken) -> Result<String> {
+        let text = serde_json::to_string(session)
+            .map_err(|e| Error::internal(format!("a session cannot be encoded: {e}")))?;
+        Ok(format!("{PREFIX}{}", derived(&self.0.sealing()).seal(OWNER, &Secret::new(text))?.data))
+    }
+
+    /// The keys that open tokens besides the one that seals: newer ones, to which other coordinators may have changed
+    /// already, and the one before it, until all tokens have ended that it sealed. `used` is what the state says.
+    fn other_keys(
+        &self,
+        sealing: &SealingKey,
+        used: Option<&SealingKeys>,
+        now_ms: UnixMillis,
+    ) -> Vec<SealingKey> {
+        let mut held = self.0.all().into_iter();
+        let mut keys: Vec<SealingKey> = held.by_ref().take_while(|key| key.id() != sealing.id()).collect();
+        if used.is_none_or(|used| used.key_id != sealing.id() || now_ms - used.since_ms < LIFE_MS) {
+            keys.extend(held.next());
+        }
+        keys
+    }
+
+    /// What a token says, if it is one of this cluster's and has not ended.
+    pub(super) fn open(
+        &self,
+        token: &str,
+        used: Option<&SealingKeys>,
+        now_ms: UnixMillis,
+    ) -> Result<SessionToken> {
+        let foreign = || {
+            Error::unauthenticated("the token is none that this cluster has given")
+                .hint("sign in for another one")
+        };
+        let data = token.strip_prefix(PREFIX).ok_or_else(foreign)?;
+        let with = |key: &SealingKey| {
+            let key = derived(key);
+            key.open(OWNER, &Sealed { key_id: key.id().to_owned(), data: data.to_owned() }).ok()
+        };
+        let sealing = self.0.sealing();
+        let (text, is_of_older_key) = match with(&sealing) {
+            Some(text) => (text, false),
+            None => {
+                let text = self.other_keys(&sealing, used, now_ms).iter().find_map(with);
+                (text.ok_or_else(foreign)?, true)
+            }
+        };
+        let session: SessionToken = serde_json::from_str(text.expose()).map_err(|_| foreign())?;
+        let session = SessionToken { is_of_older_key, ..session };
+        if session.ends_on_ms <= now_ms {
+            return Err(Error::unauthenticated("the session's token has ended").hint("sign in again"));
+        }
+        Ok(session)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::super::Issued;
+    use super::*;
+
+    fn key() -> SealingKey {
+        SealingKey::from_text(SealingKey::generate_text().expose()).unwrap()
+    }
+
+    fn tokens() -> Tokens {
+        Tokens::new(KeyRing::new(vec![key()]).unwrap())
+    }
+
+    fn session(ends_on_ms: i64) -> SessionToken {
+        SessionToken { ends_on_ms, ..SessionToken::new("ada", 3, Credential::Password, 0) }
+    }
+
+    #[test]
+    fn a_token_is_taken_by_who_has_the_key_until_it_ends() {
+        let (tokens, session) = (tokens(), session(10));
+        let token = tokens.seal(&session).unwrap();
+        assert!(!token.contains("ada"));
+        assert_eq!(tokens.open(&token, None, 9).unwrap(), session);
+        assert!(tokens.open(&token, None, 10).unwrap_err().to_string().contains("has ended"));
+    }
+
+    #[test]
+    fn a_short_token_ends_before_the_long_one_of_its_session() {
+        let (tokens, session) = (tokens(), session(10));
+        let [short, long] = [100, LIFE_MS].map(|life| tokens.seal(&session.lasting(life, 5)).unwrap());
+        assert_eq!(tokens.open(&short, None, 104).unwrap().id, tokens.open(&long, None, 105).unwrap().id);
+        assert!(tokens.open(&short, None, 105).is_err());
+    }
+
+    #[test]
+    fn foreign_cut_and_changed_tokens_are_refused_alike() {
+        let tokens = tokens();
+        let token = tokens.seal(&session(10)).unwrap();
+        let foreign = self::tokens().seal(&session(10)).unwrap();
+        let mut changed = token.clone();
+        let last = if changed.pop() == Some('A') { 'B' } else { 'A' };
+        changed.push(last);
+        for bad in ["", "x", PREFIX, &token[..token.len() - 4], &changed, &foreign, &"a".repeat(1 << 20)] {
+            let error = tokens.open(bad, None, 0).unwrap_err();
+            assert!(error.to_string().contains("none that this cluster has given"), "{error}");
+        }
+    }
+
+    #[test]
+    fn sessions_go_on_when_the_sealing_key_changes() {
+        let (old, new) = (key(), key());
+        let keys = KeyRing::new(vec![new.clone(), old]).unwrap();
+        let tokens = Tokens::new(keys.clone());
+        let session = session(LIFE_MS);
+        let token = tokens.seal(&session).unwrap();
+        assert_eq!(tokens.open(&token, None, 0).unwrap().renewed(0), None);
+        keys.take_over(vec![new.id().to_owned()]);
+        let renewed = tokens.open(&token, None, 0).unwrap().renewed(0).unwrap();
+        let token = tokens.seal(&renewed).unwrap();
+        let without_old = Tokens::new(KeyRing::new(vec![new]).unwrap());
+        assert_eq!(without_old.open(&token, None, 0).unwrap().id, session.id);
+        assert_eq!(tokens.open(&token, None, 0).unwrap().renewed(0), None);
+    }
+
+    #[test]
+    fn a_session_goes_on_under_newer_tokens_in_the_second_half_of_a_life() {
+        let session = session(LIFE_MS);
+        assert_eq!(session.renewed(LIFE_MS / 2 - 1), None);
+        let renewed = session.renewed(LIFE_MS / 2 + 1).unwrap();
+        assert_eq!((renewed.id, renewed.ends_on_ms), (session.id, LIFE_MS / 2 + 1 + LIFE_MS));
+        // What it came from ends it.
+        let issued = Issued { roles: Default::default(), ends_on_ms: LIFE_MS + 5 };
+        let limited = SessionToken { credential: Credential::Issuer(issued), ..session };
+        let renewed = limited.renewed(LIFE_MS - 1).unwrap();
+        assert_eq!(renewed.ends_on_ms, LIFE_MS + 5);
+        assert_eq!(renewed.renewed(LIFE_MS), None);
+    }
+
+    #[test]
+    fn only_the_key_before_opens_tokens_and_only_for_a_life_after_the_change() {
+        let held = vec![key(), key(), key(), key()];
+        let keys = KeyRing::new(held.clone()).unwrap();
+        let used = SealingKeys { key_id: held[1].id().to_owned(), since_ms: 5, older: Vec::new() };
+        keys.take_over(vec![used.key_id.clone()]);
+        let tokens = Tokens::new(keys);
+        for (now_ms, expected) in
+            [(LIFE_MS + 4, [true, true, true, false]), (LIFE_MS + 5, [true, true, false, false])]
+        {
+            for (key, is_taken) in held.iter().zip(expected) {
+                let token =
+                    Tokens::new(KeyRing::new(vec![key.clone()]).unwrap()).seal(&session(i64::MAX)).unwrap();
+                assert_eq!(tokens.open(&token, Some(&used), now_ms).is_ok(), is_taken, "{now_ms}");
+            }
+        }
+    }
+}

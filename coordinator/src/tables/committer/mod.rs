@@ -1,0 +1,313 @@
+//! Makes new versions of Iceberg tables: everything up to, and never including, the flip.
+//!
+//! Comes in: a table's current metadata location and what is to change (data files as JSON, columns,
+//! properties). Goes out: a [`Prepared`] version, whose files are all written under fresh names and
+//! which nothing refers to yet. The caller proposes ONE command that flips the table from the location
+//! that the version rests on to the new one; when that race is lost, the same call on the newer
+//! location is the rebase (data files are only added again, never changed), and what was prepared
+//! before is garbage ([`Committer::discard`]).
+//!
+//! Must never: overwrite or delete a file that a metadata file could refer to, decide whether a commit
+//! happened, date a snapshot by the clock (time is an argument, clamped to the table's last update), change what data
+//! files mean. Fails with `Conflict` where the written files no longer fit the table (their slices run
+//! again), with retryable `Storage` errors where the warehouse cannot be reached.
+
+mod added;
+mod alter;
+mod append;
+mod completeness;
+mod create;
+mod evolve;
+mod history;
+mod live_files;
+pub mod load_record;
+mod manifests;
+mod merges;
+pub mod options;
+mod overwrite;
+mod refs;
+mod removal;
+mod rewrite;
+mod snapshot;
+pub mod sweep;
+mod unused;
+
+use std::sync::Arc;
+
+pub use alter::check_column_name;
+pub use append::{Append, Together};
+pub use create::{Created, NewTable, PartitionField};
+pub use evolve::{Evolution, with_columns};
+use futures::{StreamExt, stream};
+pub(crate) use history::last_expiry_ms;
+pub use history::{Leftovers, Moment, Retention};
+use iceberg::MetadataLocation;
+use iceberg::compression::CompressionCodec;
+use iceberg::io::FileIO;
+use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, TableMetadataRef};
+pub use live_files::LiveFile;
+pub use load_record::Loads;
+use merges::Merges;
+pub use rewrite::Rows;
+pub use snapshot::Totals;
+use stevedore_iceberg::metadata_cache::MetadataCache;
+pub use stevedore_iceberg::row_lineage::JOB_ID;
+use stevedore_iceberg::table_metadata;
+use stevedore_iceberg::table_metadata::History;
+use stevedore_state::command::TableContents;
+use stevedore_state::result::CommandResult;
+use stevedore_types::{Error, ErrorKind, Result};
+use unused::Unused;
+pub use unused::UnusedJournal;
+
+use crate::cluster::proposal::Proposal;
+#[allow(deprecated)]
+pub use crate::compat::find_commit;
+
+/// The summary key that names the jobs, separated by commas, where a snapshot has the rows of several.
+pub const JOB_IDS: &str = "stevedore.job-ids";
+
+/// The summary key that says how many of the rows that a snapshot added are new, where it also has rows in the
+/// place of others.
+pub const INSERTED_ROWS: &str = "stevedore.inserted-rows";
+/// The summary key that names the try at committing that job.
+pub const COMMIT_ID: &str = "stevedore.commit-id";
+
+/// The summary key that names the transaction that made a snapshot: other ones see it only once that has committed.
+pub const TRANSACTION_ID: &str = "stevedore.transaction-id";
+
+/// The file in a table's metadata folder that leads to the current version: it holds the name of that, without
+/// [`METADATA_SUFFIX`].
+pub const HINT: &str = "version-hint.text";
+/// What the names of metadata files end with.
+pub const METADATA_SUFFIX: &str = ".metadata.json";
+/// Files deleted at a time.
+const DELETES: usize = 16;
+/// Memory for parsed metadata.
+const CACHE_BYTES: u64 = 128 << 20;
+
+/// A version of a table that is written and waits for its flip.
+#[derive(Debug, Clone)]
+pub struct Prepared {
+    /// The location to flip to.
+    pub metadata_location: String,
+    /// The table.
+    pub table_uuid: String,
+    /// The current snapshot of the new version, if it has one.
+    pub snapshot_id: Option<i64>,
+    /// Rows of the table in the new version.
+    pub rows_total: u64,
+    /// Bytes of its data files.
+    pub bytes_total: u64,
+    /// The current schema of the version that it was built on.
+    pub base_schema_id: i32,
+    /// Its current schema.
+    pub schema_id: i32,
+    /// The last field id that was handed out in it.
+    pub last_column_id: i32,
+    /// Its default partition spec.
+    pub spec_id: i32,
+    /// Everything that was written for this version, the metadata file last.
+    pub written: Vec<String>,
+    /// Metadata files of older versions, which this one no longer names.
+    pub outdated: Vec<String>,
+}
+
+impl Prepared {
+    /// What it holds, as the catalog records it.
+    pub fn contents(&self) -> TableContents {
+        TableContents {
+            snapshot_id: self.snapshot_id,
+            num_rows: self.rows_total,
+            data_size: self.bytes_total,
+        }
+    }
+}
+
+/// Prepares versions of tables in one warehouse. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Committer {
+    file_io: FileIO,
+    cache: Arc<MetadataCache>,
+    merges: Arc<Merges>,
+    unused: Arc<Unused>,
+}
+
+impl Committer {
+    /// A committer over a warehouse.
+    pub fn new(file_io: FileIO) -> Self {
+        Self {
+            file_io,
+            cache: Arc::new(MetadataCache::new(CACHE_BYTES)),
+            merges: Arc::default(),
+            unused: Arc::default(),
+        }
+    }
+
+    /// The warehouse's files.
+    pub fn file_io(&self) -> &FileIO {
+        &self.file_io
+    }
+
+    /// The metadata at a location. Metadata files never change, so they are cached by location.
+    ///
+    /// # Errors
+    /// Storage (retryable) where it cannot be read; internal where it is no table metadata.
+    pub async fn load(&self, metadata_location: &str) -> Result<TableMetadataRef> {
+        self.read(metadata_location, History::Whole).await
+    }
+
+    /// The same for who needs no history, and builds no version on it: that is far less to parse.
+    ///
+    /// # Errors
+    /// As [`Committer::load`].
+    pub async fn head(&self, metadata_location: &str) -> Result<TableMetadataRef> {
+        self.read(metadata_location, History::Current).await
+    }
+
+    async fn read(&self, location: &str, history: History) -> Result<TableMetadataRef> {
+        let metadata = self.cache.table(&self.file_io, location, history).await;
+        metadata.map_err(|e| failed(&format!("reading table metadata {location}"), e))
+    }
+
+    /// Deletes what was written for a version whose flip was certainly refused. Best effort: what
+    /// stays is found by the sweep.
+    pub async fn discard(&self, prepared: &Prepared) {
+        self.cache.forget_table(&prepared.metadata_location).await;
+        self.discard_files(&prepared.written).await;
+    }
+
+    /// The result of the proposal that was to commit `versions`. They are deleted if it certainly was not applied. If
+    /// that is unknown they stay, and orphan file cleanup deletes them unless the table refers to them.
+    pub(crate) async fn resolve<'a>(
+        &self,
+        versions: impl IntoIterator<Item = &'a Prepared>,
+        proposal: Proposal,
+    ) -> Result<CommandResult> {
+        if let Proposal::NotApplied(_) = proposal {
+            for version in versions {
+                self.discard(version).await;
+            }
+        }
+        proposal.into_result()
+    }
+
+    /// The answer to the command that was to make a version the current one. Where it was refused, the version is
+    /// discarded; while the outcome is not known, it may be the current one and stays.
+    ///
+    /// # Errors
+    /// The answer's.
+    #[deprecated(since = "0.3.0", note = "the kind of an error does not prove that a commit was not applied")]
+    pub async fn answered<T>(&self, prepared: &Prepared, answer: Result<T>) -> Result<T> {
+        if matches!(&answer, Err(error) if error.kind() != ErrorKind::OutcomeUnknown) {
+            self.discard(prepared).await;
+        }
+        answer
+    }
+
+    /// Deletes files of versions that nothing refers to and nothing ever will. Best effort.
+    pub async fn discard_files(&self, written: &[String]) {
+        let delete = |location| async move {
+            if let Err(error) = self.file_io.delete(location).await {
+                tracing::debug!(location, %error, "an unused file was left behind");
+            }
+        };
+        let deletions: Vec<_> = written.iter().map(delete).collect();
+        stream::iter(deletions).buffer_unordered(DELETES).collect::<()>().await;
+    }
+
+    /// Has the folder of a table lead readers to a version of it, as DuckDB, PyIceberg and others look for it.
+    ///
+    /// # Errors
+    /// Storage.
+    pub async fn write_hint(&self, metadata_location: &str) -> Result<()> {
+        let Some((folder, name)) = metadata_location.rsplit_once('/') else { return Ok(()) };
+        let version = name.trim_end_matches(METADATA_SUFFIX).to_owned();
+        let hint = format!("{folder}/{HINT}");
+        let write = async { self.file_io.new_output(&hint)?.write(version.into()).await };
+        write.await.map_err(|e| failed(&format!("writing {hint}"), e))
+    }
+
+    /// Writes `metadata` as the version after `current_location`.
+    async fn write_next(
+        &self,
+        current_location: &str,
+        built: TableMetadataBuildResult,
+        totals: Totals,
+        mut written: Vec<String>,
+    ) -> Result<Prepared> {
+        let TableMetadataBuildResult { metadata, expired_metadata_logs, .. } = built;
+        let base_schema_id = self.load(current_location).await?.current_schema_id();
+        let location = next_location(current_location, &metadata)
+            .map_err(|e| failed(&format!("naming the version after {current_location}"), e))?;
+        let (metadata, metadata_location) = self.write_metadata(metadata, &location).await?;
+        written.push(metadata_location.clone());
+        let prepared = Prepared {
+            table_uuid: metadata.uuid().to_string(),
+            snapshot_id: metadata.current_snapshot_id(),
+            rows_total: totals.records,
+            bytes_total: totals.bytes,
+            base_schema_id,
+            schema_id: metadata.current_schema_id(),
+            last_column_id: metadata.last_column_id(),
+            spec_id: metadata.default_partition_spec_id(),
+            outdated: expired_metadata_logs.into_iter().map(|entry| entry.metadata_file).collect(),
+            written,
+            metadata_location,
+        };
+        self.cache.keep_table(prepared.metadata_location.clone(), metadata).await;
+        Ok(prepared)
+    }
+
+    /// Writes metadata; answers it as readers will find it, and where it is.
+    async fn write_metadata(
+        &self,
+        metadata: TableMetadata,
+        location: &MetadataLocation,
+    ) -> Result<(TableMetadata, String)> {
+        let encoded = tokio::task::spawn_blocking(move || table_metadata::encode(&metadata))
+            .await
+            .map_err(|e| Error::internal(format!("encoding table metadata: {e}")))?;
+        let (metadata, bytes) = encoded.map_err(|e| failed("checking new table metadata", e))?;
+        let written = match location.compression_codec() {
+            CompressionCodec::None => {
+                async { self.file_io.new_output(location.to_string())?.write(bytes.into()).await }.await
+            }
+            // As a property of the table asks.
+            _ => metadata.write_to(&self.file_io, location).await,
+        };
+        written.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
+        Ok((metadata, location.to_string()))
+    }
+}
+
+/// The location of the version after `current`. It is in the same directory, whatever `write.metadata.path` says: the
+/// version hint, orphan file cleanup and restore look only there.
+fn next_location(current: &str, metadata: &TableMetadata) -> iceberg::Result<MetadataLocation> {
+    let next = current.parse::<MetadataLocation>()?.with_next_version().try_with_new_metadata(metadata)?;
+    let directory = current.rsplit_once('/').map_or("", |(directory, _)| directory);
+    format!("{directory}/{}", sweep::file_name(&next.to_string())).parse()
+}
+
+/// Tables of other format versions are read, not written.
+fn check_writable(metadata: &TableMetadata) -> Result<()> {
+    match metadata.format_version() {
+        FormatVersion::V2 => Ok(()),
+        other => Err(Error::not_supported(format!("writing Iceberg tables of format {other}"))
+            .hint("tables of format version 2 can be written")),
+    }
+}
+
+/// An error of the iceberg crate, with what was being done. Its storage errors carry no kind that
+/// tells a missing network from a missing file, so all of them may be tried again.
+fn failed(what: &str, error: iceberg::Error) -> Error {
+    let error = match error.kind() {
+        iceberg::ErrorKind::DataInvalid => Error::internal(format!("iceberg: {error}")),
+        iceberg::ErrorKind::FeatureUnsupported => Error::not_supported(format!("{error}")),
+        _ => Error::storage(format!("iceberg: {error}")).retryable(true),
+    };
+    error.context(what)
+}
+
+#[cfg(test)]
+mod tests;

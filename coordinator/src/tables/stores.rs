@@ -1,0 +1,583 @@
+//! The stores that statements and jobs reach: the warehouse, stages, URIs with credentials.
+//!
+//! Owns: the sealing and opening of secrets, the resolution of a planned source to a store, a prefix and
+//! an identity. A source is resolved each time it is used, so that a changed connection takes effect.
+//! Secrets leave this room only inside a store or a message to a worker.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use serde::{Deserialize, Serialize};
+use stevedore_proto::v1;
+use stevedore_sql::ast::{ConnectionRef, LocationRef};
+use stevedore_sql::connection::{ConnectionOptions, StorageType};
+use stevedore_state::accounts;
+use stevedore_state::catalog::{self, Stage, StageKind, StageSource};
+use stevedore_state::level::feature_level;
+use stevedore_state::sealing::{connection_owner, stage_owner};
+use stevedore_state::view::ReadView;
+use stevedore_storage::egress::EgressPolicy;
+use stevedore_storage::{
+    DataFiles, ListOptions, StagePattern, StoragePolicy, StorageSpec, Store, Stores as StoreCache, Warehouse,
+};
+use stevedore_types::file_identity::{FileEntry, StoreIdentity};
+use stevedore_types::ids::StageId;
+use stevedore_types::location::aliases::ENDPOINT_ALIASES;
+use stevedore_types::location::signatures::Signatures;
+use stevedore_types::location::{Location, internal_identity, signatures};
+use stevedore_types::secret::{Sealed, Secret};
+use stevedore_types::{Error, Result};
+
+use crate::config::CoordinatorConfig;
+use crate::security::key_ring::KeyRing;
+
+/// Where files are and how to reach them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourcePlan {
+    /// The location: a URI, or the stage's for internal stages.
+    pub place: PlacePlan,
+    /// The path after `@stage/` (or nothing for a URI): a folder with its slash, or a raw prefix.
+    pub path: String,
+    /// FILES, relative to the path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Vec<String>>,
+    /// PATTERN.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<String>,
+    /// Which folders `name=value` of the files' paths are columns; none: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder_columns: Option<FolderColumns>,
+}
+
+impl SourcePlan {
+    /// The ids of the keys that its own secrets are sealed with.
+    pub fn sealing_keys(&self) -> impl Iterator<Item = String> {
+        let secrets = match &self.place {
+            PlacePlan::Inline { secrets, .. } => Some(secrets),
+            PlacePlan::Internal(_)
+            | PlacePlan::User(_)
+            | PlacePlan::LaterUser { .. }
+            | PlacePlan::Connection { .. } => None,
+        };
+        secrets.into_iter().flat_map(|secrets| secrets.values().map(|sealed| sealed.key_id.clone()))
+    }
+}
+
+/// Where the folders of a path begin that are columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FolderColumns {
+    /// At the top of the bucket: the location is a URI.
+    BelowBucket,
+    /// Behind the URL of the stage.
+    BelowStage,
+}
+
+/// How a place is reached, resolved again each time it is used.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PlacePlan {
+    /// An internal stage.
+    Internal(StageId),
+    /// The own stage of the user of this name.
+    User(String),
+    /// The same, of a user whose name others had before.
+    LaterUser {
+        /// The name.
+        user: String,
+        /// [`accounts::User::stage`].
+        stage: u64,
+    },
+    /// A URI, by a connection as it stands when it is used.
+    Connection {
+        /// The URI.
+        url: String,
+        /// The connection.
+        connection: String,
+    },
+    /// A URI with keys of its own.
+    Inline {
+        /// The URI.
+        url: String,
+        /// What the secrets are sealed for.
+        owner: String,
+        /// Keys that are not secret.
+        params: BTreeMap<String, String>,
+        /// Keys that are.
+        secrets: BTreeMap<String, Sealed>,
+    },
+}
+
+/// The warehouse of a configuration.
+///
+/// # Errors
+/// Invalid input; storage.
+pub fn warehouse(config: &CoordinatorConfig) -> Result<Warehouse> {
+    let root = match &config.warehouse {
+        Some(root) => root.clone(),
+        None => {
+            let folder = std::path::absolute(config.data_dir.join("warehouse"))?;
+            folder
+                .to_str()
+                .map(str::to_owned)
+                .ok_or_else(|| Error::invalid(format!("the path '{}' is not UTF-8", folder.display())))?
+        }
+    };
+    let pairs = config.warehouse_options.iter().map(|(key, value)| (key.clone(), Secret::new(value.clone())));
+    let (params, secrets) = if config.warehouse_options.is_empty() {
+        Default::default()
+    } else {
+        let options = ConnectionOptions::from_pairs(StorageType::of_uri(&root)?, pairs)
+            .map_err(|e| e.context("warehouse options"))?;
+        (options.params, options.secrets)
+    };
+    Warehouse::open(&root, params, secrets).map_err(|e| e.context("opening the warehouse"))
+}
+
+/// What is needed to reach stores.
+#[derive(Debug)]
+pub struct Stores {
+    warehouse: Warehouse,
+    sealing: Arc<KeyRing>,
+    policy: StoragePolicy,
+    cache: StoreCache,
+}
+
+/// A source, ready to be listed and read.
+#[derive(Debug, Clone)]
+pub struct ResolvedSource {
+    /// The store, at the top of its bucket (or of the internal stage).
+    pub store: Store,
+    /// How it was built.
+    pub spec: StorageSpec,
+    /// The raw prefix of the files.
+    pub prefix: String,
+    /// What names are relative to.
+    base: Location,
+    /// For the ledger.
+    pub identity: StoreIdentity,
+    /// The identities of its ENDPOINT_ALIASES.
+    aliases: Vec<StoreIdentity>,
+    /// Bytes of a path before the folders that are columns; none: no folder is.
+    pub folders_from: Option<u32>,
+    files: Option<Vec<String>>,
+    pattern: Option<String>,
+}
+
+impl ResolvedSource {
+    /// The one file that the location names, for statements about a single file.
+    ///
+    /// # Errors
+    /// Invalid input, if it names a folder.
+    pub fn file(&self) -> Result<&str> {
+        if self.prefix.is_empty() || self.prefix.ends_with('/') {
+            return Err(Error::invalid("the location names a folder, and a file is needed")
+                .hint("write @stage/path/file"));
+        }
+        Ok(&self.prefix)
+    }
+
+    /// The name that users see for a path of the store.
+    pub fn name_of<'a>(&self, path: &'a str) -> &'a str {
+        self.base.relative_name(path)
+    }
+
+    /// All files, as the store lists them.
+    ///
+    /// # Errors
+    /// Invalid input for a PATTERN that is none; the stream's items fail with what the store says.
+    pub fn list(&self) -> Result<BoxStream<'static, Result<FileEntry>>> {
+        Ok(self.store.list(&self.prefix, self.list_options()?).fuse().boxed())
+    }
+
+    /// The files that hold data, as the store lists them.
+    ///
+    /// # Errors
+    /// Invalid input for a PATTERN that is none.
+    pub fn data_files(&self) -> Result<DataFiles> {
+        Ok(self.store.list_data(&self.prefix, self.list_options()?))
+    }
+
+    fn list_options(&self) -> Result<ListOptions> {
+        let pattern = self.pattern.as_deref().map(StagePattern::new).transpose()?;
+        Ok(ListOptions { files: self.files.clone(), pattern })
+    }
+
+    /// What a user should know of the files that a listing has given so far.
+    pub fn notes(&self, files: &DataFiles) -> Vec<String> {
+        files.notes(|path| self.name_of(path).to_owned())
+    }
+
+    /// The note of a COPY whose listing has no data file.
+    pub(crate) async fn no_match_note(&self) -> String {
+        let storage_type = self.store.root().storage_type();
+        let hint = if !storage_type.is_http() && self.prefix.contains(['*', '?']) {
+            "; a path is a prefix and has no wildcards: use PATTERN, as in PATTERN = '.*[.]csv'"
+        } else if self.is_missing_folder().await {
+            "; its folder does not exist"
+        } else if self.pattern.is_some() {
+            "; PATTERN is a regular expression that must match all of the path after the location"
+        } else if self.prefix.starts_with(&format!("{}/", self.identity.container)) {
+            "; the path repeats the name of the bucket"
+        } else {
+            ""
+        };
+        // The query of a URL may be a signature.
+        let path = if storage_type.is_http() { self.prefix.split('?').next() } else { None };
+        let root = if self.is_internal() { String::new() } else { self.store.root().to_string() };
+        format!("no file matches '{root}{}'{hint}", path.unwrap_or(&self.prefix))
+    }
+
+    async fn is_missing_folder(&self) -> bool {
+        let folder = self.prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
+        self.identity.kind == StorageType::Fs.as_str()
+            && matches!(tokio::fs::try_exists(format!("/{folder}")).await, Ok(false))
+    }
+
+    /// Whether the files are in the cluster's own storage.
+    pub(crate) fn is_internal(&self) -> bool {
+        self.identity.kind == internal_identity("").kind
+    }
+
+    /// The identities of the connection's ENDPOINT_ALIASES.
+    pub(crate) fn declared_aliases(&self) -> &[StoreIdentity] {
+        &self.aliases
+    }
+
+    /// The endpoint of an identity that has none.
+    pub(crate) fn default_endpoint(&self) -> &'static str {
+        match self.store.root().storage_type() {
+            StorageType::Gcs => "https://storage.googleapis.com",
+            StorageType::Hf => "https://huggingface.co",
+            _ => "https://s3.amazonaws.com",
+        }
+    }
+
+    /// What a worker needs to reach the store.
+    pub fn access(&self) -> v1::StorageAccess {
+        access_of(&self.spec)
+    }
+}
+
+/// A spec as a message to a worker.
+pub fn access_of(spec: &StorageSpec) -> v1::StorageAccess {
+    v1::StorageAccess {
+        root: spec.root.to_string(),
+        params: spec.params.clone().into_iter().collect(),
+        secrets: spec.secrets.iter().map(|(key, value)| (key.clone(), value.expose().clone())).collect(),
+        allow_private_network: spec.policy.allow_private_network,
+        allowed_fs_roots: spec
+            .policy
+            .allowed_fs_roots
+            .iter()
+            .map(|root| root.to_string_lossy().into_owned())
+            .collect(),
+        allow_ambient_credentials: spec.policy.allow_ambient_credentials,
+    }
+}
+
+impl Stores {
+    /// Over the warehouse, with what the operator allows stages to reach.
+    pub fn new(warehouse: Warehouse, sealing: Arc<KeyRing>, policy: StoragePolicy) -> Arc<Self> {
+        Arc::new(Self { warehouse, sealing, policy, cache: StoreCache::default() })
+    }
+
+    /// The warehouse.
+    pub fn warehouse(&self) -> &Warehouse {
+        &self.warehouse
+    }
+
+    /// Seals secrets for their owner.
+    ///
+    /// # Errors
+    /// Internal.
+    pub fn seal_all(
+        &self,
+        owner: &str,
+        secrets: &BTreeMap<String, Secret<String>>,
+    ) -> Result<BTreeMap<String, Sealed>> {
+        secrets
+            .iter()
+            .map(|(key, value)| Ok((key.clone(), self.sealing.seal(&format!("{owner}/{key}"), value)?)))
+            .collect()
+    }
+
+    /// Seals one secret for its owner.
+    ///
+    /// # Errors
+    /// Internal.
+    pub fn seal(&self, owner: &str, secret: &Secret<String>) -> Result<Sealed> {
+        self.sealing.seal(owner, secret)
+    }
+
+    /// Opens what [`Stores::seal`] made for the same owner.
+    ///
+    /// # Errors
+    /// Permission denied, for another key; internal, if it is damaged.
+    pub fn open(&self, owner: &str, sealed: &Sealed) -> Result<Secret<String>> {
+        self.sealing.open(owner, sealed)
+    }
+
+    /// Whether stores without keys are reached with the identity of the machine.
+    pub fn allows_ambient_credentials(&self) -> bool {
+        self.policy.allow_ambient_credentials
+    }
+
+    /// Which addresses may be reached.
+    pub fn egress(&self) -> EgressPolicy {
+        self.policy.egress()
+    }
+
+    fn open_all(
+        &self,
+        owner: &str,
+        sealed: &BTreeMap<String, Sealed>,
+    ) -> Result<BTreeMap<String, Secret<String>>> {
+        sealed
+            .iter()
+            .map(|(key, value)| Ok((key.clone(), self.sealing.open(&format!("{owner}/{key}"), value)?)))
+            .collect()
+    }
+
+    /// A connection that exists and is of this type.
+    ///
+    /// # Errors
+    /// Not found; invalid input for another type.
+    pub fn require_connection(
+        &self,
+        view: &dyn ReadView,
+        name: &str,
+        storage_type: StorageType,
+    ) -> Result<catalog::Connection> {
+        let connection = catalog::require_connection(view, name)?;
+        if connection.storage_type != storage_type.as_str() {
+            return Err(Error::invalid(format!(
+                "connection '{name}' is of type {}, the URL needs {storage_type}",
+                connection.storage_type
+            )));
+        }
+        Ok(connection)
+    }
+
+    /// The plan of a location in a statement of a user, and the stage if it names one.
+    ///
+    /// # Errors
+    /// Not found; invalid input for a bad URL or path.
+    pub fn plan(
+        &self,
+        view: &dyn ReadView,
+        user: &str,
+        location: &LocationRef,
+        files: Option<Vec<String>>,
+        pattern: Option<String>,
+    ) -> Result<(SourcePlan, Option<Stage>)> {
+        let (place, path, stage) = match location {
+            LocationRef::Stage { name, path } => {
+                let stage = catalog::require_stage(view, name)?;
+                (stage_place(&stage), path.clone(), Some(stage))
+            }
+            LocationRef::UserStage { path } => (user_place(view, user)?, path.clone(), None),
+            LocationRef::Uri { url, connection } => {
+                (self.uri_place(view, url, connection.as_ref())?, String::new(), None)
+            }
+        };
+        let folder_columns = match location {
+            LocationRef::Uri { .. } => FolderColumns::BelowBucket,
+            LocationRef::Stage { .. } | LocationRef::UserStage { .. } => FolderColumns::BelowStage,
+        };
+        let source = SourcePlan { place, path, files, pattern, folder_columns: Some(folder_columns) };
+        self.resolve(view, &source)?;
+        Ok((source, stage))
+    }
+
+    fn uri_place(
+        &self,
+        view: &dyn ReadView,
+        url: &str,
+        connection: Option<&ConnectionRef>,
+    ) -> Result<PlacePlan> {
+        let (url, mut secrets) = extract_signatures(view, url)?;
+        let mut params = BTreeMap::new();
+        match connection {
+            Some(ConnectionRef::Named { name, storage_type }) => {
+                self.require_connection(view, name, *storage_type)?;
+                // A connection to a web server has no options, so a signed URL loses nothing without it.
+                if secrets.is_empty() {
+                    return Ok(PlacePlan::Connection { url, connection: name.clone() });
+                }
+            }
+            Some(ConnectionRef::Inline(options)) => {
+                params.clone_from(&options.params);
+                secrets.extend(options.secrets.clone());
+            }
+            None => {}
+        }
+        let owner = "statement".to_owned();
+        Ok(PlacePlan::Inline { url, params, secrets: self.seal_all(&owner, &secrets)?, owner })
+    }
+
+    /// Refuses a stage that could never be read.
+    ///
+    /// # Errors
+    /// What building its store says.
+    pub fn check_source(
+        &self,
+        view: &dyn ReadView,
+        stage: &str,
+        url: &str,
+        source: &StageSource,
+    ) -> Result<()> {
+        let place = external_place(stage, url, source);
+        let plan =
+            SourcePlan { place, path: String::new(), files: None, pattern: None, folder_columns: None };
+        let source = self.resolve(view, &plan)?;
+        source.base.expand()?;
+        source.store.check_allowed(&source.prefix)
+    }
+
+    /// The store, prefix and identity of a planned source.
+    ///
+    /// # Errors
+    /// Not found, when the connection is gone; denied by the policy; invalid paths.
+    pub fn resolve(&self, view: &dyn ReadView, plan: &SourcePlan) -> Result<ResolvedSource> {
+        let (url, mut params, mut secrets) = match &plan.place {
+            PlacePlan::Internal(stage) => return self.resolve_internal(stage, plan),
+            PlacePlan::User(user) => return self.resolve_internal(user_folder(user, None), plan),
+            PlacePlan::LaterUser { user, stage } => {
+                return self.resolve_internal(user_folder(user, Some(*stage)), plan);
+            }
+            PlacePlan::Connection { url, connection } => {
+                let connection = self.require_connection(view, connection, StorageType::of_uri(url)?)?;
+                let secrets = self.open_all(&connection_owner(&connection.name), &connection.secrets)?;
+                (url, connection.params, secrets)
+            }
+            PlacePlan::Inline { url, owner, params, secrets } => {
+                (url, params.clone(), self.open_all(owner, secrets)?)
+            }
+        };
+        // A stage of an earlier version has its signature in its URL.
+        let (url, signatures) = extract_signatures(view, url)?;
+        secrets.extend(signatures);
+        let base = Location::parse(&url)?;
+        let full = if plan.path.is_empty() { base.clone() } else { base.join(&plan.path)? };
+        let identity = base.identity(&params);
+        let declared = params.remove(ENDPOINT_ALIASES).unwrap_or_default();
+        let alias = |endpoint: &str| {
+            let mut params = params.clone();
+            params.insert("endpoint_url".to_owned(), endpoint.to_owned());
+            base.identity(&params)
+        };
+        let aliases =
+            declared.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(alias).collect();
+        let spec = StorageSpec { root: base.store_root(), params, secrets, policy: self.policy.clone() };
+        let folders_from = plan.folder_columns.map(|from| match from {
+            FolderColumns::BelowBucket => 0,
+            FolderColumns::BelowStage => base.folder_path().len() as u32,
+        });
+        Ok(ResolvedSource {
+            store: self.cache.get(&spec)?,
+            prefix: full.path().to_owned(),
+            base,
+            identity,
+            aliases,
+            folders_from,
+            spec,
+            files: plan.files.clone(),
+            pattern: plan.pattern.clone(),
+        })
+    }
+
+    /// A source in the cluster's own storage, in the folder of this name among the internal stages'.
+    fn resolve_internal(&self, folder: impl std::fmt::Display, plan: &SourcePlan) -> Result<ResolvedSource> {
+        let spec = self.warehouse.stage_spec(&folder)?;
+        let base = spec.root.clone();
+        let full = base.join(&plan.path)?;
+        let prefix = full.path().strip_prefix(base.path()).unwrap_or_default().to_owned();
+        Ok(ResolvedSource {
+            store: self.cache.get(&spec)?,
+            prefix,
+            // Paths are relative to the stage already.
+            base: Location::parse("fs:///")?,
+            identity: internal_identity(folder),
+            aliases: Vec::new(),
+            // Paths begin in the stage.
+            folders_from: plan.folder_columns.map(|_| 0),
+            spec,
+            files: plan.files.clone(),
+            pattern: plan.pattern.clone(),
+        })
+    }
+
+    /// Deletes the files of an internal stage.
+    ///
+    /// # Errors
+    /// What the store says.
+    pub async fn delete_internal_stage(&self, stage: StageId) -> Result<()> {
+        self.delete_internal(&stage.to_string()).await
+    }
+
+    /// Deletes the files of a user's own stage.
+    ///
+    /// # Errors
+    /// What the store says.
+    pub async fn delete_user_stage(&self, user: &accounts::User) -> Result<()> {
+        self.delete_internal(&user_folder(&user.name, user.stage)).await
+    }
+
+    async fn delete_internal(&self, folder: &str) -> Result<()> {
+        let spec = self.warehouse.stage_spec(folder)?;
+        let store = self.cache.get(&spec)?;
+        let mut files = store.list("", ListOptions::default());
+        while let Some(file) = files.next().await {
+            store.delete(&file?.path).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The URL to store, and the secrets that were taken out of it; none while the cluster may have members that do not know them.
+pub(crate) fn extract_signatures(view: &dyn ReadView, url: &str) -> Result<(String, Signatures)> {
+    let (public, signatures) = signatures::extract(url);
+    let is_sealed = !signatures.is_empty() && feature_level(view)? >= signatures::LEVEL;
+    Ok(if is_sealed { (public, signatures) } else { (url.to_owned(), Signatures::new()) })
+}
+
+/// The folder of a user's own stage. Stages have numbers, so the names never meet.
+fn user_folder(user: &str, stage: Option<u64>) -> String {
+    let name = hex::encode(user);
+    match stage {
+        Some(stage) => format!("user-{name}-{stage}"),
+        None => format!("user-{name}"),
+    }
+}
+
+fn user_place(view: &dyn ReadView, name: &str) -> Result<PlacePlan> {
+    let user = name.to_owned();
+    Ok(match accounts::user(view, name)?.and_then(|user| user.stage) {
+        Some(stage) => PlacePlan::LaterUser { user, stage },
+        None => PlacePlan::User(user),
+    })
+}
+
+fn stage_place(stage: &Stage) -> PlacePlan {
+    match &stage.kind {
+        StageKind::Internal => PlacePlan::Internal(stage.id),
+        StageKind::External { url, source } => external_place(&stage.name, url, source),
+    }
+}
+
+fn external_place(stage: &str, url: &str, source: &StageSource) -> PlacePlan {
+    match source {
+        StageSource::Named(connection) => {
+            PlacePlan::Connection { url: url.to_owned(), connection: connection.clone() }
+        }
+        StageSource::Inline { params, secrets, .. } => PlacePlan::Inline {
+            url: url.to_owned(),
+            owner: stage_owner(stage),
+            params: params.clone(),
+            secrets: secrets.clone(),
+        },
+    }
+}

@@ -1,0 +1,148 @@
+//! Who waits to commit to which table, and whose turn it is.
+//!
+//! Owns: a queue for each table of jobs that only add rows, and the turn, which one commit has at a time.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use stevedore_state::jobs::JobSpec;
+use stevedore_types::Result;
+use stevedore_types::ids::{JobId, TableId};
+use tokio::sync::oneshot;
+
+use crate::tables::committer::Append;
+
+/// Jobs that commit together at most.
+const MOST_TOGETHER: usize = 128;
+/// A version costs the same for one job as for a hundred. After a group, the next one gathers for so many times as long
+/// as the commit took, within a limit that no client minds.
+const GATHER_TIMES: u32 = 2;
+const GATHER_AT_MOST: Duration = Duration::from_millis(50);
+/// Tables whose queues are kept although nobody waits.
+const MOST_IDLE: usize = 1024;
+
+/// Who waits to commit, by table.
+#[derive(Default)]
+pub struct TableQueues(Mutex<HashMap<TableId, Arc<TableQueue>>>);
+
+/// Who waits to commit to a table.
+#[derive(Default)]
+pub(crate) struct TableQueue {
+    /// Had by one at a time, in the order in which they asked.
+    pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
+    /// The same for statements that change rows, from before they read them.
+    pub(crate) row_turn: Arc<tokio::sync::Mutex<()>>,
+    /// Until when the next group may wait for jobs that are on their way.
+    gathers_until: Mutex<Option<Instant>>,
+    appends: Mutex<Vec<Waiting>>,
+}
+
+/// A job with rows to add.
+pub(crate) struct Waiting {
+    pub(crate) job: JobId,
+    pub(crate) spec: JobSpec,
+    pub(crate) append: Append,
+    /// Told once the job has ended, or why it cannot commit.
+    pub(crate) done: oneshot::Sender<Result<()>>,
+}
+
+impl TableQueues {
+    pub(crate) fn of(&self, table: TableId) -> Arc<TableQueue> {
+        let mut queues = self.0.lock();
+        if queues.len() > MOST_IDLE {
+            queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        }
+        queues.entry(table).or_default().clone()
+    }
+}
+
+impl TableQueue {
+    pub(crate) fn add(&self, waiting: Waiting) {
+        self.appends.lock().push(waiting);
+    }
+
+    /// Notes a commit of so many jobs.
+    pub(crate) fn committed(&self, jobs: usize, began: Instant, now: Instant) {
+        *self.gathers_until.lock() =
+            (jobs > 1).then(|| now + ((now - began) * GATHER_TIMES).min(GATHER_AT_MOST));
+    }
+
+    /// Whether the next group should wait for more of the table's `live` jobs. A single writer never waits.
+    pub(crate) fn gathers(&self, live: usize, now: Instant) -> bool {
+        self.gathers_until.lock().is_some_and(|until| now < until)
+            && self.appends.lock().len() < live.min(MOST_TOGETHER) * 3 / 4
+    }
+
+    /// The next ones that can commit together: of those that consume the same stream only one can. Left out are those
+    /// that nobody waits for any more: when a term of leadership ends, its commits are given up wherever they are, and the
+    /// next term adds the same jobs anew.
+    pub(crate) fn next_group(&self) -> Vec<Waiting> {
+        let mut consumed = BTreeSet::new();
+        let mut group = Vec::new();
+        let mut appends = self.appends.lock();
+        let mut rest = Vec::new();
+        for waiting in appends.drain(..).filter(|waiting| !waiting.done.is_closed()) {
+            let streams = || waiting.spec.consumes.iter().map(|consumed| consumed.stream);
+            if group.len() < MOST_TOGETHER && streams().all(|stream| !consumed.contains(&stream)) {
+                consumed.extend(streams());
+                group.push(waiting);
+            } else {
+                rest.push(waiting);
+            }
+        }
+        *appends = rest;
+        group
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use stevedore_state::jobs::JobKind;
+    use stevedore_types::worker_group::WorkerGroup;
+
+    use super::*;
+
+    #[test]
+    fn jobs_gather_only_after_a_group_while_others_are_on_their_way() {
+        let (queue, start) = (TableQueue::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        queue.committed(1, at(0), at(10));
+        assert!(!queue.gathers(50, at(10)));
+        queue.committed(2, at(0), at(10));
+        assert!(queue.gathers(50, at(29)) && !queue.gathers(50, at(30)));
+        assert!(!queue.gathers(1, at(10)));
+        queue.committed(2, at(0), at(1_000));
+        assert!(!queue.gathers(50, at(1_000) + GATHER_AT_MOST));
+    }
+
+    #[test]
+    fn a_job_whose_commit_was_given_up_and_begun_anew_is_in_one_group_once() {
+        let queue = TableQueue::default();
+        let job = JobId::generate();
+        let add = || {
+            let (done, outcome) = oneshot::channel();
+            let group = WorkerGroup::default();
+            let spec = JobSpec::without_files(JobKind::Insert, String::new(), String::new(), group);
+            let append = Append {
+                data_files: Vec::new(),
+                schema_id: 0,
+                spec_id: 0,
+                job_id: job.to_string(),
+                commit_id: String::new(),
+                now_ms: 0,
+                summary: Default::default(),
+                evolution: None,
+                loads: Default::default(),
+            };
+            queue.add(Waiting { job, spec, append, done });
+            outcome
+        };
+        drop(add());
+        let waits = add();
+        assert_eq!(queue.next_group().iter().map(|waiting| waiting.job).collect::<Vec<_>>(), [job]);
+        drop(waits);
+        assert!(queue.next_group().is_empty());
+    }
+}

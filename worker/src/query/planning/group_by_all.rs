@@ -1,0 +1,115 @@
+//! `GROUP BY ALL`: groups by the select items that use a column and contain no aggregate or window function.
+//!
+//! DataFusion groups by every item that is not an aggregate at its top level, which fails for `count(*)` and `sum(a) + 1`.
+
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query, Select, SelectItem, SetExpr,
+    Statement, Value, Visitor, VisitorMut,
+};
+use stevedore_walk::{walk, walk_mut};
+
+/// Replaces each `GROUP BY ALL` of a statement with the positions of its keys. `is_aggregate` takes a lower-case function name.
+pub(crate) fn expand(statement: &mut Statement, is_aggregate: &dyn Fn(&str) -> bool) {
+    let _ = walk_mut(statement, &mut Expander { is_aggregate });
+}
+
+struct Expander<'a> {
+    is_aggregate: &'a dyn Fn(&str) -> bool,
+}
+
+impl VisitorMut for Expander<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        let mut bodies = vec![query.body.as_mut()];
+        while let Some(body) = bodies.pop() {
+            match body {
+                SetExpr::Select(select) => self.select(select),
+                SetExpr::SetOperation { left, right, .. } => bodies.extend([left.as_mut(), right.as_mut()]),
+                _ => {}
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+impl Expander<'_> {
+    fn select(&self, select: &mut Select) {
+        let GroupByExpr::All(modifiers) = &mut select.group_by else { return };
+        let items: Vec<Option<&mut Expr>> = select.projection.iter_mut().map(expression_of).collect();
+        if items.iter().any(Option::is_none) {
+            // Only the planner knows the columns of a `*`. It does recognize `count(1)`.
+            return items.into_iter().flatten().for_each(count_ones);
+        }
+        let keys = (1usize..).zip(items.into_iter().flatten()).filter(|(_, item)| self.is_key(item));
+        let positions = keys.map(|(position, _)| number(position)).collect();
+        select.group_by = GroupByExpr::Expressions(positions, std::mem::take(modifiers));
+    }
+
+    fn is_key(&self, item: &Expr) -> bool {
+        let mut search = KeySearch { is_aggregate: self.is_aggregate, depth: 0, uses_column: false };
+        walk(item, &mut search).is_continue() && search.uses_column
+    }
+}
+
+fn expression_of(item: &mut SelectItem) -> Option<&mut Expr> {
+    match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => None,
+    }
+}
+
+/// Turns `count(*)` into `count(1)`.
+fn count_ones(item: &mut Expr) {
+    if let Expr::Function(function) = item
+        && let FunctionArguments::List(list) = &mut function.args
+        && let [FunctionArg::Unnamed(argument @ FunctionArgExpr::Wildcard)] = list.args.as_mut_slice()
+    {
+        *argument = FunctionArgExpr::Expr(number(1));
+    }
+}
+
+fn number(value: usize) -> Expr {
+    Expr::value(Value::Number(value.to_string(), false))
+}
+
+/// Breaks at an aggregate or window function outside of subqueries.
+struct KeySearch<'a> {
+    is_aggregate: &'a dyn Fn(&str) -> bool,
+    /// Subqueries around the current expression.
+    depth: usize,
+    uses_column: bool,
+}
+
+impl Visitor for KeySearch<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.depth += 1;
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.depth -= 1;
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        match expr {
+            _ if self.depth > 0 => {}
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_) => self.uses_column = true,
+            Expr::Function(function) => {
+                let name = function.name.0.last().and_then(|part| part.as_ident());
+                if function.over.is_some()
+                    || name.is_some_and(|name| (self.is_aggregate)(&name.value.to_lowercase()))
+                {
+                    return ControlFlow::Break(());
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}

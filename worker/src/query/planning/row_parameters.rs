@@ -1,0 +1,88 @@
+//! The parameters of a statement: one row of values, or many rows for which an INSERT is one statement.
+//!
+//! Comes in: a plan with `$1`, `$2`, … and the rows. Goes out: the plan with the values in it. Where there are several
+//! rows they are a relation, which takes the place of the one row that VALUES, or a SELECT without FROM, is made of.
+
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use arrow::datatypes::{DataType, Field, Schema};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Column, ScalarValue, plan_err};
+use datafusion::datasource::{MemTable, provider_as_source};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Values};
+
+/// The relation of the rows.
+const ROWS: &str = "__parameters";
+
+/// The types of `$1`, `$2`, … as far as their places tell them; text for the others.
+pub(crate) fn types(plan: &LogicalPlan) -> Result<Vec<DataType>> {
+    let found = plan.get_parameter_types()?;
+    let number = |name: &String| name.strip_prefix('$')?.parse::<usize>().ok();
+    let count = found.keys().filter_map(number).max().unwrap_or_default();
+    let ty = |number: usize| found.get(&format!("${number}")).cloned().flatten().unwrap_or(DataType::Utf8);
+    Ok((1..=count).map(ty).collect())
+}
+
+/// The plan with these values.
+pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan> {
+    if rows.num_rows() == 1 {
+        let values = rows.columns().iter().map(|column| ScalarValue::try_from_array(column, 0));
+        return plan.with_param_values(values.collect::<Result<Vec<_>>>()?);
+    }
+    let wanted = types(&plan)?.len();
+    if wanted > rows.num_columns() {
+        return plan_err!("{} values are bound, the statement has {wanted} parameters", rows.num_columns());
+    }
+    let fields = rows.schema_ref().fields().iter().zip(1..);
+    let fields: Vec<Field> =
+        fields.map(|(field, n)| field.as_ref().clone().with_name(format!("${n}"))).collect();
+    let schema = Arc::new(Schema::new(fields));
+    let rows = RecordBatch::try_new(Arc::clone(&schema), rows.columns().to_vec())?;
+    let table = provider_as_source(Arc::new(MemTable::try_new(schema, vec![vec![rows]])?));
+    let rows = LogicalPlanBuilder::scan(ROWS, table, None)?.build()?;
+    let mut places = 0;
+    let plan = plan.transform_up(|node| {
+        let node = match node {
+            LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: true, .. }) => {
+                places += 1;
+                rows.clone()
+            }
+            LogicalPlan::Values(Values { schema, values }) => {
+                places += 1;
+                let of_row = |row: Vec<Expr>| {
+                    let named = row.into_iter().zip(schema.fields());
+                    let named = named.map(|(value, field)| Ok(of_rows(value)?.alias(field.name())));
+                    LogicalPlanBuilder::from(rows.clone()).project(named.collect::<Result<Vec<_>>>()?)
+                };
+                let mut parts = values.into_iter().map(of_row);
+                let Some(first) = parts.next() else { return plan_err!("VALUES without a row") };
+                parts.try_fold(first?, |all, part| all.union(part?.build()?))?.build()?
+            }
+            other => {
+                let other = other.map_expressions(|expr| Ok(Transformed::yes(of_rows(expr)?)))?.data;
+                other.recompute_schema()?
+            }
+        };
+        Ok(Transformed::yes(node))
+    })?;
+    if places != 1 {
+        return plan_err!("several rows of parameters are for INSERT of VALUES");
+    }
+    Ok(plan.data)
+}
+
+/// The expression over the relation of the rows.
+fn of_rows(expr: Expr) -> Result<Expr> {
+    let replaced = expr.transform_up(|expr| {
+        Ok(match expr {
+            Expr::Placeholder(Placeholder { id, .. }) => {
+                Transformed::yes(Expr::Column(Column::new(Some(ROWS), id)))
+            }
+            other => Transformed::no(other),
+        })
+    })?;
+    Ok(replaced.data)
+}

@@ -1,0 +1,679 @@
+//! Stage files as relations: previews, and INSERT … SELECT from a stage.
+//!
+//! Comes in: a stage scan and the names that the statement mentions. Goes out: a plan that reads the
+//! files, a group of them per core, and decodes only the columns that the query uses. CSV and TSV have
+//! the columns `$1` … `$n` (as many as are mentioned) and, under PARSE_HEADER, those that the header names; the other
+//! formats those of their files, and `$1` for the whole row. `metadata$…` columns are there when they are mentioned,
+//! folder columns also for a *. A LIMIT stops reading: the stream is dropped. A WHERE on what is one value a file leaves
+//! files out before they are read, any on Parquet files goes down to the decoder. The first bad row fails the query with
+//! its file and line.
+//! The columns of Parquet, ORC, Avro and Arrow files are those of the first file, and a file whose values would change as
+//! such fails the query, or, where MISSING_FIELD_AS is set, those of all files merged.
+//! So does a value that does not fit the type that a sample gave its column.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array};
+use arrow::datatypes::{DataType, Schema, SchemaRef};
+use async_trait::async_trait;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::DFSchema;
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::execution::TaskContext;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr::EquivalenceProperties;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream,
+};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use stevedore_decode::parquet::RowFilter;
+use stevedore_decode::spec::{
+    CastOptions, ColumnSource, DecodeSpec, DecodedBatch, ExpectedColumns, OutputColumn,
+};
+use stevedore_proto::v1::{FileTask, StageScan};
+use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
+use stevedore_types::location::folders::FolderValue;
+use stevedore_types::sql_type::SqlType;
+use stevedore_types::{Error, Result};
+use tokio::runtime::Handle;
+
+use super::file_columns::{FileColumn, Metadata, wanted_files};
+use super::folder_columns::{self, FolderColumn, FolderValues, is_same_name};
+use super::relations::Mentions;
+use super::row_filter::row_filter;
+use super::scan::{Scan, ScanResult, scan_of};
+use crate::infer::{FileDetection, FileLook, InferredColumn, ParquetFacts};
+use crate::query::error::to_datafusion;
+use crate::query::execution::progress::ScanProgress;
+use crate::query::planning::names::RelationColumns;
+use crate::query::planning::spelling::planned_names;
+use crate::query::planning::text_coercion::of_text_file;
+
+/// The largest `$n` of a CSV or TSV file.
+pub(crate) const MAX_POSITION: usize = 10_000;
+/// Columns that a * stands for, at most: planning takes the square of their number.
+const MOST_SHOWN: usize = 10_000;
+/// The whole row of a named format.
+pub(crate) const WHOLE_ROW: &str = "$1";
+
+/// A file that a batch comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StageFile {
+    /// Relative to the stage: what users see.
+    pub name: String,
+    /// Milliseconds since 1970.
+    pub last_modified_ms: i64,
+    /// What the folders of its path say.
+    pub folders: Vec<FolderValue>,
+}
+
+impl StageFile {
+    /// A file of a scan.
+    pub fn new(scan: &StageScan, task: &FileTask) -> Self {
+        Self {
+            name: task.name.clone(),
+            last_modified_ms: task.last_modified_ms,
+            folders: folder_columns::said_by(scan, task),
+        }
+    }
+}
+
+/// Some rows of a stage file.
+#[derive(Debug, Clone)]
+pub struct StageBatch {
+    /// The file.
+    pub file: Arc<StageFile>,
+    /// Its rows, and those that were rejected.
+    pub rows: DecodedBatch,
+}
+
+/// The rows of stage files, in their order.
+pub type Batches = BoxStream<'static, Result<StageBatch>>;
+
+/// Reads stage files; what `read` does, seen from a query.
+#[async_trait]
+pub trait StageReader: Send + Sync + 'static {
+    /// The columns of the files by name (of CSV and TSV by their headers): of JSON from a sample, else those of the
+    /// first file or, where MISSING_FIELD_AS is not ERROR, of all.
+    ///
+    /// # Errors
+    /// Where no file can be read, or their schemas do not go together.
+    async fn infer(&self, scan: &StageScan) -> Result<Vec<(String, SqlType)>>;
+
+    /// The columns of the files, merged; of text files from the first `max_records` of each.
+    ///
+    /// # Errors
+    /// Where a file cannot be read.
+    async fn describe(&self, scan: &StageScan, max_records: usize) -> Result<Vec<InferredColumn>>;
+
+    /// What the first bytes of the first files call for, where the format of the scan leaves that open.
+    ///
+    /// # Errors
+    /// Where a file cannot be read or is no table.
+    async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FileLook>>;
+
+    /// As [`StageReader::look`], with the first record of each file where the reader reports it.
+    ///
+    /// # Errors
+    /// As there.
+    async fn detect(&self, scan: &StageScan, files: usize) -> Result<Vec<FileDetection>> {
+        let detection = |file: FileLook| FileDetection { name: file.name, detection: file.look.into() };
+        Ok(self.look(scan, files).await?.into_iter().map(detection).collect())
+    }
+
+    /// What the footers of Parquet files say.
+    ///
+    /// # Errors
+    /// Where a file cannot be read or is no Parquet file.
+    async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetFacts>>;
+
+    /// The rows of the files, in their order, of Parquet files only those that pass the filter, as far as
+    /// that is possible. Dropping the stream stops the reads.
+    fn read(&self, scan: StageScan, spec: DecodeSpec, filter: Option<Arc<dyn RowFilter>>) -> Batches;
+}
+
+/// The format of a stage scan.
+///
+/// # Errors
+/// Internal, where the message holds none.
+pub(crate) fn file_format(scan: &StageScan) -> Result<FileFormat> {
+    serde_json::from_str(&scan.file_format)
+        .map_err(|e| Error::internal(format!("the file format of a stage cannot be read: {e}")))
+}
+
+/// The same scan, with what a look at the first file finds where it has no format.
+///
+/// # Errors
+/// As [`StageReader::look`].
+pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> Result<StageScan> {
+    let mut scan = scan.clone();
+    if scan.file_format.is_empty() {
+        // Files that say their columns are known by their names, which spares a request.
+        let first = scan.files.iter().find(|file| file.size > 0);
+        let by_name =
+            first.and_then(|file| FormatKind::of_path(&file.path)).filter(|kind| kind.says_columns());
+        let format = match by_name {
+            Some(kind) => Some(FileFormat::defaults(kind)),
+            None => reader.look(&scan, 1).await?.pop().map(|file| file.look.format),
+        };
+        // Nothing can be wrong with files that are not there.
+        let format = format.unwrap_or_else(|| FileFormat::defaults(FormatKind::Parquet));
+        scan.file_format = serde_json::to_string(&format)
+            .map_err(|e| Error::internal(format!("a file format cannot be encoded: {e}")))?;
+    }
+    Ok(scan)
+}
+
+/// Whether a name is one that columns without names get: `c1`.
+fn is_made_up(name: &str) -> bool {
+    let digits = name.strip_prefix(['c', 'C']);
+    digits.is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// The n of `$n`.
+pub(crate) fn position(name: &str) -> Option<usize> {
+    let digits = name.strip_prefix('$')?;
+    digits.parse().ok().filter(|n| (1..=MAX_POSITION).contains(n))
+}
+
+/// What a column of the relation is made of.
+#[derive(Debug, Clone)]
+enum Source {
+    Decoded(Box<OutputColumn>),
+    File(FileColumn),
+}
+
+/// A stage, or some files of it.
+pub struct StageTable {
+    scan: StageScan,
+    format: FileFormat,
+    cast: CastOptions,
+    /// What the columns of each file are held against.
+    expected: Option<Arc<ExpectedColumns>>,
+    schema: SchemaRef,
+    sources: Vec<Source>,
+    reader: Arc<dyn StageReader>,
+    scan_start_us: i64,
+    io: Handle,
+}
+
+impl fmt::Debug for StageTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StageTable({} files, {})", self.scan.files.len(), self.format.kind)
+    }
+}
+
+impl StageTable {
+    /// Finds the columns of the files.
+    pub(crate) async fn open(
+        scan: StageScan,
+        cast: CastOptions,
+        mentions: &Mentions,
+        reader: Arc<dyn StageReader>,
+        io: Handle,
+    ) -> Result<(Self, RelationColumns)> {
+        let scan = with_format(&scan, reader.as_ref()).await?;
+        let format = file_format(&scan)?;
+        let mut columns = RelationColumns::default();
+        let mut fields = Vec::new();
+        let mut sources = Vec::new();
+        let mut expected = None;
+        let mut add = |name: String, ty: SqlType, source: Source, hidden: bool| {
+            if hidden {
+                columns.hidden.insert(name.clone());
+            }
+            columns.columns.push(name.clone());
+            let field = ty.to_field(&name, true);
+            let is_text = format.kind.is_delimited() && matches!(source, Source::Decoded(_));
+            fields.push(if is_text { of_text_file(field) } else { field });
+            sources.push(source);
+        };
+        let decoded = |name: &str, ty: Option<SqlType>, source: ColumnSource| {
+            Source::Decoded(Box::new(OutputColumn {
+                name: name.to_owned(),
+                ty,
+                source,
+                nullable: true,
+                has_default: false,
+            }))
+        };
+        if format.kind.is_delimited() {
+            let last = mentions.names.iter().filter_map(|name| position(name)).max().unwrap_or(0);
+            for n in 1..=last {
+                let name = format!("${n}");
+                let source = decoded(&name, Some(SqlType::String), ColumnSource::Position(n - 1));
+                add(name, SqlType::String, source, format.parse_header || mentions.star);
+            }
+        }
+        if format.is_positional() {
+            // `c1`, `c2`, … as infer_schema has them.
+            if mentions.star || mentions.names.iter().any(|name| is_made_up(name)) {
+                for (place, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {
+                    let source = decoded(&name, Some(ty.clone()), ColumnSource::Position(place));
+                    add(name, ty, source, false);
+                }
+            }
+        } else {
+            let is_named = |name: &String| match format.kind.is_delimited() {
+                true => position(name).is_none() && Metadata::of_name(name).is_none(),
+                false => name != WHOLE_ROW && Metadata::of_name(name).is_none(),
+            };
+            let named = mentions.star || mentions.names.iter().any(is_named);
+            if named && !scan.files.is_empty() {
+                let found = reader.infer(&scan).await?;
+                if mentions.star && found.len() > MOST_SHOWN {
+                    let files: Vec<&str> = scan.files.iter().take(1).map(|file| file.name.as_str()).collect();
+                    return Err(Error::exhausted(format!(
+                        "file '{}' has {} columns; * shows {MOST_SHOWN} at most",
+                        files.concat(),
+                        found.len()
+                    ))
+                    .hint("name the columns, or take $1, the whole row"));
+                }
+                // Where columns are not merged, those of the first file hold for all.
+                let first = scan.files.iter().find(|file| file.size > 0);
+                if let Some(first) = first
+                    && !format.kind.is_json()
+                    && format.missing_field_as == MissingFieldAs::Error
+                {
+                    let names = || found.iter().map(|(name, _)| name.clone()).collect();
+                    let all = mentions.star.then(names);
+                    expected = Some(Arc::new(ExpectedColumns::Shared { of: first.name.clone(), all }));
+                }
+                let planned = planned_names(found.iter().map(|(name, _)| name.as_str()));
+                for ((name, ty), planned) in found.into_iter().zip(planned) {
+                    let source = decoded(&name, Some(ty.clone()), ColumnSource::Name(name.clone()));
+                    add(planned, ty, source, false);
+                }
+            }
+            if mentions.names.contains(WHOLE_ROW) && !format.kind.is_delimited() {
+                let source = decoded(WHOLE_ROW, Some(SqlType::Variant), ColumnSource::WholeRow);
+                add(WHOLE_ROW.to_owned(), SqlType::Variant, source, true);
+            }
+        }
+        for (name, metadata) in Metadata::ALL {
+            if mentions.names.iter().any(|mentioned| mentioned.eq_ignore_ascii_case(name)) {
+                let source = Source::File(FileColumn::Metadata(metadata));
+                add(name.to_owned(), metadata.sql_type(), source, true);
+            }
+        }
+        let is_mentioned =
+            |name: &str| mentions.star || mentions.names.iter().any(|other| is_same_name(other, name));
+        for (name, ty) in folder_columns::columns_of(&scan) {
+            let planned = name.to_lowercase();
+            // What the files say themselves goes first.
+            if is_mentioned(&name) && !columns.columns.contains(&planned) {
+                fields.push(ty.to_field(&planned, true));
+                columns.columns.push(planned);
+                sources.push(Source::File(FileColumn::Folder(FolderColumn::new(&name, ty))));
+            }
+        }
+        // A preview shows the rows that lack a field, unless the format says that they are errors.
+        let mut format = format;
+        let says = |option: &str| format.explicit.iter().any(|set| set == option);
+        if format.kind.is_json() && !says("MISSING_FIELD_AS") {
+            format.missing_field_as = MissingFieldAs::Null;
+        }
+        let table = Self {
+            scan,
+            format,
+            cast,
+            expected,
+            schema: Arc::new(Schema::new(fields)),
+            sources,
+            reader,
+            scan_start_us: chrono::Utc::now().timestamp_micros(),
+            io,
+        };
+        Ok((table, columns))
+    }
+
+    /// The planned names of the columns and how the files spell them.
+    pub(crate) fn spelling(&self) -> Vec<(String, String)> {
+        let spelt = self.sources.iter().zip(self.schema.fields()).map(|(source, field)| match source {
+            Source::Decoded(column) => column.name.clone(),
+            Source::File(FileColumn::Metadata(_)) => field.name().clone(),
+            Source::File(FileColumn::Folder(column)) => column.folder.clone(),
+        });
+        self.schema.fields().iter().map(|field| field.name().clone()).zip(spelt).collect()
+    }
+}
+
+impl Scan for StageTable {
+    async fn plan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> ScanResult {
+        let wanted: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let schema = Arc::new(self.schema.project(&wanted)?);
+        let files = self.wanted_files(state, filters);
+        if files.is_empty() {
+            return Ok(Arc::new(EmptyExec::new(schema)));
+        }
+        let sources: Vec<Source> =
+            wanted.iter().filter_map(|index| self.sources.get(*index)).cloned().collect();
+        let filter = self.filter(state, filters, &sources, &schema);
+        let columns = sources
+            .iter()
+            .filter_map(|source| match source {
+                Source::Decoded(column) => Some(column.as_ref().clone()),
+                Source::File(_) => None,
+            })
+            .collect();
+        let mut spec = DecodeSpec::new(self.format.clone(), columns);
+        spec.case_sensitive = self.scan.case_sensitive;
+        spec.cast = self.cast.clone();
+        spec.expected.clone_from(&self.expected);
+        spec.sampled = self.format.kind.is_json();
+        if let Some(limit) = limit {
+            spec.batch_rows = spec.batch_rows.min(limit.max(1));
+        }
+        // A small LIMIT is better served by one reader than by one per core.
+        let partitions = if limit.is_some() { 1 } else { state.config().target_partitions() };
+        let groups = spread(&self.scan, &files, partitions);
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(Arc::clone(&schema)),
+            Partitioning::UnknownPartitioning(groups.len()),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        );
+        let progress = ScanProgress::of(state);
+        files.iter().for_each(|file| progress.plan(file.size));
+        Ok(Arc::new(StageExec {
+            groups,
+            progress,
+            begun: Mutex::default(),
+            spec,
+            filter,
+            sources,
+            cast: self.cast.clone(),
+            schema,
+            reader: Arc::clone(&self.reader),
+            scan_start_us: self.scan_start_us,
+            io: self.io.clone(),
+            properties: Arc::new(properties),
+        }))
+    }
+}
+
+impl TableProvider for StageTable {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    scan_of!();
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
+        let is_of_file = |name: &str| {
+            let source = self.schema.index_of(name).ok().and_then(|index| self.sources.get(index));
+            matches!(source, Some(Source::File(_)))
+        };
+        let pushdown = |filter: &&Expr| match self.format.kind {
+            FormatKind::Parquet => TableProviderFilterPushDown::Inexact,
+            _ if filter.column_refs().iter().all(|column| is_of_file(&column.name)) => {
+                TableProviderFilterPushDown::Inexact
+            }
+            _ => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(pushdown).collect())
+    }
+}
+
+impl StageTable {
+    /// The files that may have rows for which all filters hold.
+    fn wanted_files(&self, state: &dyn Session, filters: &[Expr]) -> Vec<FileTask> {
+        let columns: Vec<(usize, &FileColumn)> = (0..)
+            .zip(&self.sources)
+            .filter_map(|(place, source)| match source {
+                Source::File(column) => Some((place, column)),
+                Source::Decoded(_) => None,
+            })
+            .collect();
+        let judged = || {
+            let condition = conjunction(filters.iter().cloned()).filter(|_| !columns.is_empty())?;
+            let schema = DFSchema::try_from(Arc::clone(&self.schema)).ok()?;
+            let condition = state.create_physical_expr(condition, &schema).ok()?;
+            let tasks = self.scan.files.iter();
+            let files: Vec<Arc<StageFile>> =
+                tasks.map(|task| Arc::new(StageFile::new(&self.scan, task))).collect();
+            wanted_files(&condition, &self.schema, &columns, &files, &self.cast)
+        };
+        let files = self.scan.files.iter();
+        match judged() {
+            Some(wanted) => {
+                files.zip(wanted).filter(|(_, wanted)| *wanted).map(|(file, _)| file.clone()).collect()
+            }
+            None => files.cloned().collect(),
+        }
+    }
+
+    /// What the decoder can do of the filters, which are evaluated again above the scan.
+    fn filter(
+        &self,
+        state: &dyn Session,
+        filters: &[Expr],
+        sources: &[Source],
+        schema: &SchemaRef,
+    ) -> Option<Arc<dyn RowFilter>> {
+        let condition =
+            conjunction(filters.iter().cloned()).filter(|_| self.format.kind == FormatKind::Parquet)?;
+        let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
+        let condition = state.create_physical_expr(condition, &columns).ok()?;
+        let mut decoded = 0..;
+        let decoded: Vec<Option<usize>> = sources
+            .iter()
+            .map(|source| match source {
+                Source::Decoded(_) => decoded.next(),
+                Source::File(_) => None,
+            })
+            .collect();
+        row_filter(&condition, schema, &decoded)
+    }
+}
+
+/// Cuts the files into runs of similar size, in order, so that one partition keeps the files' order.
+fn spread(scan: &StageScan, files: &[FileTask], partitions: usize) -> Vec<StageScan> {
+    let total: u64 = files.iter().map(|file| file.size + 1).sum();
+    let share = total.div_ceil(partitions.max(1) as u64).max(1);
+    let mut groups: Vec<StageScan> = Vec::new();
+    let mut used = share;
+    for file in files {
+        if used >= share {
+            groups.push(StageScan {
+                files: Vec::new(),
+                storage: scan.storage.clone(),
+                file_format: scan.file_format.clone(),
+                ..*scan
+            });
+            used = 0;
+        }
+        if let Some(group) = groups.last_mut() {
+            group.files.push(file.clone());
+        }
+        used += file.size + 1;
+    }
+    groups
+}
+
+pub(crate) struct StageExec {
+    groups: Vec<StageScan>,
+    progress: Arc<ScanProgress>,
+    /// The first partition, where its first rows were read already.
+    begun: Mutex<Option<Batches>>,
+    spec: DecodeSpec,
+    filter: Option<Arc<dyn RowFilter>>,
+    sources: Vec<Source>,
+    cast: CastOptions,
+    schema: SchemaRef,
+    reader: Arc<dyn StageReader>,
+    scan_start_us: i64,
+    io: Handle,
+    properties: Arc<PlanProperties>,
+}
+
+impl StageExec {
+    /// What a row takes, in bytes, going by the first that are read. They are kept for [`ExecutionPlan::execute`].
+    pub(crate) async fn row_bytes(&self) -> usize {
+        let Some(scan) = self.groups.first() else { return 0 };
+        let mut batches = self.read(scan.clone()).fuse();
+        let first = batches.next().await;
+        let taken = first.as_ref().and_then(|batch| batch.as_ref().ok()).map_or(0, |batch| {
+            // What a batch keeps beyond its values is not of its rows.
+            let columns = batch.rows.batch.columns().iter();
+            let bytes =
+                columns.filter_map(|column| column.to_data().get_slice_memory_size().ok()).sum::<usize>();
+            bytes / batch.rows.batch.num_rows().max(1)
+        });
+        *self.begun.lock() = Some(stream::iter(first).chain(batches).boxed());
+        taken
+    }
+
+    /// Reads are set up on the I/O runtime, which their stores belong to.
+    fn read(&self, scan: StageScan) -> Batches {
+        let _entered = self.io.enter();
+        let cursor = |file: &FileTask| (file.name.clone(), self.progress.begin(0..file.size));
+        let mut cursors = scan.files.iter().map(cursor).collect::<Vec<_>>().into_iter().peekable();
+        let count = move |batch: &StageBatch| {
+            // The files before it are done.
+            while cursors.next_if(|(name, _)| *name != batch.file.name).is_some() {}
+            if let Some((_, cursor)) = cursors.peek_mut() {
+                cursor.advance_by(batch.rows.input_bytes);
+            }
+        };
+        self.reader.read(scan, self.spec.clone(), self.filter.clone()).inspect_ok(count).boxed()
+    }
+}
+
+impl fmt::Debug for StageExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StageExec({} groups of files)", self.groups.len())
+    }
+}
+
+impl DisplayAs for StageExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        let files: usize = self.groups.iter().map(|group| group.files.len()).sum();
+        let columns: Vec<&str> = self.schema.fields().iter().map(|field| field.name().as_str()).collect();
+        write!(
+            f,
+            "StageExec: format={}, files={files}, columns=[{}]{}",
+            self.spec.format.kind,
+            columns.join(", "),
+            if self.filter.is_some() { ", filtered" } else { "" }
+        )
+    }
+}
+
+impl ExecutionPlan for StageExec {
+    fn name(&self) -> &str {
+        "StageExec"
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        let scan =
+            self.groups.get(partition).cloned().ok_or_else(|| {
+                DataFusionError::Internal(format!("a stage scan has no partition {partition}"))
+            })?;
+        let (sources, schema, cast) = (self.sources.clone(), Arc::clone(&self.schema), self.cast.clone());
+        let (start, kind) = (self.scan_start_us, self.spec.format.kind);
+        let begun = if partition == 0 { self.begun.lock().take() } else { None };
+        let stream = begun.unwrap_or_else(|| self.read(scan));
+        let stream = stream.map(move |batch| {
+            batch
+                .and_then(|batch| assemble(&batch, &sources, &schema, start, &cast, kind))
+                .map_err(to_datafusion)
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), stream)))
+    }
+}
+
+fn assemble(
+    batch: &StageBatch,
+    sources: &[Source],
+    schema: &SchemaRef,
+    scan_start_us: i64,
+    cast: &CastOptions,
+    kind: FormatKind,
+) -> Result<RecordBatch> {
+    if let Some(error) = batch.rows.errors.first() {
+        let mut error = error.clone();
+        if kind == FormatKind::Json {
+            error.name_element();
+        }
+        return Err(Error::bad_data(format!(
+            "file '{}', {} {}: {}",
+            batch.file.name,
+            kind.unit(),
+            error.line,
+            error.message
+        )));
+    }
+    let mut decoded = batch.rows.batch.columns().iter();
+    let columns = sources
+        .iter()
+        .zip(schema.fields())
+        .map(|(source, field)| match source {
+            Source::File(column) => {
+                let rows = &batch.rows.row_numbers;
+                match column.values(&batch.file, rows, scan_start_us, cast)? {
+                    FolderValues::Said(values) => Ok(values),
+                    FolderValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
+                    FolderValues::Unfit(why) => {
+                        Err(Error::bad_data(why).context(format!("file '{}'", batch.file.name)))
+                    }
+                }
+            }
+            Source::Decoded(_) => {
+                let column = decoded.next().ok_or_else(|| Error::internal("a decoder left a column out"))?;
+                if column.data_type() == field.data_type() || *field.data_type() == DataType::Null {
+                    return Ok(Arc::clone(column));
+                }
+                super::storage_types::convert(column, field.data_type())
+            }
+        })
+        .collect::<Result<Vec<ArrayRef>>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.rows.row_numbers.len()));
+    RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)
+        .map_err(|e| Error::internal(format!("a stage file's batch does not fit its schema: {e}")))
+}
+
+#[cfg(test)]
+mod tests;
