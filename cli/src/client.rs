@@ -28,6 +28,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
+pub use crate::compat::in_client::*;
 use crate::session::{Session, handshake};
 
 /// The largest message accepted, bytes.
@@ -48,7 +49,7 @@ pub struct Client {
 }
 
 /// The rows of a statement.
-pub struct Rows {
+pub struct ResultRows {
     /// Their schema; without fields for statements that give none.
     pub schema: SchemaRef,
     /// The rows.
@@ -255,7 +256,7 @@ impl Client {
     ///
     /// # Errors
     /// What came in its way; later failures are items of the stream.
-    pub async fn run(&self, statement: &Statement) -> Result<Rows> {
+    pub async fn run(&self, statement: &Statement) -> Result<ResultRows> {
         let ticket: Ticket = statement
             .info
             .endpoint
@@ -272,7 +273,7 @@ impl Client {
             FlightError::Tonic(status) => error_of_status(&status),
             other => Error::internal(format!("reading rows: {other}")),
         });
-        Ok(Rows { schema: schema.into(), batches: batches.boxed() })
+        Ok(ResultRows { schema: schema.into(), batches: batches.boxed() })
     }
 
     /// Runs a statement and collects its rows.

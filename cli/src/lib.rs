@@ -4,6 +4,7 @@
 
 pub mod client;
 pub mod commands;
+mod compat;
 pub mod config;
 pub mod instance;
 pub mod load;

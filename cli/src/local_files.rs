@@ -8,7 +8,7 @@ use regex::Regex;
 use stevedore_types::location::refuse_table_directory;
 use stevedore_types::{Error, Result};
 
-use crate::source::Source;
+use crate::source::FileSource;
 
 /// A regular file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,7 +37,7 @@ fn described(path: PathBuf) -> Result<Option<LocalFile>> {
 ///
 /// # Errors
 /// Not found for a path or folder that is not there; invalid input for a source that is not local.
-pub(crate) fn find(source: &Source, most: usize) -> Result<Vec<LocalFile>> {
+pub(crate) fn find(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
     find_where(source, most, |_| Ok(true))
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn find(source: &Source, most: usize) -> Result<Vec<LocalFile>> {
 ///
 /// # Errors
 /// As [`find`]; not supported for a folder that is or contains the directory of a table.
-pub(crate) fn find_data(source: &Source, most: usize) -> Result<Vec<LocalFile>> {
+pub(crate) fn find_data(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
     find_where(source, most, |below| {
         if source.pattern.is_none() {
             // `below` is a file or a folder.
@@ -60,7 +60,11 @@ pub(crate) fn find_data(source: &Source, most: usize) -> Result<Vec<LocalFile>> 
 }
 
 /// `may` is asked for files and folders by their path below the source's folder.
-fn find_where(source: &Source, most: usize, may: impl Fn(&str) -> Result<bool>) -> Result<Vec<LocalFile>> {
+fn find_where(
+    source: &FileSource,
+    most: usize,
+    may: impl Fn(&str) -> Result<bool>,
+) -> Result<Vec<LocalFile>> {
     let folder = source
         .local
         .as_deref()
@@ -121,7 +125,7 @@ mod tests {
             std::fs::write(folder.path().join(name), name).unwrap();
         }
         let names = |glob: &str, most| {
-            let source = Source::parse(glob, folder.path()).unwrap();
+            let source = FileSource::parse(glob, folder.path()).unwrap();
             let below =
                 |file: LocalFile| file.path.strip_prefix(folder.path()).unwrap().display().to_string();
             find(&source, most).unwrap().into_iter().map(below).collect::<Vec<_>>()
@@ -132,7 +136,7 @@ mod tests {
         assert_eq!(names("**/*.csv", 9), ["a1.csv", "a2.csv", "a[1].csv", "b/a3.csv"]);
         assert_eq!(names("x.txt", 9), ["x.txt"]);
         assert_eq!(names(".", 3), ["a1.csv", "a2.csv", "a[1].csv"]);
-        let nothing = Source::parse("nothing", folder.path()).unwrap();
+        let nothing = FileSource::parse("nothing", folder.path()).unwrap();
         assert!(find(&nothing, 9).is_err());
     }
 }

@@ -24,7 +24,7 @@ use tonic::{Code, Status};
 use tower::Service;
 
 /// Between two calls that keep a session; a token is renewed in the second half of its day.
-const CALL_EVERY: Duration = Duration::from_secs(4 * 3_600);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(4 * 3_600);
 
 struct Kept {
     channel: Channel,
@@ -92,7 +92,7 @@ impl Kept {
 /// Makes a call now and then, as long as somebody has the session.
 async fn keep(session: Weak<Kept>) {
     loop {
-        tokio::time::sleep(CALL_EVERY).await;
+        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
         let Some(kept) = session.upgrade() else { return };
         let session = Session { channel: kept.channel.clone(), kept };
         let call = Action { r#type: "GetSessionOptions".to_owned(), body: Default::default() };

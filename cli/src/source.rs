@@ -14,7 +14,7 @@ pub(crate) const GLOB: &[char] = &['*', '?', '[', '{'];
 
 /// Files of a place.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Source {
+pub(crate) struct FileSource {
     /// The URL of the folder, with its slash (HTTP: the URL as it is).
     pub(crate) url: String,
     /// The literal beginning of the paths below the folder; maybe empty.
@@ -25,7 +25,7 @@ pub(crate) struct Source {
     pub(crate) local: Option<PathBuf>,
 }
 
-impl Source {
+impl FileSource {
     /// Reads what the user wrote; local paths are relative to `current`.
     ///
     /// # Errors
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> (String, String, Option<String>) {
-        let source = Source::parse(text, Path::new("/home/ada/work")).unwrap();
+        let source = FileSource::parse(text, Path::new("/home/ada/work")).unwrap();
         (source.url, source.path, source.pattern)
     }
 
@@ -207,7 +207,7 @@ mod tests {
         std::fs::write(folder.path().join("orders [2024].csv"), "").unwrap();
         std::fs::create_dir(folder.path().join("{x}")).unwrap();
         let parse = |text: &str| {
-            let source = Source::parse(text, folder.path()).unwrap();
+            let source = FileSource::parse(text, folder.path()).unwrap();
             (source.path, source.pattern)
         };
         assert_eq!(parse("orders [2024].csv"), ("orders [2024].csv".to_owned(), Some(String::new())));
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn globs_that_do_not_end_are_refused() {
         for text in ["a{b", "a[b", ""] {
-            assert!(Source::parse(text, Path::new("/d")).is_err(), "{text}");
+            assert!(FileSource::parse(text, Path::new("/d")).is_err(), "{text}");
         }
         assert_eq!(expression("[!a-c]x").unwrap(), "[^a-c]x");
     }

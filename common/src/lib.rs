@@ -4,4 +4,4 @@
 
 mod compat;
 
-pub use compat::*;
+pub use crate::compat::in_root::*;

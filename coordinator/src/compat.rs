@@ -5,7 +5,7 @@ use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::storage_type::StorageType;
 
-use crate::cluster::workers::Fleet;
+use crate::cluster::workers::WorkerCapacity;
 
 /// The snapshot that a job committed on its own.
 #[deprecated(since = "0.3.0", note = "does not find group commits; read the job's record instead")]
@@ -16,46 +16,130 @@ pub fn find_commit<'a>(metadata: &'a TableMetadata, job_id: &str) -> Option<&'a 
 }
 
 #[deprecated(since = "0.3.0", note = "use `for_table`")]
-pub fn for_load(fleet: Fleet, table: &TableMetadata, _source: StorageType, _format: FormatKind) -> Fleet {
+pub fn for_load(
+    fleet: WorkerCapacity,
+    table: &TableMetadata,
+    _source: StorageType,
+    _format: FormatKind,
+) -> WorkerCapacity {
     crate::jobs::planner::slots::for_table(fleet, table)
+}
+
+#[allow(non_upper_case_globals)]
+impl crate::tables::maintenance::compaction::CompactionMode {
+    #[deprecated(since = "0.3.0", note = "use `Auto`")]
+    pub const Thrifty: Self = Self::Auto;
+    #[deprecated(since = "0.3.0", note = "use `Full`")]
+    pub const Thorough: Self = Self::Full;
 }
 
 // Paths that moved or were renamed.
 // Each module `in_…` is re-exported by the module that it is named after.
 
 pub mod in_root {
+    #[deprecated(since = "0.3.0", note = "use `security::audit`")]
+    pub use crate::security::audit;
     #[deprecated(since = "0.3.0", note = "use `cluster::backup`")]
-    pub use crate::cluster::backup;
-    #[deprecated(since = "0.3.0", note = "use `cluster::replica`")]
-    pub use crate::cluster::replica;
-    #[deprecated(since = "0.3.0", note = "use `cluster::restore`")]
-    pub use crate::cluster::restore;
-    #[deprecated(since = "0.3.0", note = "use `cluster::worker_directory`")]
-    pub use crate::cluster::worker_directory;
-    #[deprecated(since = "0.3.0", note = "use `cluster::workers`")]
-    pub use crate::cluster::workers;
-    #[deprecated(since = "0.3.0", note = "use `engine::results`")]
-    pub use crate::engine::results;
+    pub mod backup {
+        #[deprecated(since = "0.3.0", note = "use `UnsavedBackup`")]
+        pub use crate::cluster::backup::UnsavedBackup as Made;
+        pub use crate::cluster::backup::*;
+    }
+    #[deprecated(since = "0.3.0", note = "use `tables::committer`")]
+    pub mod committer {
+        #[deprecated(since = "0.3.0", note = "use `ExpiredFiles`")]
+        pub use crate::tables::committer::ExpiredFiles as Leftovers;
+        #[deprecated(since = "0.3.0", note = "use `GroupAppend`")]
+        pub use crate::tables::committer::GroupAppend as Together;
+        #[deprecated(since = "0.3.0", note = "use `RewrittenRows`")]
+        pub use crate::tables::committer::RewrittenRows as Rows;
+        pub use crate::tables::committer::*;
+        #[deprecated(since = "0.3.0", note = "use `tables::committer::options`")]
+        pub mod options {
+            #[deprecated(since = "0.3.0", note = "use `MAX_SNAPSHOTS`")]
+            pub use crate::tables::committer::options::MAX_SNAPSHOTS as MOST_SNAPSHOTS;
+            pub use crate::tables::committer::options::*;
+        }
+    }
     #[deprecated(since = "0.3.0", note = "use `jobs::cron`")]
     pub use crate::jobs::cron;
     #[deprecated(since = "0.3.0", note = "use `jobs::planner`")]
-    pub use crate::jobs::planner;
+    pub mod planner {
+        pub use crate::jobs::planner::*;
+        #[deprecated(since = "0.3.0", note = "use `jobs::planner::level`")]
+        pub mod level {
+            #[deprecated(since = "0.3.0", note = "use `downgrade_to_level_0`")]
+            pub use crate::jobs::planner::level::downgrade_to_level_0 as without_news;
+            pub use crate::jobs::planner::level::*;
+        }
+        #[deprecated(since = "0.3.0", note = "use `jobs::planner::relations`")]
+        pub mod relations {
+            #[deprecated(since = "0.3.0", note = "use `MAX_QUERY_FILES`")]
+            pub use crate::jobs::planner::relations::MAX_QUERY_FILES as MOST_QUERY_FILES;
+            pub use crate::jobs::planner::relations::*;
+        }
+    }
+    #[deprecated(since = "0.3.0", note = "use `cluster::replica`")]
+    pub use crate::cluster::replica;
     #[deprecated(since = "0.3.0", note = "use `jobs::progress`")]
     pub use crate::jobs::progress;
+    #[deprecated(since = "0.3.0", note = "use `cluster::restore`")]
+    pub mod restore {
+        #[deprecated(since = "0.3.0", note = "use `BackupSource`")]
+        pub use crate::cluster::restore::BackupSource as Source;
+        #[deprecated(since = "0.3.0", note = "use `Replayed`")]
+        pub use crate::cluster::restore::Replayed as MadeUp;
+        pub use crate::cluster::restore::*;
+    }
+    #[deprecated(since = "0.3.0", note = "use `engine::results`")]
+    pub use crate::engine::results;
     #[deprecated(since = "0.3.0", note = "use `jobs::schedule`")]
     pub use crate::jobs::schedule;
     #[deprecated(since = "0.3.0", note = "use `jobs::scheduler`")]
     pub use crate::jobs::scheduler;
-    #[deprecated(since = "0.3.0", note = "use `security::audit`")]
-    pub use crate::security::audit;
     #[deprecated(since = "0.3.0", note = "use `security::sign_in`")]
     pub use crate::security::sign_in;
-    #[deprecated(since = "0.3.0", note = "use `tables::committer`")]
-    pub use crate::tables::committer;
     #[deprecated(since = "0.3.0", note = "use `tables::stores`")]
-    pub use crate::tables::stores;
+    pub mod stores {
+        #[deprecated(since = "0.3.0", note = "use `HivePartitionRoot`")]
+        pub use crate::tables::stores::HivePartitionRoot as FolderColumns;
+        #[deprecated(since = "0.3.0", note = "use `LocationPlan`")]
+        pub use crate::tables::stores::LocationPlan as PlacePlan;
+        pub use crate::tables::stores::*;
+    }
     #[deprecated(since = "0.3.0", note = "use `tables::table_queues`")]
     pub use crate::tables::table_queues;
-    #[deprecated(since = "0.3.0", note = "use `tables::upkeep`")]
-    pub use crate::tables::upkeep;
+    #[deprecated(since = "0.3.0", note = "use `tables::maintenance`")]
+    pub mod upkeep {
+        pub use crate::tables::maintenance::*;
+        #[deprecated(since = "0.3.0", note = "use `tables::maintenance::compaction`")]
+        pub mod compaction {
+            #[deprecated(since = "0.3.0", note = "use `CompactionMode`")]
+            pub use crate::tables::maintenance::compaction::CompactionMode as Zeal;
+            pub use crate::tables::maintenance::compaction::*;
+        }
+    }
+    #[deprecated(since = "0.3.0", note = "use `cluster::worker_directory`")]
+    pub use crate::cluster::worker_directory;
+    #[deprecated(since = "0.3.0", note = "use `cluster::workers`")]
+    pub mod workers {
+        #[deprecated(since = "0.3.0", note = "use `WorkerCapacity`")]
+        pub use crate::cluster::workers::WorkerCapacity as Fleet;
+        #[deprecated(since = "0.3.0", note = "use `WorkerHealth`")]
+        pub use crate::cluster::workers::WorkerHealth as Condition;
+        pub use crate::cluster::workers::*;
+    }
+}
+
+pub mod in_api {
+    #[deprecated(since = "0.3.0", note = "use `api::auth`")]
+    pub mod doors {
+        #[deprecated(since = "0.3.0", note = "use `AuthLayer`")]
+        pub use crate::api::auth::AuthLayer as Doors;
+        #[deprecated(since = "0.3.0", note = "use `AuthService`")]
+        pub use crate::api::auth::AuthService as Door;
+        #[deprecated(since = "0.3.0", note = "use `Authenticator`")]
+        pub use crate::api::auth::Authenticator as Porter;
+        pub use crate::api::auth::*;
+    }
 }

@@ -54,13 +54,13 @@ pub struct Joining {
 }
 
 /// Below it hardly a page stays in the cache.
-const LEAST_STATE_CACHE: u64 = 4 << 20;
+const MIN_STATE_CACHE: u64 = 4 << 20;
 
 /// What is written for a commit is named by the table long before.
-const LEAST_ORPHANS_AFTER_MS: i64 = 3_600_000;
+const MIN_ORPHANS_AFTER_MS: i64 = 3_600_000;
 
 /// A larger portion makes whoever writes its rows wait for them.
-const MOST_PORTION: u64 = 8 << 20;
+const MAX_PORTION: u64 = 8 << 20;
 
 /// Limits on what clients may ask for.
 #[derive(Debug, Clone)]
@@ -154,7 +154,7 @@ impl Scheduling {
 
     /// Input bytes of a portion of such a slice, which a worker reads for another.
     pub fn portion_bytes(&self) -> u64 {
-        self.lane_bytes().map_or(MOST_PORTION, |lane| lane / 32).clamp(1, MOST_PORTION)
+        self.lane_bytes().map_or(MAX_PORTION, |lane| lane / 32).clamp(1, MAX_PORTION)
     }
 }
 
@@ -345,10 +345,10 @@ impl CoordinatorConfig {
         if self.http_sql == Some(true) && self.http_listen.is_none() {
             return Err(Error::invalid("http_sql is set, and there is no HTTP port").hint("set http too"));
         }
-        if self.state_cache_bytes.is_some_and(|bytes| bytes < LEAST_STATE_CACHE) {
-            return Err(Error::invalid(format!("state_cache_bytes must be {LEAST_STATE_CACHE} at least")));
+        if self.state_cache_bytes.is_some_and(|bytes| bytes < MIN_STATE_CACHE) {
+            return Err(Error::invalid(format!("state_cache_bytes must be {MIN_STATE_CACHE} at least")));
         }
-        if self.scheduling.orphans_after_ms < LEAST_ORPHANS_AFTER_MS {
+        if self.scheduling.orphans_after_ms < MIN_ORPHANS_AFTER_MS {
             return Err(Error::invalid(
                 "orphans_after_hours must be 1 at least: younger files may be somebody's commit",
             ));

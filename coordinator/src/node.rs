@@ -21,7 +21,7 @@ use stevedore_server::{http_port, tls};
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_status::Dialer;
-use stevedore_status::port::{Incoming, door, only};
+use stevedore_status::port::{Incoming, only, role_interceptor};
 use stevedore_storage::StoragePolicy;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::secret::Secret;
@@ -33,7 +33,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 
 use crate::api::admin_service::Admin;
-use crate::api::doors::{Doors, Porter};
+use crate::api::auth::{AuthLayer, Authenticator};
 use crate::api::flight_sql::{FlightSql, FlightSqlServer, Locations};
 use crate::api::job_service::Jobs;
 use crate::api::ledger_service::Ledgers;
@@ -44,15 +44,15 @@ use crate::api::stage_service::StageFiles;
 use crate::api::worker_service::WorkerSessions;
 use crate::api::{databend, scaling};
 use crate::cluster::backup::Backups;
-use crate::cluster::members::founding::{Place, find_place};
-use crate::cluster::members::witness::Witness;
+use crate::cluster::members::bootstrap::{Placement, find_placement};
+use crate::cluster::members::cluster_marker::ClusterMarker;
+use crate::cluster::node_stats::NodeStats;
 use crate::cluster::peers::{PeerTransport, Peers};
 use crate::cluster::replica::Replica;
 use crate::cluster::state_machine::CommandMachine;
-use crate::cluster::vitals::Vitals;
 use crate::cluster::worker_directory::WorkerDirectory;
 use crate::cluster::workers::Workers;
-use crate::cluster::{backup, measures, members};
+use crate::cluster::{backup, members, node_metrics};
 use crate::config::{CoordinatorConfig, Stopping};
 use crate::context::Context;
 use crate::engine::Engine;
@@ -69,7 +69,7 @@ use crate::security::sealing::Sealing;
 use crate::security::sign_in::{Issuer, SignIn, first_user, passwords};
 use crate::tables::committer::Committer;
 use crate::tables::stores::Stores;
-use crate::tables::{stores, upkeep};
+use crate::tables::{maintenance, stores};
 
 /// How long shutdown waits for another node to take leadership over.
 const HANDOVER: Duration = Duration::from_secs(10);
@@ -181,7 +181,7 @@ impl Coordinator {
         let warehouse = stores.warehouse().store().clone();
         let dialer = Dialer::new(config.cluster_tls.as_ref())?;
         let place = match &config.join {
-            Some(joining) => find_place(&config, joining, &dialer, &warehouse, &keys.ids()).await?,
+            Some(joining) => find_placement(&config, joining, &dialer, &warehouse, &keys.ids()).await?,
             None => told_place(&config)?,
         };
         config.node_id = place.me.id;
@@ -193,7 +193,7 @@ impl Coordinator {
         let mut is_known_key = sealing::agrees(&peers, &keys).await?;
         let replica = Self::start_raft(&config, options.raft_tick, &place, &peers, clock.clone()).await?;
         crate::cluster::data_folder::restrict_state(&config.data_dir);
-        members::founding::is_founded(&config.data_dir)?;
+        members::bootstrap::is_founded(&config.data_dir)?;
         if config.join.is_some() {
             // Only its own state says who the others are.
             members::presence::follow(&replica);
@@ -204,7 +204,7 @@ impl Coordinator {
         let config = Arc::new(config);
         let workers = Arc::new(Workers::default());
         let progress = Arc::new(ProgressBoard::default());
-        let vitals = Vitals::new(warehouse.clone());
+        let vitals = NodeStats::new(warehouse.clone());
         let queries = vitals.queries.clone();
         let directory =
             WorkerDirectory::new(replica.clone(), peers.clone(), workers.clone(), tokens.clone(), queries);
@@ -234,7 +234,7 @@ impl Coordinator {
 
         let mut tasks = JoinSet::new();
         let journal = config.data_dir.join("unused-files");
-        tasks.spawn(upkeep::delete_unused(context.clone(), journal, shutdown.clone()));
+        tasks.spawn(maintenance::delete_unused(context.clone(), journal, shutdown.clone()));
         let watched = context.clone();
         let timeouts =
             crate::cluster::leadership::while_leading(replica.status(), shutdown.clone(), move |term| {
@@ -260,8 +260,8 @@ impl Coordinator {
         let sealing = Sealing::new(replica.clone(), keys.clone(), warehouse.clone(), own_key_file);
         let sealed_anew = sealing.clone().keep(shutdown.clone());
         let raised = members::level::keep_raised(replica.clone(), shutdown.clone());
-        let in_line = members::steward::keep_in_line(replica.clone(), shutdown.clone());
-        let witness = members::witness::keep(
+        let in_line = members::reconciler::keep_in_line(replica.clone(), shutdown.clone());
+        let witness = members::cluster_marker::keep(
             replica.clone(),
             warehouse.clone(),
             config.cluster_id.clone(),
@@ -306,7 +306,7 @@ impl Coordinator {
         let cluster_tls = config.cluster_tls.as_ref();
         let secured = cluster_tls.map(ClusterTls::server).transpose()?;
         let cluster_server = Server::builder()
-            .layer(door(secured.as_ref()))
+            .layer(role_interceptor(secured.as_ref()))
             .add_service(InterceptedService::new(
                 RaftServiceServer::new(RaftMessages::new(
                     context.clone(),
@@ -356,11 +356,11 @@ impl Coordinator {
             .register_encoded_file_descriptor_set(stevedore_proto::DESCRIPTOR_SET)
             .build_v1()
             .map_err(|e| Error::internal(format!("gRPC reflection: {e}")))?;
-        let porter = Porter { sign_in, audit: audit.clone(), replica: replica.clone() };
+        let authenticator = Authenticator { sign_in, audit: audit.clone(), replica: replica.clone() };
         let client_server = Server::builder()
             .http2_keepalive_interval(Some(Duration::from_secs(20)))
-            .layer(door(config.tls.as_ref()))
-            .layer(Doors(porter.clone()))
+            .layer(role_interceptor(config.tls.as_ref()))
+            .layer(AuthLayer(authenticator.clone()))
             .add_service(health_service)
             .add_service(reflection)
             .add_service(
@@ -401,13 +401,13 @@ impl Coordinator {
         let http_address = match config.http_listen {
             Some(listen) => {
                 let scaling = scaling::routes(replica.clone(), vitals.clone());
-                let sql = databend::routes(engine.clone(), porter, &config, closing.clone());
+                let sql = databend::routes(engine.clone(), authenticator, &config, closing.clone());
                 let routes = http_port::routes(readiness.probes(&replica), metrics).merge(scaling).merge(sql);
                 Some(http_port::serve(listen, config.tls.clone(), routes, closing.clone()).await?)
             }
             None => None,
         };
-        let measured = measures::keep(replica.clone(), vitals, config.data_dir.clone(), shutdown.clone());
+        let measured = node_metrics::keep(replica.clone(), vitals, config.data_dir.clone(), shutdown.clone());
         tasks.spawn(async move {
             tokio::join!(measured, measuring);
             Ok(())
@@ -431,7 +431,7 @@ impl Coordinator {
     async fn start_raft(
         config: &CoordinatorConfig,
         tick: Option<Duration>,
-        place: &Place,
+        place: &Placement,
         peers: &Arc<Peers>,
         clock: Arc<dyn Clock>,
     ) -> Result<Replica> {
@@ -513,7 +513,7 @@ impl Coordinator {
 }
 
 /// The place of a coordinator that was told its id and its peers.
-fn told_place(config: &CoordinatorConfig) -> Result<Place> {
+fn told_place(config: &CoordinatorConfig) -> Result<Placement> {
     let me = config.peers.iter().find(|peer| peer.id == config.node_id);
     let me = me.ok_or_else(|| Error::internal("the peers were checked before"))?.clone();
     let start = match (config.bootstrap, config.peers.len()) {
@@ -521,7 +521,7 @@ fn told_place(config: &CoordinatorConfig) -> Result<Place> {
         (true, _) => Start::Bootstrap,
         (false, _) => Start::Open,
     };
-    Ok(Place { me, start, incarnation: None, others: Vec::new() })
+    Ok(Placement { me, start, incarnation: None, others: Vec::new() })
 }
 
 /// Founds the catalog once: whichever node comes first, the others are refused, and all go on.
@@ -535,7 +535,7 @@ async fn found_cluster(
     let found = async {
         loop {
             // Read before the catalog: the cluster's own word comes after it.
-            let witness = Witness::read(warehouse).await.unwrap_or_else(|error| {
+            let witness = ClusterMarker::read(warehouse).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "whose warehouse it is cannot be read");
                 None
             });

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use arbitrary::Unstructured;
 use arrow::array::{ArrayRef, BooleanArray, RecordBatch};
 use bytes::Bytes;
-use stevedore_decode::arrow_ipc::{self, ArrowFile, Dictionaries, StreamCutter};
-use stevedore_decode::avro::{self, AvroFile, BlockCutter, HEADER_BYTES, read_header};
+use stevedore_decode::arrow_ipc::{self, ArrowFile, Dictionaries, StreamSplitter};
+use stevedore_decode::avro::{self, AvroFile, BlockSplitter, HEADER_BYTES, read_header};
 use stevedore_decode::orc::{self, OrcFile, Tail, read_tail};
 use stevedore_decode::parquet::{
-    self, ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, PartBounds,
-    RowFilter, StoredLayout, StoredTarget, read_footer,
+    self, ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, ParquetLayout,
+    PartBounds, PassthroughTarget, RowFilter, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind};
@@ -21,7 +21,7 @@ use stevedore_types::{Error, Result};
 use crate::{knobs, split};
 
 /// Rows of a file that are looked at.
-const MOST_ROWS: u64 = 100_000;
+const MAX_ROWS: u64 = 100_000;
 
 /// What is asked of a file: its columns as they are, or cast to any type, or whole rows, or nothing.
 fn spec(
@@ -73,7 +73,7 @@ fn look(batches: impl Iterator<Item = Result<DecodedBatch>>, next: &mut u64, see
         assert!(numbers.iter().copied().eq(*next..*next + numbers.len() as u64), "rows are numbered on");
         *next += numbers.len() as u64;
         *seen += numbers.len() as u64;
-        if *seen > MOST_ROWS {
+        if *seen > MAX_ROWS {
             break;
         }
     }
@@ -109,7 +109,7 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
     for task in file.plan(None).into_iter().take(50) {
         let fetched: Vec<Bytes> =
             task.byte_ranges.iter().map(|range| slice(bytes, range)).collect::<Result<_>>()?;
-        let passed = (task.rows <= MOST_ROWS).then(|| file.passing_rows(&task, &fetched, &TwoOfThree, None));
+        let passed = (task.rows <= MAX_ROWS).then(|| file.passing_rows(&task, &fetched, &TwoOfThree, None));
         let filtered = passed.and_then(|passed| file.filtered_plan(task.row_group, &target, &passed.ok()?));
         for plan in file.stored_plan(task.row_group, &target).into_iter().chain(filtered) {
             let bytes = task.fetched(fetched.clone())?;
@@ -120,7 +120,7 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
         let mut next = task.first_row;
         // The next row group may be better.
         let _ = file.decode_row_group(&task, fetched).and_then(|group| look(group, &mut next, &mut seen));
-        if seen > MOST_ROWS {
+        if seen > MAX_ROWS {
             break;
         }
     }
@@ -140,13 +140,13 @@ fn check_joined(file: &Arc<ParquetFile>, bytes: &Bytes, spec: &DecodeSpec) {
 }
 
 /// A table that stores its columns as a file does: what can be copied is.
-fn as_it_is(metadata: &::parquet::file::metadata::ParquetMetaData, spec: &DecodeSpec) -> StoredTarget {
+fn as_it_is(metadata: &::parquet::file::metadata::ParquetMetaData, spec: &DecodeSpec) -> PassthroughTarget {
     let schema = metadata.file_metadata().schema_descr();
     let wanted = |name: &str| {
         spec.columns.iter().position(|column| matches!(&column.source, ColumnSource::Name(n) if n == name))
     };
-    StoredTarget {
-        layout: Arc::new(StoredLayout::new(schema, Arc::new(CopyOnly))),
+    PassthroughTarget {
+        layout: Arc::new(ParquetLayout::new(schema, Arc::new(CopyOnly))),
         columns: schema.root_schema().get_fields().iter().map(|field| wanted(field.name())).collect(),
         defaults: Arc::new(CopyOnly),
         least_rows: 0,
@@ -246,7 +246,7 @@ fn orc_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> Resu
         }
         let mut next = task.first_row;
         let _ = file.decode_stripe(&task, fetched).and_then(|stripe| look(stripe, &mut next, &mut seen));
-        if seen > MOST_ROWS {
+        if seen > MAX_ROWS {
             break;
         }
     }
@@ -274,7 +274,7 @@ fn avro_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &[u8], piece: 
     let columns = avro::file_schema(&header, &format)?;
     let Ok(spec) = spec(u, format, &columns) else { return Ok(()) };
     let file = Arc::new(AvroFile::open(&header, &spec)?);
-    let mut cutter = BlockCutter::new(&header, &spec);
+    let mut cutter = BlockSplitter::new(&header, &spec);
     let mut groups = Vec::new();
     let mut result = Ok(());
     for bytes in bytes.chunks(piece) {
@@ -285,7 +285,7 @@ fn avro_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &[u8], piece: 
     for group in groups {
         let mut next = group.first_row;
         let _ = look(file.decode(group), &mut next, &mut seen);
-        if seen > MOST_ROWS {
+        if seen > MAX_ROWS {
             break;
         }
     }
@@ -332,7 +332,7 @@ fn arrow_file(u: &mut Unstructured<'_>, bytes: &Bytes) -> Result<()> {
         let message = layout.message(&place, &slice(bytes, &place.range)?, &dictionaries, next)?;
         assert_eq!(message.rows, head.rows);
         look(file.decode(message), &mut next, &mut seen)?;
-        if seen > MOST_ROWS {
+        if seen > MAX_ROWS {
             break;
         }
     }
@@ -340,7 +340,7 @@ fn arrow_file(u: &mut Unstructured<'_>, bytes: &Bytes) -> Result<()> {
 }
 
 fn arrow_stream(u: &mut Unstructured<'_>, bytes: &[u8], piece: usize) -> Result<()> {
-    let mut cutter = StreamCutter::new(bytes.len() as u64, ARROW_LIMIT);
+    let mut cutter = StreamSplitter::new(bytes.len() as u64, ARROW_LIMIT);
     let mut messages = Vec::new();
     let mut result = Ok(());
     for bytes in bytes.chunks(piece) {
@@ -354,7 +354,7 @@ fn arrow_stream(u: &mut Unstructured<'_>, bytes: &[u8], piece: usize) -> Result<
     let (mut next, mut seen) = (0, 0);
     for message in messages {
         look(file.decode(message), &mut next, &mut seen)?;
-        if seen > MOST_ROWS {
+        if seen > MAX_ROWS {
             break;
         }
     }

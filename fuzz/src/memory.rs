@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The largest single allocation. The library for Parquet reserves what a page claims to be, up to 2 GiB, and
 /// uses of it what there is; what is used is bounded by `-rss_limit_mb`.
-const MOST_AT_ONCE: usize = 1 << 31;
+const MAX_ALLOCATION_BYTES: usize = 1 << 31;
 /// The most that may be allocated at a time.
-const MOST: usize = 5 << 29;
+const MAX_TOTAL_BYTES: usize = 5 << 29;
 
 static LIVE: AtomicUsize = AtomicUsize::new(0);
 
@@ -21,7 +21,7 @@ static ALLOCATOR: Counting = Counting;
 
 fn take(bytes: usize) {
     let live = LIVE.fetch_add(bytes, Ordering::Relaxed) + bytes;
-    if bytes > MOST_AT_ONCE || live > MOST {
+    if bytes > MAX_ALLOCATION_BYTES || live > MAX_TOTAL_BYTES {
         // Printing allocates.
         LIVE.store(0, Ordering::Relaxed);
         eprintln!(

@@ -18,7 +18,7 @@ use crate::certs;
 use crate::server::{self, Process};
 
 /// How long a cluster may take to answer, whatever was done to it.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Half the default, so that elections take 0.5 to 1 s. A busy machine would miss the heartbeats of a shorter one.
 const RAFT_TICK_MS: u64 = 50;
@@ -285,7 +285,7 @@ impl Cluster {
         let (leader, _) = self.leader().await;
         let client = self.client(leader).await;
         while client.query("USE default").await.is_err() {
-            assert!(start.elapsed() < PATIENCE, "the cluster has no database within {PATIENCE:?}");
+            assert!(start.elapsed() < TIMEOUT, "the cluster has no database within {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         if self.coordinators.iter().all(|node| node.binary.is_none()) {
@@ -297,7 +297,7 @@ impl Cluster {
     pub async fn raised(&self) {
         let start = Instant::now();
         while self.leader().await.1.feature_level < KNOWN_LEVEL {
-            assert!(start.elapsed() < PATIENCE, "the feature level is not raised within {PATIENCE:?}");
+            assert!(start.elapsed() < TIMEOUT, "the feature level is not raised within {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -570,7 +570,7 @@ impl Cluster {
                     return (i, status);
                 }
             }
-            assert!(start.elapsed() < PATIENCE, "no leader within {PATIENCE:?}");
+            assert!(start.elapsed() < TIMEOUT, "no leader within {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -580,7 +580,7 @@ impl Cluster {
         let start = Instant::now();
         let running = self.workers.iter().filter(|node| node.process.is_some()).count();
         while self.leader().await.1.workers.len() < running {
-            assert!(start.elapsed() < PATIENCE, "not all workers came within {PATIENCE:?}");
+            assert!(start.elapsed() < TIMEOUT, "not all workers came within {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -594,7 +594,7 @@ impl Cluster {
                 let number: usize = worker.worker_id.trim_start_matches("worker-").parse().unwrap();
                 return number - 1;
             }
-            assert!(start.elapsed() < PATIENCE, "no worker runs a slice");
+            assert!(start.elapsed() < TIMEOUT, "no worker runs a slice");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -607,7 +607,7 @@ async fn ended(node: &mut Node) {
 async fn exit(node: &mut Node) -> Option<i32> {
     let start = Instant::now();
     while node.process.as_mut().is_some_and(Process::is_running) {
-        assert!(start.elapsed() < PATIENCE, "{} runs for more than {PATIENCE:?}", node.config.display());
+        assert!(start.elapsed() < TIMEOUT, "{} runs for more than {TIMEOUT:?}", node.config.display());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     node.process.take().and_then(Process::exit_code)

@@ -72,14 +72,14 @@ struct Gate {
     hold: Option<Hold>,
     /// Requests that are held now.
     held: usize,
-    refusals: Vec<Refusing>,
+    refusals: Vec<RejectedRequests>,
     /// Requests that were refused.
     refused: usize,
 }
 
 /// What S3 answers instead of what it was asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Refusal {
+pub struct S3Error {
     /// The status.
     pub status: u16,
     /// `Code` of the error.
@@ -88,7 +88,7 @@ pub struct Refusal {
     pub retry_after: Option<u32>,
 }
 
-impl Refusal {
+impl S3Error {
     /// The session token is too old.
     pub const EXPIRED: Self = Self { status: 403, code: "ExpiredToken", retry_after: None };
     /// The bucket is busy, and asks to come back at once.
@@ -106,7 +106,7 @@ impl Refusal {
 
 /// Requests that are refused.
 #[derive(Debug)]
-struct Refusing {
+struct RejectedRequests {
     operation: Operation,
     /// A part of the target of those that are meant.
     part: String,
@@ -114,12 +114,12 @@ struct Refusing {
     pass: usize,
     /// How many are refused after them.
     times: usize,
-    refusal: Refusal,
+    refusal: S3Error,
 }
 
 impl Gate {
-    fn refuse(&mut self, operation: Operation, target: &str) -> Option<Refusal> {
-        let meant = |refusing: &&mut Refusing| {
+    fn refuse(&mut self, operation: Operation, target: &str) -> Option<S3Error> {
+        let meant = |refusing: &&mut RejectedRequests| {
             refusing.operation == operation && refusing.times > 0 && target.contains(&refusing.part)
         };
         let refusing = self.refusals.iter_mut().find(meant)?;
@@ -290,8 +290,8 @@ impl S3Server {
 
     /// From now on, refuses requests of a kind whose target contains `part`: not the next `pass` of them, but the
     /// `times` after these.
-    pub fn refuse(&self, operation: Operation, part: &str, pass: usize, times: usize, refusal: Refusal) {
-        let refusing = Refusing { operation, part: part.to_owned(), pass, times, refusal };
+    pub fn refuse(&self, operation: Operation, part: &str, pass: usize, times: usize, refusal: S3Error) {
+        let refusing = RejectedRequests { operation, part: part.to_owned(), pass, times, refusal };
         self.gate.send_modify(|gate| gate.refusals.push(refusing));
     }
 

@@ -28,7 +28,7 @@ const ROWS: usize = 100;
 const COPY: &str = "COPY INTO t FROM @s/in/";
 const KEY: &str = "the-load";
 /// For a load to end, whatever was done to the cluster.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn file_of(s3: &S3Server, file: usize) -> PathBuf {
     s3.folder(&format!("bucket/in/{file:04}.csv"))
@@ -42,7 +42,7 @@ fn write_files(s3: &S3Server, range: std::ops::Range<usize>) {
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     let running = client.query(sql);
-    let batches = timeout(PATIENCE, running).await.expect("the statement ends");
+    let batches = timeout(TIMEOUT, running).await.expect("the statement ends");
     show::rows(&batches.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
@@ -86,7 +86,7 @@ async fn submit(cluster: &Cluster, coordinator: usize, sql: &str) -> String {
 }
 
 async fn find_until(cluster: &Cluster, what: &str, reached: impl Fn(&v1::Job) -> bool) -> v1::Job {
-    cluster.find_job_until(KEY, PATIENCE, what, reached).await
+    cluster.find_job_until(KEY, TIMEOUT, what, reached).await
 }
 
 /// Starts the load through a coordinator, and returns in its middle: some files are done, both workers are
@@ -147,7 +147,7 @@ async fn assert_answers(cluster: &Cluster, coordinator: usize) {
             assert_eq!(show::rows(&batches), [[((FILES + 1) * ROWS).to_string()]]);
             return;
         }
-        assert!(start.elapsed() < PATIENCE, "coordinator {coordinator} does not come back");
+        assert!(start.elapsed() < TIMEOUT, "coordinator {coordinator} does not come back");
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -190,7 +190,7 @@ async fn every_coordinator_tells_how_far_running_slices_are() {
                 assert!(progress.files_done <= (FILES / 4) as u64, "{progress:?}");
                 break;
             }
-            assert!(start.elapsed() < PATIENCE, "coordinator {follower} tells no progress: {progress:?}");
+            assert!(start.elapsed() < TIMEOUT, "coordinator {follower} tells no progress: {progress:?}");
             sleep(Duration::from_millis(50)).await;
         }
     }
@@ -251,7 +251,7 @@ async fn a_client_waits_for_its_coordinator_to_come_back_and_its_statement_runs_
     cluster.kill_coordinator(leader);
     s3.release();
     cluster.restart_coordinator(leader);
-    let loaded = timeout(PATIENCE, loading).await.expect("the COPY ends").unwrap();
+    let loaded = timeout(TIMEOUT, loading).await.expect("the COPY ends").unwrap();
     assert_eq!(show::rows(&loaded.unwrap()).len(), FILES);
     assert_in_table(&cluster, &s3, FILES, ROWS).await;
 }
@@ -295,7 +295,7 @@ async fn queries_go_to_workers_that_answer() {
     // Through the leader and through others, at once and when everybody knows of it.
     for query in 0..8 {
         let client = cluster.client((leader + query) % 3).await;
-        let answered = timeout(PATIENCE, client.query("SELECT 1 + 1")).await.expect("a query ends");
+        let answered = timeout(TIMEOUT, client.query("SELECT 1 + 1")).await.expect("a query ends");
         assert_eq!(show::rows(&answered.unwrap()), [["2"]]);
     }
     cluster.worker(0).thaw();
@@ -324,7 +324,7 @@ async fn the_leader_is_killed_while_it_lists_and_claims_files() {
         if !client.jobs().list_job_files(request).await.unwrap().into_inner().files.is_empty() {
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "no file is claimed");
+        assert!(start.elapsed() < TIMEOUT, "no file is claimed");
         sleep(Duration::from_millis(20)).await;
     }
     cluster.kill_coordinator(leader);

@@ -32,7 +32,7 @@ use stevedore_proto::v1;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Client = FlightSqlServiceClient<Channel>;
 
@@ -446,7 +446,7 @@ async fn polling_starts_a_statement_once_and_ends_with_its_result() {
             last = answer.info;
         }
     };
-    timeout(PATIENCE, polling).await.unwrap();
+    timeout(TIMEOUT, polling).await.unwrap();
     let rows = show::rows(&fetch(&mut client, last.unwrap()).await);
     assert_eq!(rows.len(), 5);
     oracle::assert_exactly_once(instance.url(), "n", 5, 10).await;
@@ -504,8 +504,8 @@ async fn a_statement_is_cancelled_by_its_info() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, cancelling).await.unwrap();
-    let error = timeout(PATIENCE, running).await.unwrap().unwrap().unwrap_err();
+    timeout(TIMEOUT, cancelling).await.unwrap();
+    let error = timeout(TIMEOUT, running).await.unwrap().unwrap().unwrap_err();
     assert!(error.to_string().contains("cancelled"), "{error}");
     assert!(oracle::numbered_rows(instance.url(), "n").await.is_empty());
     instance.stop().await;
@@ -640,9 +640,9 @@ async fn a_client_that_goes_away_while_it_sends_rows_leaves_nothing() {
                 }
             }
         };
-        timeout(PATIENCE, last_is(v1::JobPhase::Running)).await.unwrap();
+        timeout(TIMEOUT, last_is(v1::JobPhase::Running)).await.unwrap();
         sending.abort();
-        timeout(PATIENCE, last_is(v1::JobPhase::Aborted)).await.unwrap();
+        timeout(TIMEOUT, last_is(v1::JobPhase::Aborted)).await.unwrap();
     }
     assert_eq!(query(&mut client, "SELECT count(*) FROM t").await, [["0"]]);
     assert_eq!(query(&mut client, "SELECT count(*) FROM system.tables WHERE name = 'fresh'").await, [["0"]]);
@@ -652,7 +652,7 @@ async fn a_client_that_goes_away_while_it_sends_rows_leaves_nothing() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, swept).await.unwrap();
+    timeout(TIMEOUT, swept).await.unwrap();
     instance.stop().await;
 }
 

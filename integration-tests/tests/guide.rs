@@ -24,7 +24,7 @@ const FRAMES: usize = 1_000;
 /// Frames of each batch that comes after the first.
 const LATER: usize = 100;
 /// How long a task may take to run.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// 2024-08-16 00:00:00 UTC, microseconds.
 const DAY: i64 = 1_723_766_400_000_000;
 
@@ -278,7 +278,7 @@ async fn execute(client: &Client, task: &str) {
     rows(client, &format!("EXECUTE TASK {task}")).await;
     let start = Instant::now();
     while rows(client, &runs).await == before {
-        assert!(start.elapsed() < PATIENCE, "task '{task}' does not end");
+        assert!(start.elapsed() < TIMEOUT, "task '{task}' does not end");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let last = format!("SELECT state, exception_text FROM task_history('{task}', 1)");

@@ -18,7 +18,7 @@ use stevedore_status::error_of_status;
 use stevedore_types::ErrorKind;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
@@ -58,7 +58,7 @@ async fn watch(client: &Client, job_id: &str) -> (v1::Job, usize) {
         }
         (last.unwrap(), seen)
     };
-    timeout(PATIENCE, watching).await.expect("the watch ends with the job")
+    timeout(TIMEOUT, watching).await.expect("the watch ends with the job")
 }
 
 async fn get(client: &Client, job_id: &str) -> v1::Job {
@@ -74,7 +74,7 @@ async fn get_until(client: &Client, job_id: &str, reached: impl Fn(&v1::Job) -> 
         if reached(&job) {
             return job;
         }
-        assert!(start.elapsed() < PATIENCE, "the job does not get there: {job:?}");
+        assert!(start.elapsed() < TIMEOUT, "the job does not get there: {job:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -201,7 +201,7 @@ async fn a_cancelled_job_leaves_nothing_and_its_files_can_be_loaded_again() {
     let again = client.jobs().cancel_job(request).await.unwrap().into_inner();
     assert_eq!(again.phase(), JobPhase::Cancelled);
 
-    let loaded = timeout(PATIENCE, run(&client, "COPY INTO t FROM @s/in/")).await.unwrap();
+    let loaded = timeout(TIMEOUT, run(&client, "COPY INTO t FROM @s/in/")).await.unwrap();
     assert_eq!(loaded.len(), 200);
     oracle::assert_exactly_once(instance.url(), "t", 200, 20).await;
     instance.stop().await;
@@ -361,7 +361,7 @@ async fn what_a_failed_copy_wrote_is_swept_and_what_others_committed_stays() {
     // A file is done when its rows are; the data file follows.
     let start = Instant::now();
     while of_job(&files_in(&warehouse)) < FILES {
-        assert!(start.elapsed() < PATIENCE, "each slice writes its file");
+        assert!(start.elapsed() < TIMEOUT, "each slice writes its file");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 
@@ -373,7 +373,7 @@ async fn what_a_failed_copy_wrote_is_swept_and_what_others_committed_stays() {
     while files_in(&warehouse) != committed {
         let left = files_in(&warehouse);
         assert!(committed.iter().all(|file| left.contains(file)), "a committed file was swept: {left:?}");
-        assert!(start.elapsed() < PATIENCE, "{} files of the failed job are still there", of_job(&left));
+        assert!(start.elapsed() < TIMEOUT, "{} files of the failed job are still there", of_job(&left));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let mut referenced = Oracle::new(instance.url()).data_files("t").await;
@@ -442,7 +442,7 @@ async fn a_file_that_changes_after_it_was_found_good_is_left_out_and_nothing_is_
     // Read once to be judged; held when it is read to be loaded.
     s3.hold(Operation::Read, "/bucket/in/0001.csv.gz", 1);
     let job = submit(&client, "COPY INTO t FROM @held/in/ ON_ERROR = skip_file", "changes").await.job_id;
-    timeout(PATIENCE, s3.wait_until_held(1)).await.unwrap();
+    timeout(TIMEOUT, s3.wait_until_held(1)).await.unwrap();
     files::write(&s3.folder("bucket/in/0001.csv.gz"), files::gzip(files::numbered_csv(1, 10).as_bytes()));
     s3.release();
     let (ended, _) = watch(&client, &job).await;
@@ -475,7 +475,7 @@ async fn a_client_that_disappears_does_not_harm_its_job() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(PATIENCE, exists).await.unwrap();
+        timeout(TIMEOUT, exists).await.unwrap();
         running.abort();
         let _ = running.await;
         job_id
@@ -588,7 +588,7 @@ async fn a_listing_that_changes_while_it_is_read_loses_and_doubles_nothing() {
     // Held between its pages: one that comes later in order goes, one comes, and one before all others comes.
     s3.hold(Operation::List, "/bucket", 1);
     let job = submit(&client, "COPY INTO t FROM @held/in/", "changes").await.job_id;
-    timeout(PATIENCE, s3.wait_until_held(1)).await.unwrap();
+    timeout(TIMEOUT, s3.wait_until_held(1)).await.unwrap();
     std::fs::remove_file(path(LISTED - 1)).unwrap();
     write(LISTED);
     files::write(&s3.folder("bucket/in/0000-before.csv"), files::numbered_csv(LISTED - 1, 1));
@@ -704,7 +704,7 @@ async fn of_readers_of_a_stream_at_the_same_time_each_row_reaches_one() {
             };
             readers.spawn(async move { client.query(sql).await });
         }
-        while let Some(reader) = timeout(PATIENCE, readers.join_next()).await.expect("the statements end") {
+        while let Some(reader) = timeout(TIMEOUT, readers.join_next()).await.expect("the statements end") {
             if let Err(error) = reader.unwrap() {
                 assert!(error.is_retryable(), "{error}");
                 assert!(error.to_string().contains("consumed by another statement"), "{error}");
@@ -838,7 +838,7 @@ async fn concurrent_changes_of_rows_each_happen_once() {
             assert_eq!(rows, [["1"]]);
         }
     });
-    while let Some(task) = timeout(PATIENCE, tasks.join_next()).await.expect("the statements end") {
+    while let Some(task) = timeout(TIMEOUT, tasks.join_next()).await.expect("the statements end") {
         task.unwrap();
     }
     let rows = run(&client, "SELECT id, n FROM counters WHERE id < 100 ORDER BY id").await;
@@ -917,7 +917,7 @@ async fn queries_unloads_and_inserts_say_how_much_they_have_read() {
         assert_eq!(run(&client, "SHOW PROCESSLIST LIKE 'SELECT count%'").await[0][5], "75");
         s3.release();
     };
-    let (rows, ()) = timeout(PATIENCE, futures::future::join(client.run(&query), following)).await.unwrap();
+    let (rows, ()) = timeout(TIMEOUT, futures::future::join(client.run(&query), following)).await.unwrap();
     assert_eq!(show::rows(&[rows.unwrap().batches.next().await.unwrap().unwrap()]), [["80000"]]);
 }
 

@@ -16,11 +16,11 @@ use tokio::time::{sleep, timeout};
 
 const FILES: usize = 400;
 const ROWS: usize = 100;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const HELPS: &str = "reading a portion for another worker";
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
-    let batches = timeout(PATIENCE, client.query(sql)).await.expect("the statement ends");
+    let batches = timeout(TIMEOUT, client.query(sql)).await.expect("the statement ends");
     show::rows(&batches.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
@@ -52,7 +52,7 @@ async fn load_halfway(cluster: &Cluster, s3: &S3Server) -> (JoinHandle<usize>, u
     let helper = 1 - writer;
     let start = Instant::now();
     while !cluster.worker_log(helper).contains(HELPS) {
-        assert!(start.elapsed() < PATIENCE, "nobody helps");
+        assert!(start.elapsed() < TIMEOUT, "nobody helps");
         sleep(Duration::from_millis(20)).await;
     }
     s3.wait_until_held(2).await;
@@ -61,7 +61,7 @@ async fn load_halfway(cluster: &Cluster, s3: &S3Server) -> (JoinHandle<usize>, u
 
 /// All rows are there once, in so many data files, and a repeated load loads nothing.
 async fn assert_loaded(cluster: &Cluster, load: JoinHandle<usize>, data_files: usize) {
-    assert_eq!(timeout(PATIENCE, load).await.expect("the load ends").unwrap(), FILES);
+    assert_eq!(timeout(TIMEOUT, load).await.expect("the load ends").unwrap(), FILES);
     let oracle = Oracle::new(cluster.url(0));
     oracle.assert_exactly_once("t", FILES, ROWS).await;
     assert_eq!(oracle.data_files("t").await.len(), data_files);

@@ -16,7 +16,7 @@ use stevedore_integration_tests::{files, show};
 use stevedore_types::secret::SealingKey;
 use tokio::time::{sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn of(coordinators: usize, join: bool) -> ClusterConfig {
     ClusterConfig { coordinators, join, workers: 1, ..ClusterConfig::default() }
@@ -43,7 +43,7 @@ async fn voters(cluster: &Cluster, asked: usize, count: usize) -> Vec<String> {
         if found.len() == count && found.iter().all(|(_, role)| role == "voter" || role == "leader") {
             return found.into_iter().map(|(id, _)| id).collect();
         }
-        assert!(start.elapsed() < PATIENCE, "not {count} voters within {PATIENCE:?}: {found:?}");
+        assert!(start.elapsed() < TIMEOUT, "not {count} voters within {TIMEOUT:?}: {found:?}");
         sleep(Duration::from_millis(200)).await;
     }
 }
@@ -100,7 +100,7 @@ async fn refuses_another_cluster(warehouse: &Path) {
     let mut second = Process::start(&arguments, &[], &log);
     let start = Instant::now();
     while second.is_running() {
-        assert!(start.elapsed() < PATIENCE, "it runs beside the first: {}", second.log_tail());
+        assert!(start.elapsed() < TIMEOUT, "it runs beside the first: {}", second.log_tail());
         sleep(Duration::from_millis(50)).await;
     }
     let told = std::fs::read_to_string(&log).unwrap();
@@ -121,7 +121,7 @@ async fn a_cluster_grows_and_shrinks_while_rows_are_written() {
     let witness = cluster.warehouse().join("_stevedore/cluster.json");
     let start = Instant::now();
     while !witness.exists() {
-        assert!(start.elapsed() < PATIENCE, "there is no {}", witness.display());
+        assert!(start.elapsed() < TIMEOUT, "there is no {}", witness.display());
         sleep(Duration::from_millis(50)).await;
     }
     refuses_another_cluster(cluster.warehouse()).await;
@@ -208,7 +208,7 @@ async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_rep
     cluster.restart_coordinator(leader);
     let start = Instant::now();
     while !cluster.coordinator_log(leader).contains("waiting to join the cluster") {
-        assert!(start.elapsed() < PATIENCE, "{}", cluster.coordinator_log(leader));
+        assert!(start.elapsed() < TIMEOUT, "{}", cluster.coordinator_log(leader));
         sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(members(&cluster, other).await.unwrap().len(), 2);
@@ -250,7 +250,7 @@ async fn more_rows_than(client: &Client, count: usize) {
         if found.first().is_some_and(|row| row[0].parse::<usize>().unwrap() > count) {
             return;
         }
-        assert!(start.elapsed() < PATIENCE, "table t has not more than {count} rows within {PATIENCE:?}");
+        assert!(start.elapsed() < TIMEOUT, "table t has not more than {count} rows within {TIMEOUT:?}");
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -269,7 +269,7 @@ async fn only_backup(cluster: &Cluster) -> String {
         if let [name] = found.as_slice() {
             return name.clone();
         }
-        assert!(start.elapsed() < PATIENCE, "not one backup within {PATIENCE:?}: {found:?}");
+        assert!(start.elapsed() < TIMEOUT, "not one backup within {TIMEOUT:?}: {found:?}");
         sleep(Duration::from_millis(200)).await;
     }
 }
@@ -340,7 +340,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     };
     let start = Instant::now();
     while !is_described() {
-        assert!(start.elapsed() < PATIENCE, "the tables are not described");
+        assert!(start.elapsed() < TIMEOUT, "the tables are not described");
         sleep(Duration::from_millis(50)).await;
     }
     let told = with_config(&cluster, &["restore"]).unwrap_err();
@@ -456,7 +456,7 @@ async fn the_sealing_key_changes_while_files_are_loaded() {
     let rotating = std::thread::spawn(move || operate(&url, &["seal", "rotate"]));
     let start = Instant::now();
     while !operate(cluster.url(other), &["seal", "status"]).is_ok_and(|told| told.contains("still needed")) {
-        assert!(start.elapsed() < PATIENCE && !rotating.is_finished(), "the old key was not needed");
+        assert!(start.elapsed() < TIMEOUT && !rotating.is_finished(), "the old key was not needed");
     }
     cluster.kill_coordinator(leader);
     let done = format!("No secret needs key {old_id} any more");

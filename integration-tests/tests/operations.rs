@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE};
+use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::objectstore::S3Server;
 use stevedore_integration_tests::{files, server};
@@ -33,7 +33,7 @@ async fn wait_for_slots(cluster: &Cluster, coordinator: usize, expected: f64) {
         if (wanted - expected).abs() < f64::EPSILON {
             return;
         }
-        assert!(start.elapsed() < PATIENCE, "coordinator {coordinator} wants {wanted} slots, not {expected}");
+        assert!(start.elapsed() < TIMEOUT, "coordinator {coordinator} wants {wanted} slots, not {expected}");
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -92,12 +92,12 @@ async fn every_coordinator_tells_an_autoscaler_the_slots_that_a_warehouse_could_
         wait_for_slots(&cluster, coordinator, FILES as f64).await;
     }
     let lacking = "a worker of warehouse 'etl'";
-    cluster.find_job_until(KEY, PATIENCE, "waiting", |job| job.waits_for == lacking).await;
+    cluster.find_job_until(KEY, TIMEOUT, "waiting", |job| job.waits_for == lacking).await;
     let screen = status(&cluster, 1).await;
     assert!(screen.contains(&format!("! 1 job waits for {lacking}.")), "{screen}");
 
     cluster.restart_worker(0);
-    let job = cluster.find_job_until(KEY, PATIENCE, "ended", has_ended).await;
+    let job = cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
     assert_eq!((job.phase(), job.waits_for.as_str()), (JobPhase::Committed, ""));
     for coordinator in 0..3 {
         wait_for_slots(&cluster, coordinator, 0.0).await;
@@ -146,7 +146,7 @@ fn queries() -> Vec<(String, String)> {
 async fn dashboards_alerts_and_the_guide_name_metrics_that_there_are() {
     let (cluster, _s3) = cluster_with_files(1).await;
     submit_copy(&cluster).await;
-    cluster.find_job_until(KEY, PATIENCE, "ended", has_ended).await;
+    cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
     // A load that stays: the default warehouse has no worker.
     let waiting =
         SubmitJobRequest { sql: "COPY INTO t FROM @s/in/ FORCE = TRUE".to_owned(), ..Default::default() };

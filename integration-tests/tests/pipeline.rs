@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 const ROWS: usize = 3;
 /// For a statement to be taken, whatever was killed.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs a statement that may be run again, on whoever leads, until it is taken.
 async fn insist(cluster: &Cluster, sql: &str) -> Vec<Vec<String>> {
@@ -34,7 +34,7 @@ async fn insist(cluster: &Cluster, sql: &str) -> Vec<Vec<String>> {
         match answer {
             Ok(batches) => return show::rows(&batches),
             Err(error) => {
-                assert!(start.elapsed() < PATIENCE, "{error}\n{sql}");
+                assert!(start.elapsed() < TIMEOUT, "{error}\n{sql}");
                 sleep(Duration::from_millis(200)).await;
             }
         }
@@ -48,13 +48,13 @@ async fn wait_until(cluster: &Cluster, question: &str, expected: &str) {
         if answer == [[expected]] {
             return;
         }
-        if start.elapsed() > PATIENCE {
+        if start.elapsed() > TIMEOUT {
             let history = insist(
                 cluster,
                 "SELECT name, state, scheduled_time, exception_text FROM system.task_history LIMIT 40",
             )
             .await;
-            panic!("{question} gives {answer:?}, not {expected}, within {PATIENCE:?}: {history:#?}");
+            panic!("{question} gives {answer:?}, not {expected}, within {TIMEOUT:?}: {history:#?}");
         }
         sleep(Duration::from_millis(300)).await;
     }

@@ -29,13 +29,13 @@ use tokio::time::sleep;
 
 const ROWS: usize = 2;
 /// For the load to go on after a kill.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// What it takes longer, for each thousand files: they are listed and claimed before the first of them is read.
-const PATIENCE_A_THOUSAND: Duration = Duration::from_secs(1);
+const TIMEOUT_PER_THOUSAND: Duration = Duration::from_secs(1);
 /// For the load to end when the kills are over.
-const PATIENCE_AT_THE_END: Duration = Duration::from_secs(900);
+const FINAL_TIMEOUT: Duration = Duration::from_secs(900);
 /// Files of the load history that one statement may read.
-const MOST_HISTORY: usize = 100_000;
+const MAX_HISTORY: usize = 100_000;
 /// One of so many files has a row that is none.
 const BAD_EVERY: usize = 50;
 
@@ -129,7 +129,7 @@ async fn load_under_kills(purge: bool) {
             bucket.pass_only(point - passed);
         }
         passed = *point;
-        let patience = PATIENCE + PATIENCE_A_THOUSAND * (files as u32 / 1_000);
+        let patience = TIMEOUT + TIMEOUT_PER_THOUSAND * (files as u32 / 1_000);
         assert!(bucket.wait_until_held(patience).await, "the load stands still before request {point}");
         sleep(Duration::from_millis(random.random_range(0..400))).await;
         let phase = cluster.find_job("kills").await.map(|job| job.phase());
@@ -138,7 +138,7 @@ async fn load_under_kills(purge: bool) {
         println!("{:6.1} s, request {point} ({phase:?}): {what}", started.elapsed().as_secs_f64());
     }
     bucket.pass_all();
-    let patience = PATIENCE_AT_THE_END + PATIENCE_A_THOUSAND * (files as u32 / 1_000) * 2;
+    let patience = FINAL_TIMEOUT + TIMEOUT_PER_THOUSAND * (files as u32 / 1_000) * 2;
     let ended = cluster.find_job_until("kills", patience, "ended", has_ended).await;
     let took = started.elapsed();
     assert_eq!((ended.job_id.as_str(), ended.phase()), (job.as_str(), JobPhase::Committed), "{ended:?}");
@@ -164,7 +164,7 @@ async fn load_under_kills(purge: bool) {
     let history = "SELECT count(*), count(DISTINCT file_name), sum(rows_loaded) FROM copy_history('t')
                    WHERE status = 'loaded'";
     let counted = good.len().to_string();
-    if files <= MOST_HISTORY {
+    if files <= MAX_HISTORY {
         let rows = (good.len() * ROWS).to_string();
         assert_eq!(run(&client, history).await, [[counted.clone(), counted, rows]]);
     }
@@ -194,7 +194,7 @@ async fn load_under_kills(purge: bool) {
         if there == wanted {
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "{} data files, {} of the table", there.len(), wanted.len());
+        assert!(start.elapsed() < TIMEOUT, "{} data files, {} of the table", there.len(), wanted.len());
         sleep(Duration::from_millis(200)).await;
     }
 }

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
-use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE};
+use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1::{Job, JobPhase};
@@ -223,9 +223,9 @@ async fn record_reopening(cluster: &Cluster, client: &Client) {
     let copy = "COPY INTO grows FROM @raw/brought/ FILE_FORMAT = (TYPE = NDJSON)";
     cluster.submit(0, copy, "reopened").await;
     let is_running = |job: &Job| job.phase() == JobPhase::Running;
-    cluster.find_job_until("reopened", PATIENCE, "running", is_running).await;
+    cluster.find_job_until("reopened", TIMEOUT, "running", is_running).await;
     client.query("ALTER TABLE grows ADD COLUMN brought DOUBLE").await.unwrap();
-    cluster.find_job_until("reopened", PATIENCE, "ended", has_ended).await;
+    cluster.find_job_until("reopened", TIMEOUT, "ended", has_ended).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -262,7 +262,7 @@ async fn record() {
     cluster.kill_worker(0);
     tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.restart_worker(0);
-    cluster.find_job_until("lost", PATIENCE, "ended", has_ended).await;
+    cluster.find_job_until("lost", TIMEOUT, "ended", has_ended).await;
     record_reopening(&cluster, &client).await;
     // Its worker is away for good.
     cluster.kill_worker(1);

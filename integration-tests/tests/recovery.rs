@@ -8,14 +8,14 @@ use std::process::Command;
 
 use stevedore::client::Client;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
-use stevedore_integration_tests::objectstore::{Operation, Refusal, S3Server};
+use stevedore_integration_tests::objectstore::{Operation, S3Error, S3Server};
 use stevedore_integration_tests::{files, server, show, wait};
 use stevedore_proto::v1;
 
 const COPY: &str = "COPY INTO src FROM @landing";
 const ROWS: usize = 2;
-const BROKEN: Refusal = Refusal { status: 500, code: "InternalError", retry_after: None };
-const DENIED: Refusal = Refusal { status: 403, code: "InvalidAccessKeyId", retry_after: None };
+const BROKEN: S3Error = S3Error { status: 500, code: "InternalError", retry_after: None };
+const DENIED: S3Error = S3Error { status: 403, code: "InvalidAccessKeyId", retry_after: None };
 
 /// A cluster with one worker and its warehouse in S3. Table `src` is loaded from the local stage `landing`.
 struct Site {

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE};
+use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::objectstore::{Operation, S3Server};
 use stevedore_integration_tests::{files, show};
@@ -22,7 +22,7 @@ async fn answers(cluster: &Cluster, coordinator: usize, path: &str, expected: (u
         if answer.as_ref().is_some_and(|(status, text)| (*status, text.as_str()) == expected) {
             return;
         }
-        assert!(start.elapsed() < PATIENCE, "coordinator {coordinator} answers {path} with {answer:?}");
+        assert!(start.elapsed() < TIMEOUT, "coordinator {coordinator} answers {path} with {answer:?}");
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -59,7 +59,7 @@ async fn a_coordinator_says_that_it_is_stopping_and_goes_on_until_others_know() 
     let last = 3 - leader - successor;
     let start = Instant::now();
     while cluster.status(last).await.is_none_or(|status| status.leader_id != 0) {
-        assert!(start.elapsed() < PATIENCE, "the last coordinator believes in a leader");
+        assert!(start.elapsed() < TIMEOUT, "the last coordinator believes in a leader");
         sleep(Duration::from_millis(50)).await;
     }
     answers(&cluster, last, "/ready", (200, "ready\n")).await;
@@ -90,7 +90,7 @@ async fn load_halfway(grace: &str) -> (Cluster, S3Server) {
 }
 
 async fn assert_loaded(cluster: &Cluster) {
-    let job = cluster.find_job_until(KEY, PATIENCE, "ended", has_ended).await;
+    let job = cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
     assert_eq!((job.phase(), job.rows_loaded), (JobPhase::Committed, (FILES * ROWS) as u64), "{job:?}");
 }
 
@@ -103,7 +103,7 @@ async fn a_worker_finishes_what_it_runs_before_it_stops() {
     cluster.worker(0).terminate();
     let start = Instant::now();
     while !cluster.status(0).await.unwrap().workers.iter().any(|worker| worker.stopping) {
-        assert!(start.elapsed() < PATIENCE, "the leader does not know that a worker is stopping");
+        assert!(start.elapsed() < TIMEOUT, "the leader does not know that a worker is stopping");
         sleep(Duration::from_millis(20)).await;
     }
     s3.release();

@@ -32,11 +32,11 @@ use tokio::time::{sleep, timeout};
 const WRITERS: usize = 6;
 const ROWS_A_FILE: usize = 20;
 /// For a statement's answer; then its outcome counts as unknown.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Before a client tries anything again.
 const AFTER_FAILURE: Duration = Duration::from_millis(200);
 /// For the last statements, and for the upkeep of the tables, once nothing is killed any more.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// Data files of a table that is looked after.
 const FEW_FILES: i64 = 50;
 
@@ -57,13 +57,13 @@ impl Soak {
     /// Runs a statement on some coordinator.
     async fn run(&self, random: &mut StdRng, sql: &str) -> Result<Vec<Vec<String>>, Error> {
         let url = &self.coordinators[random.random_range(0..self.coordinators.len())];
-        let answer = timeout(ANSWER_WITHIN, async { Client::connect(url).await?.query(sql).await }).await;
+        let answer = timeout(RESPONSE_TIMEOUT, async { Client::connect(url).await?.query(sql).await }).await;
         self.statements.fetch_add(1, Ordering::Relaxed);
         if !matches!(answer, Ok(Ok(_))) {
             sleep(AFTER_FAILURE).await;
         }
         answer
-            .unwrap_or_else(|_| Err(Error::outcome_unknown(format!("no answer within {ANSWER_WITHIN:?}"))))
+            .unwrap_or_else(|_| Err(Error::outcome_unknown(format!("no answer within {RESPONSE_TIMEOUT:?}"))))
             .map(|batches| show::rows(&batches))
             .inspect_err(|error| {
                 self.unanswered.fetch_add(1, Ordering::Relaxed);
@@ -82,7 +82,7 @@ impl Soak {
         loop {
             match self.run(random, sql).await {
                 Ok(rows) => return rows,
-                Err(error) => assert!(started.elapsed() < PATIENCE, "{error}\n{sql}"),
+                Err(error) => assert!(started.elapsed() < TIMEOUT, "{error}\n{sql}"),
             }
         }
     }
@@ -244,7 +244,7 @@ async fn rows_and_changes_are_there_once_whatever_is_killed_and_tables_stay_smal
 
     // What a killed client or coordinator left behind has ended before the last word is said.
     cluster.ready().await;
-    within(PATIENCE, "jobs are still running", async || {
+    within(TIMEOUT, "jobs are still running", async || {
         let (leader, _) = cluster.leader().await;
         let request = ListJobsRequest { only_live: true, ..Default::default() };
         let jobs = cluster.client(leader).await.jobs().list_jobs(request).await.unwrap().into_inner().jobs;
@@ -281,7 +281,7 @@ async fn rows_and_changes_are_there_once_whatever_is_killed_and_tables_stay_smal
     assert_eq!(sums.len(), found.len());
     assert!(sums == found, "the stream showed other changes than there were");
 
-    within(PATIENCE, "a table has many files", async || {
+    within(TIMEOUT, "a table has many files", async || {
         let files = "SELECT max(files) FROM system.table_health";
         let files = soak.insist(&mut StdRng::seed_from_u64(1), files).await;
         files[0][0].parse::<i64>().unwrap() < FEW_FILES

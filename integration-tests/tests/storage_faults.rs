@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use stevedore::client::Client;
 use stevedore_integration_tests::instance::TestInstance;
-use stevedore_integration_tests::objectstore::{Operation, Refusal, S3Server};
+use stevedore_integration_tests::objectstore::{Operation, S3Error, S3Server};
 use stevedore_integration_tests::{files, oracle, show};
 use stevedore_proto::v1;
 use tokio::time::timeout;
@@ -15,7 +15,7 @@ const FILES: usize = 40;
 const ROWS: usize = 5;
 const COPY: &str = "COPY INTO t FROM @s/in/";
 /// For a statement to end.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An instance with a table, and a bucket of files with a stage over it.
 struct Loading {
@@ -45,7 +45,7 @@ impl Loading {
     }
 
     async fn try_run(&self, sql: &str) -> Result<Vec<Vec<String>>, String> {
-        let running = timeout(PATIENCE, self.client.query(sql)).await.expect("the statement ends");
+        let running = timeout(TIMEOUT, self.client.query(sql)).await.expect("the statement ends");
         running.map(|batches| show::rows(&batches)).map_err(|error| error.to_string())
     }
 
@@ -91,7 +91,7 @@ impl Loading {
 async fn credentials_that_expire_during_a_load_fail_it_at_once() {
     for on_error in ["abort", "continue", "skip_file"] {
         let loading = Loading::start(1).await;
-        loading.s3.refuse(Operation::Read, "/bucket/in/", FILES / 4, usize::MAX, Refusal::EXPIRED);
+        loading.s3.refuse(Operation::Read, "/bucket/in/", FILES / 4, usize::MAX, S3Error::EXPIRED);
         let copy = format!("{COPY} ON_ERROR = {on_error}");
         let says =
             ["file 'in/", "refused by bucket 'bucket'", "the session token has expired", "SESSION_TOKEN"];
@@ -109,7 +109,7 @@ async fn credentials_that_expire_during_a_load_fail_it_at_once() {
 #[ignore = "slow"]
 async fn credentials_that_expire_while_files_are_listed_fail_the_load_at_once() {
     let loading = Loading::start(1 << 20).await;
-    loading.s3.refuse(Operation::List, "/bucket", 0, usize::MAX, Refusal::EXPIRED);
+    loading.s3.refuse(Operation::List, "/bucket", 0, usize::MAX, S3Error::EXPIRED);
     loading.assert_fails(COPY, &["refused by bucket 'bucket'", "the session token has expired"]).await;
     assert_eq!(loading.s3.forgive(), 1, "the bucket is asked once");
     loading.assert_nothing_loaded().await;
@@ -121,8 +121,8 @@ async fn credentials_that_expire_while_files_are_listed_fail_the_load_at_once() 
 async fn a_bucket_that_is_busy_for_a_while_is_waited_for() {
     const REFUSED: usize = 60;
     let loading = Loading::start(1).await;
-    loading.s3.refuse(Operation::List, "/bucket", 0, 3, Refusal::BUSY);
-    loading.s3.refuse(Operation::Read, "/bucket/in/", 5, REFUSED, Refusal::BUSY);
+    loading.s3.refuse(Operation::List, "/bucket", 0, 3, S3Error::BUSY);
+    loading.s3.refuse(Operation::Read, "/bucket/in/", 5, REFUSED, S3Error::BUSY);
     assert_eq!(loading.run(COPY).await.len(), FILES);
     assert_eq!(loading.s3.forgive(), REFUSED + 3);
     loading.assert_loads_exactly_once().await;
@@ -133,7 +133,7 @@ async fn a_bucket_that_is_busy_for_a_while_is_waited_for() {
 async fn a_bucket_that_stays_busy_fails_the_load_and_nothing_is_lost() {
     let loading = Loading::start(1 << 20).await;
     // It asks to come back in an hour, which is more than anybody waits.
-    let later = Refusal { retry_after: Some(3600), ..Refusal::BUSY };
+    let later = S3Error { retry_after: Some(3600), ..S3Error::BUSY };
     loading.s3.refuse(Operation::Read, "/bucket/in/0007", 0, usize::MAX, later);
     let says = ["file 'in/0007.csv'", "bucket 'bucket'", "answered 503", "run the statement again later"];
     loading.assert_fails(COPY, &says).await;
@@ -249,7 +249,7 @@ async fn keys_that_are_replaced_during_a_load_end_it_or_not_but_never_by_half() 
 #[ignore = "slow"]
 async fn a_purge_that_the_store_refuses_ends_and_is_told() {
     let loading = Loading::start(1 << 20).await;
-    let refusal = Refusal { status: 403, code: "AccessDenied", retry_after: None };
+    let refusal = S3Error { status: 403, code: "AccessDenied", retry_after: None };
     loading.s3.refuse(Operation::Delete, "/bucket", 0, usize::MAX, refusal);
     assert_eq!(loading.run(&format!("{COPY} PURGE = TRUE")).await.len(), FILES);
     let jobs = loading.client.jobs().list_jobs(v1::ListJobsRequest::default()).await.unwrap().into_inner();

@@ -13,7 +13,7 @@ use stevedore_integration_tests::show;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn try_lines(client: &Client, sql: &str) -> Option<Vec<String>> {
     let batches = timeout(Duration::from_secs(10), client.query(sql)).await.ok()?.ok()?;
@@ -21,7 +21,7 @@ async fn try_lines(client: &Client, sql: &str) -> Option<Vec<String>> {
 }
 
 async fn lines(client: &Client, sql: &str) -> Vec<String> {
-    let batches = timeout(PATIENCE, client.query(sql)).await.expect("the statement ends");
+    let batches = timeout(TIMEOUT, client.query(sql)).await.expect("the statement ends");
     show::lines(&batches.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
@@ -33,7 +33,7 @@ async fn until(client: &Client, sql: &str, reached: impl Fn(&[String]) -> bool) 
         if reached(&found) {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "not reached: {sql}\n{found:#?}");
+        assert!(start.elapsed() < TIMEOUT, "not reached: {sql}\n{found:#?}");
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -166,7 +166,7 @@ async fn a_failing_task_is_suspended_and_told_until_it_is_heard() {
         if messages.len() >= 3 {
             break messages;
         }
-        assert!(start.elapsed() < PATIENCE, "{messages:?}");
+        assert!(start.elapsed() < TIMEOUT, "{messages:?}");
         sleep(Duration::from_millis(50)).await;
     };
     for (header, message) in &messages {
@@ -213,7 +213,7 @@ async fn each_tick_is_run_once_though_leaders_die() {
         if try_lines(&client, "ALTER TASK k SUSPEND").await.is_some() {
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "the task is not suspended");
+        assert!(start.elapsed() < TIMEOUT, "the task is not suspended");
     }
     let (leader, _) = cluster.leader().await;
     let client = cluster.client(leader).await;

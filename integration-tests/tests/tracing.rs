@@ -13,7 +13,7 @@ use stevedore_proto::v1::job_service_client::JobServiceClient;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const COORDINATOR: &str = "stevedore-coordinator";
 const WORKER: &str = "stevedore-worker";
 /// Each in a slice of its own.
@@ -73,7 +73,7 @@ async fn run(channel: &Channel, sql: &str, trace: Option<&Trace>) {
             rows.try_collect::<Vec<_>>().await.unwrap();
         }
     };
-    timeout(PATIENCE, running).await.expect("the statement ends");
+    timeout(TIMEOUT, running).await.expect("the statement ends");
 }
 
 /// The spans of a trace, once as many with this name have come as there should be, and `above`, which they
@@ -87,7 +87,7 @@ async fn spans_of(collector: &Collector, trace: &str, above: &str, name: &str, c
         let spans = in_trace(spans);
         counted(&spans, above) > 0 && counted(&spans, name) >= count
     });
-    if timeout(PATIENCE, reached).await.is_err() {
+    if timeout(TIMEOUT, reached).await.is_err() {
         panic!("trace {trace} lacks spans '{above}' or '{name}'; all there is: {:#?}", collector.spans());
     }
     in_trace(&collector.spans())
@@ -142,7 +142,7 @@ async fn a_statements_trace_leads_from_the_client_to_the_workers() {
     let known = ["11", "22", "33"].map(|digits| digits.repeat(16));
     let own = |span: &&Span| span.name == "slice" && !known.contains(&span.trace_id);
     let reached = collector.wait_until(|spans| spans.iter().filter(own).count() >= FILES);
-    timeout(PATIENCE, reached).await.expect("the slices' spans come");
+    timeout(TIMEOUT, reached).await.expect("the slices' spans come");
     let all = collector.spans();
     let trace = all.iter().find(own).unwrap().trace_id.clone();
     let spans = spans_of(&collector, &trace, "statement", "slice", FILES).await;

@@ -18,7 +18,7 @@ use stevedore_integration_tests::{files, show, wait};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Commits that a leader is killed beside.
 const ROUNDS: i64 = 4;
 
@@ -26,7 +26,7 @@ type Client = FlightSqlServiceClient<Channel>;
 type Failed = arrow_flight::error::FlightError;
 
 async fn open(url: &str) -> Option<Client> {
-    let channel = Endpoint::from_shared(url.to_owned()).unwrap().timeout(PATIENCE).connect().await.ok()?;
+    let channel = Endpoint::from_shared(url.to_owned()).unwrap().timeout(TIMEOUT).connect().await.ok()?;
     Some(FlightSqlServiceClient::new(channel))
 }
 
@@ -188,7 +188,7 @@ async fn a_transaction_ends_with_its_session() {
             sleep(Duration::from_millis(200)).await;
         }
     };
-    timeout(PATIENCE, given_back).await.unwrap();
+    timeout(TIMEOUT, given_back).await.unwrap();
     assert_eq!(run(&mut other, "SELECT count(*) FROM t", None).await, [["2"]]);
     let phases = "SELECT phase, count(*) FROM system.transactions GROUP BY phase ORDER BY phase";
     assert_eq!(run(&mut other, phases, None).await, [["failed", "1"], ["rolled back", "1"]]);
@@ -206,7 +206,7 @@ async fn a_transaction_ends_with_its_session() {
             sleep(Duration::from_millis(200)).await;
         }
     };
-    timeout(PATIENCE, anew).await.unwrap();
+    timeout(TIMEOUT, anew).await.unwrap();
     assert_eq!(run(&mut reader, "SELECT count(*) FROM t", Some(&id)).await, [["3"]]);
 
     // What they had written is removed; what was committed stays.
@@ -218,7 +218,7 @@ async fn a_transaction_ends_with_its_session() {
             sleep(Duration::from_millis(100)).await;
         }
     };
-    timeout(PATIENCE, swept).await.unwrap();
+    timeout(TIMEOUT, swept).await.unwrap();
     assert_eq!(run(&mut other, "SELECT sum(id) FROM t", None).await, [["3"]]);
     instance.stop().await;
 }
@@ -287,7 +287,7 @@ async fn a_session_finds_its_transaction_after_its_coordinator_and_leader_was_ki
                 sleep(Duration::from_millis(200)).await;
             }
         };
-        timeout(PATIENCE, asked)
+        timeout(TIMEOUT, asked)
             .await
             .unwrap_or_else(|_| panic!("no answer in round {round}; at first: {first:?}"));
         cluster.ready().await;

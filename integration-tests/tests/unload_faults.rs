@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use stevedore::client::Client;
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::cluster_jobs::has_ended;
-use stevedore_integration_tests::objectstore::{Operation, Refusal, S3Server};
+use stevedore_integration_tests::objectstore::{Operation, S3Error, S3Server};
 use stevedore_integration_tests::{files, show};
 use stevedore_proto::v1::JobPhase;
 use tokio::time::sleep;
@@ -18,7 +18,7 @@ const KEY: &str = "the-unload";
 const UNLOAD: &str =
     "COPY INTO @out FROM t FILE_FORMAT = (TYPE = CSV COMPRESSION = NONE) MAX_FILE_SIZE = 65536";
 /// For an unload to end, whatever was done to the cluster.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
@@ -66,14 +66,14 @@ async fn until_swept(s3: &S3Server, what: &str, swept: impl Fn(&[String], &[Stri
         if swept(&visible, &hidden) {
             return;
         }
-        assert!(start.elapsed() < PATIENCE, "{what}: {visible:?} and {hidden:?} are left");
+        assert!(start.elapsed() < TIMEOUT, "{what}: {visible:?} and {hidden:?} are left");
         sleep(Duration::from_millis(100)).await;
     }
 }
 
 /// The unload has committed; every row is in the files once; nothing else is left.
 async fn assert_unloaded_exactly_once(cluster: &Cluster, s3: &S3Server, job: &str) {
-    let ended = cluster.find_job_until(KEY, PATIENCE, "ended", has_ended).await;
+    let ended = cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
     assert_eq!((ended.job_id.as_str(), ended.phase()), (job, JobPhase::Committed), "{ended:?}");
     let mut rows: BTreeMap<(usize, usize), usize> = BTreeMap::new();
     let (visible, _) = names(s3);
@@ -118,8 +118,7 @@ async fn the_leader_is_killed_while_a_worker_writes_files() {
 #[ignore = "slow"]
 async fn the_leader_is_killed_while_files_get_their_names() {
     let (mut cluster, s3, leader, job) = held_unload("/x/data_").await;
-    let found =
-        cluster.find_job_until(KEY, PATIENCE, "committing", |job| job.phase() == JobPhase::Committing);
+    let found = cluster.find_job_until(KEY, TIMEOUT, "committing", |job| job.phase() == JobPhase::Committing);
     assert_eq!(found.await.job_id, job);
     cluster.kill_coordinator(leader);
     s3.release();
@@ -155,7 +154,7 @@ async fn an_unload_that_is_cancelled_leaves_nothing() {
     let again = client.query(&kill).await.unwrap_err();
     assert!(again.to_string().contains("has already ended: it was cancelled"), "{again}");
     s3.release();
-    let ended = cluster.find_job_until(KEY, PATIENCE, "ended", has_ended).await;
+    let ended = cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
     assert_eq!(ended.phase(), JobPhase::Cancelled, "{ended:?}");
     until_swept(&s3, "nothing is left", |visible, hidden| visible.is_empty() && hidden.is_empty()).await;
     assert!(s3.folder("bucket/x/kept.txt").exists());
@@ -167,9 +166,9 @@ async fn an_unload_that_is_cancelled_leaves_nothing() {
 async fn an_unload_whose_files_cannot_all_get_their_names_leaves_none() {
     let (cluster, s3) = cluster_with_rows().await;
     let (leader, _) = cluster.leader().await;
-    s3.refuse(Operation::Write, "/x/data_", 3, usize::MAX, Refusal::EXPIRED);
+    s3.refuse(Operation::Write, "/x/data_", 3, usize::MAX, S3Error::EXPIRED);
     cluster.submit(leader, UNLOAD, KEY).await;
-    let ended = cluster.find_job_until(KEY, PATIENCE, "ended", has_ended).await;
+    let ended = cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
     assert_eq!(ended.phase(), JobPhase::Aborted, "{ended:?}");
     let error = ended.error.unwrap().message;
     assert!(error.contains("the session token has expired"), "{error}");

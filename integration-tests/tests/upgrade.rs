@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 /// How long one piece of work may take, with all that is tried again: many times what a change of leader takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS: usize = 3;
 
 fn released() -> PathBuf {
@@ -44,7 +44,7 @@ async fn once(urls: &[String], sql: &str, key: &str) {
     let mut try_number = 0;
     let mut last = String::new();
     loop {
-        assert!(start.elapsed() < PATIENCE, "{sql}: not done within {PATIENCE:?}: {last}");
+        assert!(start.elapsed() < TIMEOUT, "{sql}: not done within {TIMEOUT:?}: {last}");
         try_number += 1;
         let url = &urls[try_number % urls.len()];
         let submitted = async {
@@ -117,7 +117,7 @@ impl Work {
             let (start, wanted) = (Instant::now(), done.load(Ordering::Relaxed) + 2);
             while done.load(Ordering::Relaxed) < wanted {
                 assert!(!self.clients[name].is_finished(), "client {name} gave up");
-                assert!(start.elapsed() < PATIENCE * 2, "client {name} stands still");
+                assert!(start.elapsed() < TIMEOUT * 2, "client {name} stands still");
                 sleep(Duration::from_millis(50)).await;
             }
         }
@@ -192,7 +192,7 @@ async fn end(cluster: &Cluster, work: Work) {
     while run(&client, "SELECT count(*) FROM task_history('tick') WHERE completed_time IS NULL").await
         != [["0"]]
     {
-        assert!(start.elapsed() < PATIENCE, "a run does not end");
+        assert!(start.elapsed() < TIMEOUT, "a run does not end");
         sleep(Duration::from_millis(100)).await;
     }
     println!("done by the clients: {done:?}");
@@ -202,7 +202,7 @@ async fn end(cluster: &Cluster, work: Work) {
     let file = cluster.warehouse().join("_stevedore/cluster.json");
     let start = Instant::now();
     while !std::fs::read_to_string(&file).is_ok_and(|text| text.contains(r#""cluster_id": "test""#)) {
-        assert!(start.elapsed() < PATIENCE, "{} does not name the cluster", file.display());
+        assert!(start.elapsed() < TIMEOUT, "{} does not name the cluster", file.display());
         sleep(Duration::from_millis(100)).await;
     }
 

@@ -13,7 +13,7 @@ use stevedore_integration_tests::{files, show, wait};
 use stevedore_proto::v1::ListJobsRequest;
 use tokio::time::sleep;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const CLIENTS: i64 = 8;
 const INSERTS: i64 = 8;
 
@@ -56,7 +56,7 @@ async fn many_small_inserts_end_in_few_files_with_every_row_once() {
         if files < 16 {
             break;
         }
-        assert!(started.elapsed() < PATIENCE, "the table still has {files} files");
+        assert!(started.elapsed() < TIMEOUT, "the table still has {files} files");
         sleep(Duration::from_millis(200)).await;
     }
     let compactions =
@@ -116,7 +116,7 @@ async fn nothing_starves_at_a_table_that_clients_of_all_coordinators_never_leave
         while number(&client, "SELECT count(*) FROM system.snapshots('t') WHERE operation = 'replace'").await
             == 0
         {
-            assert!(started.elapsed() < PATIENCE, "the table is never compacted");
+            assert!(started.elapsed() < TIMEOUT, "the table is never compacted");
             sleep(Duration::from_millis(500)).await;
         }
         run(&client, "ALTER TABLE t SET OPTIONS (DATA_RETENTION_PERIOD_IN_HOURS = 1)").await;
@@ -168,11 +168,7 @@ async fn the_folder_of_a_table_leads_to_its_current_version() {
         if current.ends_with(format!("{hint}.metadata.json")) {
             break;
         }
-        assert!(
-            started.elapsed() < PATIENCE,
-            "the hint says '{hint}', the table is at {}",
-            current.display()
-        );
+        assert!(started.elapsed() < TIMEOUT, "the hint says '{hint}', the table is at {}", current.display());
         sleep(Duration::from_millis(100)).await;
     }
     instance.stop().await;

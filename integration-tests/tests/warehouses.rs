@@ -25,7 +25,7 @@ use tonic::transport::Endpoint;
 
 const FILES: usize = 6;
 const ROWS: usize = 50;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Statements that the default group runs to show that the scheduler has had the chance to lease its worker other slices.
 const PROBES: usize = 10;
 /// The workers by number.
@@ -33,12 +33,12 @@ const DEFAULT: usize = 0;
 const ETL: usize = 1;
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
-    let batches = timeout(PATIENCE, client.query(sql)).await.expect("the statement ends");
+    let batches = timeout(TIMEOUT, client.query(sql)).await.expect("the statement ends");
     show::rows(&batches.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
 async fn refused(client: &Client, sql: &str) -> String {
-    match timeout(PATIENCE, client.query(sql)).await.expect("the statement ends") {
+    match timeout(TIMEOUT, client.query(sql)).await.expect("the statement ends") {
         Ok(batches) => panic!("not refused: {sql}\n{:?}", show::rows(&batches)),
         Err(error) => error.to_string(),
     }
@@ -75,7 +75,7 @@ async fn submit_copy(cluster: &Cluster, key: &str) {
 
 async fn ended(cluster: &Cluster, key: &str) -> v1::Job {
     let is_over = stevedore_integration_tests::cluster_jobs::has_ended;
-    let job = cluster.find_job_until(key, PATIENCE, "over", is_over).await;
+    let job = cluster.find_job_until(key, TIMEOUT, "over", is_over).await;
     assert_eq!(job.phase(), JobPhase::Committed, "{:?}", job.error);
     job
 }
@@ -84,7 +84,7 @@ async fn ended(cluster: &Cluster, key: &str) -> v1::Job {
 async fn until_workers(cluster: &Cluster, count: usize) {
     let start = Instant::now();
     while cluster.leader().await.1.workers.len() != count {
-        assert!(start.elapsed() < PATIENCE, "the leader does not count {count} workers");
+        assert!(start.elapsed() < TIMEOUT, "the leader does not count {count} workers");
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -100,7 +100,7 @@ async fn task_ended(client: &Client, task: &str, runs: usize) -> Vec<Vec<String>
         if found.len() >= runs {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "task {task} has not run {runs} times: {found:?}");
+        assert!(start.elapsed() < TIMEOUT, "task {task} has not run {runs} times: {found:?}");
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -148,7 +148,7 @@ async fn a_load_of_a_group_waits_for_its_workers_over_a_change_of_leaders() {
     until_workers(&cluster, 1).await;
     submit_copy(&cluster, "waits").await;
     let running = |job: &v1::Job| job.phase() == JobPhase::Running;
-    let job = cluster.find_job_until("waits", PATIENCE, "running", running).await;
+    let job = cluster.find_job_until("waits", TIMEOUT, "running", running).await;
     assert_eq!(job.warehouse, "etl");
 
     // The worker of the default group has nothing to do, and gets none of it: not from this leader, not from the next.

@@ -32,7 +32,7 @@ use tonic::{Code, Request};
 /// Rows of a batch.
 const ROWS: usize = 1_000;
 const TABLE: &str = "CREATE TABLE t (file INT, row INT, payload STRING)";
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
@@ -131,7 +131,7 @@ impl Sending {
 
     async fn answer(self) -> Result<i64, String> {
         drop(self.batches);
-        let answer = timeout(PATIENCE, self.answer).await.expect("the client is answered").unwrap();
+        let answer = timeout(TIMEOUT, self.answer).await.expect("the client is answered").unwrap();
         answer.map_err(|error| error.to_string())
     }
 }
@@ -253,7 +253,7 @@ impl Played {
     }
 
     async fn next(&mut self) -> coordinator_message::Message {
-        let message = timeout(PATIENCE, self.inbox.next()).await.expect("the coordinator says something");
+        let message = timeout(TIMEOUT, self.inbox.next()).await.expect("the coordinator says something");
         message.unwrap().unwrap().message.unwrap()
     }
 
@@ -296,7 +296,7 @@ async fn a_worker_that_speaks_after_its_lease_ran_out_is_made_to_register_again(
     let message = Some(worker_message::Message::Heartbeat(v1::Heartbeat::default()));
     worker.outbox.send(v1::WorkerMessage { message }).await.unwrap();
     // An answer would keep it in a session that gets no work.
-    let answer = timeout(PATIENCE, worker.inbox.message()).await.expect("the session ends");
+    let answer = timeout(TIMEOUT, worker.inbox.message()).await.expect("the session ends");
     assert_eq!(answer.unwrap(), None);
 }
 
@@ -379,7 +379,7 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
         }
     }
     // The fifth failure of a slice of one file is the load's.
-    let ended = cluster.find_job_until("refused", PATIENCE, "ended", has_ended).await;
+    let ended = cluster.find_job_until("refused", TIMEOUT, "ended", has_ended).await;
     assert_eq!(ended.phase(), JobPhase::Aborted, "{ended:?}");
     let error = ended.error.unwrap();
     assert!(error.message.contains("no outcome"), "{error:?}");
@@ -408,7 +408,7 @@ async fn work_that_needs_a_disk_goes_to_workers_that_have_one() {
     std::fs::write(&folder, "in the way").unwrap();
     let troubles =
         "SELECT id FROM system.workers WHERE trouble LIKE '%cannot be used%' AND disk_free IS NULL";
-    timeout(PATIENCE, async {
+    timeout(TIMEOUT, async {
         while run(&client, troubles).await != [["worker-1"]] {
             sleep(Duration::from_millis(50)).await;
         }

@@ -3,9 +3,46 @@
 // Paths that moved or were renamed.
 // Each module `in_…` is re-exported by the module that it is named after.
 
+pub mod in_root {
+    #[deprecated(since = "0.3.0", note = "use `health`")]
+    pub mod condition {
+        #[deprecated(since = "0.3.0", note = "use `WorkerHealth`")]
+        pub use crate::health::WorkerHealth as Condition;
+        pub use crate::health::*;
+    }
+}
+
+pub mod in_infer {
+    #[deprecated(since = "0.3.0", note = "use `FormatDetection`")]
+    pub use crate::infer::FormatDetection as FileLook;
+    #[deprecated(since = "0.3.0", note = "use `ParquetInfo`")]
+    pub use crate::infer::ParquetInfo as ParquetFacts;
+    #[deprecated(since = "0.3.0", note = "use `detect_format_of`")]
+    pub use crate::infer::detect_format_of as look_at;
+}
+
 pub mod in_query {
     #[deprecated(since = "0.3.0", note = "use `query::scans::stage_scan`")]
     pub use crate::query::scans::stage_scan;
     #[deprecated(since = "0.3.0", note = "use `query::scans::table_scan`")]
     pub use crate::query::scans::table_scan;
+}
+
+pub mod in_read {
+    #[deprecated(since = "0.3.0", note = "use `MemoryPermit`")]
+    pub use crate::read::MemoryPermit as Held;
+    #[deprecated(since = "0.3.0", note = "use `ReadOptions`")]
+    pub use crate::read::ReadOptions as Consumer;
+    #[deprecated(since = "0.3.0", note = "use `SkipSignal`")]
+    pub use crate::read::SkipSignal as GivenUp;
+}
+
+pub mod in_session {
+    #[deprecated(since = "0.3.0", note = "use `SessionStatus`")]
+    pub use crate::session::SessionStatus as Standing;
+}
+
+pub mod in_transform {
+    #[deprecated(since = "0.3.0", note = "use `HivePartitions`")]
+    pub use crate::transform::HivePartitions as Folders;
 }

@@ -39,7 +39,7 @@ use crate::slice::{SliceRunner, attempt_key};
 /// Between two messages about the progress of a query.
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
-type Answer<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
 
 /// Serves queries.
 #[derive(Clone)]
@@ -81,7 +81,10 @@ fn spec(bytes: &[u8]) -> Result<QuerySpec, Status> {
 }
 
 /// The messages of a result, and now and then one that says how far its query is.
-fn with_progress(mut data: Answer<FlightData>, progress: Arc<ScanProgress>) -> Answer<FlightData> {
+fn with_progress(
+    mut data: ResponseStream<FlightData>,
+    progress: Arc<ScanProgress>,
+) -> ResponseStream<FlightData> {
     let mut due = tokio::time::interval_at(tokio::time::Instant::now() + PROGRESS_EVERY, PROGRESS_EVERY);
     due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     Box::pin(futures::stream::poll_fn(move |context| {
@@ -105,13 +108,13 @@ fn unimplemented<T>(what: &str) -> Result<T, Status> {
 
 #[tonic::async_trait]
 impl FlightService for WorkerFlight {
-    type HandshakeStream = Answer<HandshakeResponse>;
-    type ListFlightsStream = Answer<FlightInfo>;
-    type DoGetStream = Answer<FlightData>;
-    type DoPutStream = Answer<PutResult>;
-    type DoExchangeStream = Answer<FlightData>;
-    type DoActionStream = Answer<arrow_flight::Result>;
-    type ListActionsStream = Answer<ActionType>;
+    type HandshakeStream = ResponseStream<HandshakeResponse>;
+    type ListFlightsStream = ResponseStream<FlightInfo>;
+    type DoGetStream = ResponseStream<FlightData>;
+    type DoPutStream = ResponseStream<PutResult>;
+    type DoExchangeStream = ResponseStream<FlightData>;
+    type DoActionStream = ResponseStream<arrow_flight::Result>;
+    type ListActionsStream = ResponseStream<ActionType>;
 
     async fn do_get(&self, request: Request<Ticket>) -> Result<Response<Self::DoGetStream>, Status> {
         let spec = spec(&request.into_inner().ticket)?;
@@ -252,7 +255,7 @@ mod tests {
             stages,
             inbox: Arc::default(),
             lanes: crate::slice::LaneResources::new(1),
-            folder: crate::condition::WorkFolder::new(std::env::temp_dir()),
+            folder: crate::health::WorkFolder::new(std::env::temp_dir()),
             token: FlightToken::default(),
             dialer: stevedore_status::Dialer::default(),
         };

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use stevedore_status::{ShownToken, shows_token, status_of};
+use stevedore_status::{BearerToken, shows_token, status_of};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
@@ -38,8 +38,8 @@ impl FlightToken {
     ///
     /// # Errors
     /// Unavailable, before the worker is registered.
-    pub fn shown(&self) -> Result<ShownToken> {
-        ShownToken::new(self.0.read().as_ref().ok_or_else(not_registered)?)
+    pub fn shown(&self) -> Result<BearerToken> {
+        BearerToken::new(self.0.read().as_ref().ok_or_else(not_registered)?)
     }
 
     fn admits(&self, call: &MetadataMap) -> Result<()> {

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 /// How long one side waits for the other.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Rows on their way to an attempt.
 pub struct Delivery {
@@ -41,7 +41,7 @@ pub struct Inbox {
 
 impl Default for Inbox {
     fn default() -> Self {
-        Self { waiting: Mutex::default(), patience: PATIENCE }
+        Self { waiting: Mutex::default(), patience: TIMEOUT }
     }
 }
 
@@ -54,13 +54,13 @@ enum Waiting {
 }
 
 /// An entry, for as long as somebody waits under it; who meets them takes it away.
-struct Place<'a> {
+struct InboxEntry<'a> {
     inbox: &'a Inbox,
     attempt: AttemptKey,
     met: bool,
 }
 
-impl Drop for Place<'_> {
+impl Drop for InboxEntry<'_> {
     fn drop(&mut self) {
         if !self.met {
             self.inbox.waiting.lock().remove(&self.attempt);
@@ -111,7 +111,7 @@ impl Inbox {
         met: oneshot::Receiver<()>,
         answer: oneshot::Receiver<Result<()>>,
     ) -> Result<()> {
-        let mut place = Place { inbox: self, attempt, met: false };
+        let mut place = InboxEntry { inbox: self, attempt, met: false };
         if matches!(timeout(self.patience, met).await, Ok(Ok(()))) {
             place.met = true;
             return answer.await.unwrap_or_else(|_| Err(gone(attempt)));
@@ -139,7 +139,7 @@ impl Inbox {
                 }
             }
         };
-        let mut place = Place { inbox: self, attempt, met: false };
+        let mut place = InboxEntry { inbox: self, attempt, met: false };
         match timeout(self.patience, coming).await {
             Ok(Ok(delivery)) => {
                 place.met = true;

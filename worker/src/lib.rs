@@ -6,12 +6,11 @@
 //! configuration, and nothing here knows the catalog.
 
 mod compat;
-pub mod condition;
 pub mod flight;
 pub mod flight_token;
+pub mod health;
 pub mod inbox;
 pub mod infer;
-mod measures;
 mod messages;
 pub mod query;
 pub mod read;
@@ -22,9 +21,12 @@ pub mod storage_access;
 pub mod transform;
 mod unload;
 pub mod worker;
+mod worker_metrics;
 pub mod write;
 
 pub use spare_memory::set_up_allocator;
+
+pub use crate::compat::in_root::*;
 
 /// The stack for each thread of a worker, those of its runtime included. Expressions are evaluated recursively, and may be 1,000
 /// operators deep. Only the part that is used takes memory.

@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use stevedore_proto::v1::Register;
 use stevedore_server::http_port::Probes;
 use stevedore_server::tls::{ClusterTls, ServerTls};
-use stevedore_status::port::{Incoming, door};
-use stevedore_status::{Dialer, ShownToken};
+use stevedore_status::port::{Incoming, role_interceptor};
+use stevedore_status::{BearerToken, Dialer};
 use stevedore_storage::Stores;
 use stevedore_types::feature_level::KNOWN_LEVEL;
 use stevedore_types::secret::Secret;
@@ -21,15 +21,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::interceptor::InterceptedService;
 
-use crate::condition::WorkFolder;
 use crate::flight::WorkerFlight;
 use crate::flight_token::FlightToken;
+use crate::health::WorkFolder;
 use crate::query::{EngineConfig, QueryEngine};
 use crate::read::{ReadLimits, WorkerResources};
 use crate::session::{SessionConfig, run_session};
 use crate::slice::{LaneResources, SliceRunner, StageFiles};
 use crate::write::Encoders;
-use crate::{measures, spare_memory};
+use crate::{spare_memory, worker_metrics};
 
 /// The most that queries spill to disk.
 const SPILL_BYTES: u64 = 64 << 30;
@@ -158,7 +158,7 @@ impl Worker {
     /// # Errors
     /// Internal, for a token that no header can hold.
     pub fn with_cluster_token(mut self, token: &Secret<String>) -> Result<Self> {
-        self.session.dialer = self.session.dialer.with_token(ShownToken::new(token)?);
+        self.session.dialer = self.session.dialer.with_token(BearerToken::new(token)?);
         Ok(self)
     }
 
@@ -195,7 +195,7 @@ impl Worker {
         let closing = CancellationToken::new();
         let grace = self.session.stop_grace;
         let flight = tonic::transport::Server::builder()
-            .layer(door(self.tls.as_ref()))
+            .layer(role_interceptor(self.tls.as_ref()))
             .add_service(InterceptedService::new(
                 WorkerFlight::new(self.engine, self.runner.clone()).into_server(),
                 self.runner.token.guard(),
@@ -209,7 +209,7 @@ impl Worker {
         )));
         let session = &self.session;
         let measured =
-            measures::keep(session.register.clone(), session.standing.clone(), self.runner.clone());
+            worker_metrics::keep(session.register.clone(), session.standing.clone(), self.runner.clone());
         let _measured = AbortOnDropHandle::new(tokio::spawn(measured));
         // What it is like is known before it gets work.
         self.runner.folder.look().await;

@@ -10,7 +10,7 @@ use stevedore_types::secret::Secret;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::account::{AccountArgs, secret_in};
-use super::server::{Place, connect_as};
+use super::server::{ServerAddress, connect_as};
 use crate::client::Client;
 use crate::profile::{DEFAULT_PROFILE, Profile, Profiles};
 use crate::sql_text::literal;
@@ -85,7 +85,7 @@ pub(super) async fn login(args: LoginArgs) -> Result<()> {
     profiles.file(&args.profile)?;
     // One that cannot be read is written anew.
     let before = profiles.load(&args.profile).unwrap_or_default();
-    let mut place = Place::said(args.addr.as_deref(), args.tls_ca.as_deref());
+    let mut place = ServerAddress::said(args.addr.as_deref(), args.tls_ca.as_deref());
     // Other commands run in other folders.
     place.tls_ca = place.tls_ca.map(std::path::absolute).transpose()?;
     let client = place.connect().await?;
@@ -105,7 +105,12 @@ pub(super) async fn login(args: LoginArgs) -> Result<()> {
     }
 }
 
-async fn keep_token(account: &AccountArgs, place: Place, client: Client, file: &Path) -> Result<Profile> {
+async fn keep_token(
+    account: &AccountArgs,
+    place: ServerAddress,
+    client: Client,
+    file: &Path,
+) -> Result<Profile> {
     let token = match file.to_str() {
         Some("-") => Secret::new(std::io::read_to_string(std::io::stdin())?.trim().to_owned()),
         _ => secret_in(file, "token file")?,
@@ -119,7 +124,7 @@ async fn keep_token(account: &AccountArgs, place: Place, client: Client, file: &
     Ok(Profile { address: place.address, tls_ca: place.tls_ca, user, token_name: None, token })
 }
 
-async fn make_token(args: &LoginArgs, place: Place, client: Client) -> Result<Profile> {
+async fn make_token(args: &LoginArgs, place: ServerAddress, client: Client) -> Result<Profile> {
     let (user, password) = args.account.asked()?;
     let client = client.sign_in(&user, &password).await?;
     let expires = args
@@ -163,7 +168,7 @@ pub(super) async fn logout(args: LogoutArgs) -> Result<()> {
 }
 
 async fn drop_token(profile: &Profile, name: &str) -> Result<()> {
-    let place = Place { address: profile.address.clone(), tls_ca: profile.tls_ca.clone() };
+    let place = ServerAddress { address: profile.address.clone(), tls_ca: profile.tls_ca.clone() };
     let client = connect_as(profile, &place).await?;
     client.query(&format!("DROP TOKEN IF EXISTS {}", literal(name))).await.map(drop)
 }

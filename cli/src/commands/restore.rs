@@ -6,7 +6,7 @@ use std::time::Duration;
 use chrono::DateTime;
 use clap::Args;
 use stevedore_coordinator::cluster::restore::{
-    Options, Outcome, Progress, Report, RestoredTable, Source, restore_with, store_keys,
+    BackupSource, Options, Outcome, Progress, Report, RestoredTable, restore_with, store_keys,
 };
 use stevedore_types::Result;
 
@@ -39,9 +39,9 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
         return Ok(());
     }
     let source = match args.backup {
-        None => Source::Newest,
-        Some(name) if Path::new(&name).exists() => Source::File(name.into()),
-        Some(name) => Source::Named(name),
+        None => BackupSource::Newest,
+        Some(name) if Path::new(&name).exists() => BackupSource::File(name.into()),
+        Some(name) => BackupSource::Named(name),
     };
     let mut options = Options::default();
     options.accepts_gaps = args.accept_gaps;
@@ -114,7 +114,7 @@ fn told(table: &RestoredTable) -> String {
 
 #[cfg(test)]
 mod tests {
-    use stevedore_coordinator::cluster::restore::MadeUp;
+    use stevedore_coordinator::cluster::restore::Replayed;
 
     use super::*;
 
@@ -123,7 +123,7 @@ mod tests {
         let table = RestoredTable {
             name: "default.a".to_owned(),
             outcome: Outcome::Unchanged,
-            loads: MadeUp::default(),
+            loads: Replayed::default(),
             note: Some("it was renamed to default.b since".to_owned()),
         };
         assert_eq!(told(&table), "is as it was; it was renamed to default.b since");

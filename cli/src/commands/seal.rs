@@ -12,9 +12,9 @@ use super::server::AddressArgs;
 use crate::client::Client;
 
 /// Between two looks at how far the leader is.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// While nobody answers.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(super) struct SealArgs {
@@ -61,8 +61,8 @@ async fn rotate(server: &AddressArgs) -> Result<()> {
     loop {
         let status = match status(&client).await {
             // The leader may just have gone; whoever follows goes on.
-            Err(error) if error.is_retryable() && heard.elapsed() < PATIENCE => {
-                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            Err(error) if error.is_retryable() && heard.elapsed() < TIMEOUT => {
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
             status => status?,
@@ -77,7 +77,7 @@ async fn rotate(server: &AddressArgs) -> Result<()> {
             println!("{waits_for}");
             told = waits_for;
         }
-        tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

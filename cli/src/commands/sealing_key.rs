@@ -8,9 +8,9 @@ use stevedore_types::secret::SealingKey;
 use stevedore_types::{Error, Result};
 use tokio::process::Command;
 
-const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Of what a command has to say of its failure, characters.
-const MOST_TOLD: usize = 1_000;
+const MAX_REPORTED: usize = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct SealingKeyArgs {
@@ -32,7 +32,7 @@ impl SealingKeyArgs {
             }
             Self { sealing_key, sealing_key_command: None } => Ok(sealing_key),
             Self { sealing_key: None, sealing_key_command: Some(command) } => {
-                let text = printed(&command, ANSWERS_WITHIN).await;
+                let text = printed(&command, RESPONSE_TIMEOUT).await;
                 text.map(Some).map_err(|e| e.context("sealing_key_command"))
             }
         }
@@ -51,7 +51,7 @@ async fn printed(command: &str, patience: Duration) -> Result<String> {
         .await
         .map_err(|_| Error::unavailable(format!("it did not end within {} seconds", patience.as_secs())))??;
     // What it prints may be half a key, and stays here.
-    let told: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(MOST_TOLD).collect();
+    let told: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(MAX_REPORTED).collect();
     let told = if told.is_empty() { "it printed no error".to_owned() } else { told };
     if !output.status.success() {
         return Err(Error::unavailable(format!("it failed ({}): {told}", output.status)));

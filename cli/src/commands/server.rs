@@ -77,12 +77,12 @@ fn variable(name: &str) -> Option<String> {
 
 /// Where a server is, and who has signed its certificate.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct ServerAddress {
     pub(super) address: String,
     pub(super) tls_ca: Option<PathBuf>,
 }
 
-impl Place {
+impl ServerAddress {
     /// What the flags say, else the variables.
     pub(super) fn said(addr: Option<&str>, ca: Option<&Path>) -> Self {
         let address = addr.map(str::to_owned).or_else(|| variable(ADDR_VARIABLE));
@@ -116,7 +116,7 @@ fn chosen_profile(named: Option<&str>, addr: Option<&str>) -> Result<Option<Prof
 }
 
 /// A client that has signed in as a profile says.
-pub(super) async fn connect_as(profile: &Profile, place: &Place) -> Result<Client> {
+pub(super) async fn connect_as(profile: &Profile, place: &ServerAddress) -> Result<Client> {
     place.connect().await?.sign_in_with_token(&profile.token).await.map_err(|error| match error.kind() {
         ErrorKind::Unauthenticated => error.hint("sign in again: stevedore login"),
         _ => error,
@@ -131,9 +131,9 @@ async fn connect(
     account: &AccountArgs,
 ) -> Result<Client> {
     let Some(profile) = chosen_profile(profile, addr)? else {
-        return account.sign_in(Place::said(addr, ca).connect().await?).await;
+        return account.sign_in(ServerAddress::said(addr, ca).connect().await?).await;
     };
-    let place = Place {
+    let place = ServerAddress {
         address: addr.unwrap_or(&profile.address).to_owned(),
         tls_ca: ca.map(Path::to_path_buf).or_else(|| profile.tls_ca.clone()),
     };

@@ -16,7 +16,7 @@ use super::server::ServerArgs;
 use crate::client::Client;
 
 /// Jobs that are shown, the newest first.
-const MOST_JOBS: usize = 15;
+const MAX_JOBS: usize = 15;
 /// Entries that a coordinator may lack without being called behind: they are on their way.
 const ON_THE_WAY: u64 = 1_000;
 
@@ -88,7 +88,7 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
     });
     let header = ["id", "warehouse", "version", "slots taken", "memory", "disk free", ""];
     add(&mut text, "Workers", header, rows);
-    let rows = jobs.iter().take(MOST_JOBS).map(|job| {
+    let rows = jobs.iter().take(MAX_JOBS).map(|job| {
         let progress = job.progress.unwrap_or_default();
         let age = u64::try_from(now_ms.saturating_sub(job.created_at_ms)).unwrap_or_default();
         vec![
@@ -102,8 +102,8 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
         ]
     });
     add(&mut text, "Jobs", ["id", "kind", "table", "phase", "files", "rows", "for"], rows);
-    if jobs.len() > MOST_JOBS {
-        let _ = writeln!(text, "… and {} more", jobs.len() - MOST_JOBS);
+    if jobs.len() > MAX_JOBS {
+        let _ = writeln!(text, "… and {} more", jobs.len() - MAX_JOBS);
     }
     text
 }

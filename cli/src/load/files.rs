@@ -8,9 +8,9 @@ use crate::source::format_of;
 use crate::sql_text::literal;
 
 /// Bytes of names that a statement has room for.
-pub(super) const MOST_NAMES: usize = 900 << 10;
+pub(super) const MAX_NAMES: usize = 900 << 10;
 /// The longest pattern that a statement takes, bytes, with room for what it becomes in SQL.
-pub(super) const MOST_PATTERN: usize = 4_000;
+pub(super) const MAX_PATTERN: usize = 4_000;
 
 /// Files below a location.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Files {
             let own = regex::escape(name).len() + 1;
             bytes += own;
             match groups.last_mut() {
-                Some(group) if bytes <= MOST_PATTERN => group.push(name.clone()),
+                Some(group) if bytes <= MAX_PATTERN => group.push(name.clone()),
                 _ => {
                     groups.push(vec![name.clone()]);
                     bytes = own;
@@ -120,7 +120,7 @@ fn pattern_of(names: &[String]) -> (&str, String) {
         let some = names.iter().step_by(step).filter_map(|name| name.strip_prefix(beginning));
         let some: Vec<String> = some.map(regex::escape).collect();
         let pattern = some.join("|");
-        if pattern.len() <= MOST_PATTERN || some.len() <= 1 {
+        if pattern.len() <= MAX_PATTERN || some.len() <= 1 {
             return (beginning, pattern);
         }
         step *= 2;
@@ -173,7 +173,7 @@ mod tests {
         let names: Vec<String> = (0..10_000).map(|n| format!("part-{n:05}.csv")).collect();
         let (beginning, pattern) = pattern_of(&names);
         assert_eq!(beginning, "part-0");
-        assert!(pattern.len() <= MOST_PATTERN && pattern.len() > MOST_PATTERN / 3, "{}", pattern.len());
+        assert!(pattern.len() <= MAX_PATTERN && pattern.len() > MAX_PATTERN / 3, "{}", pattern.len());
         assert!(pattern.starts_with("0000\\.csv|") && pattern.contains("|9"), "{pattern}");
     }
 }

@@ -6,7 +6,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::shell::{EXIT_INTERRUPTED, tell};
+use crate::shell::{EXIT_INTERRUPTED, print_message};
 
 /// Listens for Ctrl-C as long as it lives.
 pub(super) struct Interrupt {
@@ -41,11 +41,11 @@ async fn listen(asked: CancellationToken, job: Arc<OnceLock<String>>) {
     let Ok(mut interrupts) = signal(SignalKind::interrupt()) else { return };
     interrupts.recv().await;
     asked.cancel();
-    tell("interrupted: cancelling the load; Ctrl-C again leaves at once");
+    print_message("interrupted: cancelling the load; Ctrl-C again leaves at once");
     interrupts.recv().await;
     match job.get() {
-        Some(job) => tell(&format!("left: job {job} may still load; the server knows how it ends")),
-        None => tell("left before the load began"),
+        Some(job) => print_message(&format!("left: job {job} may still load; the server knows how it ends")),
+        None => print_message("left before the load began"),
     }
     std::process::exit(EXIT_INTERRUPTED);
 }

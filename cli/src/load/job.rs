@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::shell;
 
 /// How long a server that does not answer is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two tries to reach it.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -43,7 +43,7 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<Str
             Ok(answer) => return Ok(answer.into_inner().job_id),
             Err(error) if !is_lost(&error) => return Err(error),
             // With the same key it is the same job, whatever became of the first try.
-            Err(_) if started.elapsed() < PATIENCE => sleep(RETRY).await,
+            Err(_) if started.elapsed() < TIMEOUT => sleep(RETRY).await,
             Err(error) => {
                 return Err(Error::new(
                     ErrorKind::OutcomeUnknown,
@@ -99,7 +99,7 @@ pub(super) async fn end(
     }
     let request = v1::CancelJobRequest { job_id: job_id.to_owned() };
     if let Err(status) = client.jobs().cancel_job(request).await {
-        super::tell(&format!("job {job_id} could not be cancelled: {}", error_of_status(&status)));
+        super::print_message(&format!("job {job_id} could not be cancelled: {}", error_of_status(&status)));
     }
     ended.await
 }
@@ -122,7 +122,7 @@ async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
         if !is_lost(&error) {
             return Err(error.context(format!("following job {job_id}")));
         }
-        if heard.elapsed() > PATIENCE {
+        if heard.elapsed() > TIMEOUT {
             return Err(Error::new(
                 ErrorKind::OutcomeUnknown,
                 format!(

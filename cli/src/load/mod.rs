@@ -36,7 +36,7 @@ use upload::Uploads;
 use work::Work;
 
 use crate::client::Client;
-use crate::shell::{self, Options, tell};
+use crate::shell::{self, Options, print_message};
 use crate::sql_text;
 
 /// Whether the first record of CSV and TSV files names the columns.
@@ -161,7 +161,9 @@ pub async fn run(
     let result = work.run(out).await;
     work.clear_scratch().await;
     if let Err(error) = uploads.clear().await {
-        tell(&format!("note: files that were sent for the load were not removed from your stage: {error}"));
+        print_message(&format!(
+            "note: files that were sent for the load were not removed from your stage: {error}"
+        ));
     }
     result
 }

@@ -15,7 +15,7 @@ use stevedore_proto::v1;
 use stevedore_status::error_of_status;
 use stevedore_types::Result;
 
-use super::tell;
+use super::print_message;
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
 
@@ -79,7 +79,7 @@ pub(super) async fn print_all(
 ) {
     let mut out = UntilClosed { out, closed: false };
     if let Err(error) = print(&mut out).await {
-        tell(&format!("note: the load has succeeded, but its report cannot be shown: {error}"));
+        print_message(&format!("note: the load has succeeded, but its report cannot be shown: {error}"));
     }
 }
 

@@ -1,16 +1,16 @@
 //! What the arguments of a load name together: files of this machine, a place that the server reads, or
 //! standard input.
 //!
-//! Comes in: the arguments as the shell gave them, expanded globs among them. Goes out: one [`Target`], since a
+//! Comes in: the arguments as the shell gave them, expanded globs among them. Goes out: one [`StageFiles`], since a
 //! load is one COPY INTO from one location. Must never take a name that exists for a glob, nor drop an argument.
 
 use std::path::{Path, PathBuf};
 
 use stevedore_types::{Error, Result};
 
-use super::files::{Choice, MOST_NAMES, MOST_PATTERN};
+use super::files::{Choice, MAX_NAMES, MAX_PATTERN};
 use crate::local_files::{LocalFile, find_data};
-use crate::source::{GLOB, Source};
+use crate::source::{FileSource, GLOB};
 
 /// Files of this machine that are compared with what the server sees.
 const COMPARED: usize = 8;
@@ -23,12 +23,12 @@ pub(super) enum Sources {
     /// On this machine.
     Local(LocalSources),
     /// Where only the server can look: a URL, or a local path that does not exist here.
-    Server(Target),
+    Server(StageFiles),
 }
 
 /// Files below a URL that a stage can have.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Target {
+pub(super) struct StageFiles {
     pub(super) url: String,
     /// The literal beginning of the paths below the URL; maybe empty.
     pub(super) path: String,
@@ -40,9 +40,9 @@ pub(super) struct Target {
 /// Arguments that name files of this machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LocalSources {
-    sources: Vec<Source>,
+    sources: Vec<FileSource>,
     /// The same files, for a server on this machine.
-    pub(super) target: Target,
+    pub(super) target: StageFiles,
     /// Some of them.
     pub(super) sample: Vec<LocalFile>,
 }
@@ -70,7 +70,7 @@ impl Sources {
             }
             _ => {}
         }
-        let sources = arguments.iter().map(|argument| Source::parse(argument, current));
+        let sources = arguments.iter().map(|argument| FileSource::parse(argument, current));
         let sources = sources.collect::<Result<Vec<_>>>()?;
         if !urls.is_empty() {
             return Ok(Self::Server(together(&sources, arguments)?));
@@ -80,7 +80,7 @@ impl Sources {
 }
 
 impl LocalSources {
-    fn of(sources: Vec<Source>, arguments: &[String]) -> Result<Sources> {
+    fn of(sources: Vec<FileSource>, arguments: &[String]) -> Result<Sources> {
         if let ([source], [argument]) = (sources.as_slice(), arguments) {
             let target = target_of(source, argument);
             let file = source.local.as_ref().map(|folder| folder.join(&source.path));
@@ -108,7 +108,7 @@ impl LocalSources {
         files.dedup();
         let paths = files.iter().map(|file| text_of(&file.path)).collect::<Result<Vec<_>>>()?;
         let (folder, names) = below_one_folder(&paths);
-        let target = Target {
+        let target = StageFiles {
             url: format!("fs://{folder}"),
             path: String::new(),
             choice: named(names, "quote the glob, or name the folder")?,
@@ -138,7 +138,7 @@ impl LocalSources {
 pub(super) fn folders(arguments: &[String], current: &Path) -> Result<Vec<PathBuf>> {
     let mut folders = Vec::new();
     for argument in arguments.iter().filter(|argument| *argument != "-") {
-        folders.extend(Source::parse(argument, current)?.local.filter(|folder| folder.is_dir()));
+        folders.extend(FileSource::parse(argument, current)?.local.filter(|folder| folder.is_dir()));
     }
     folders.sort();
     folders.dedup();
@@ -150,20 +150,20 @@ fn text_of(path: &Path) -> Result<String> {
     text.ok_or_else(|| Error::invalid(format!("the path '{}' is no UTF-8", path.display())))
 }
 
-fn target_of(source: &Source, argument: &str) -> Target {
+fn target_of(source: &FileSource, argument: &str) -> StageFiles {
     let (url, path) = (source.url.clone(), source.path.clone());
     match source.pattern.as_deref() {
-        Some("") => Target { url, path: String::new(), choice: Choice::Named(vec![path]), spelled: None },
+        Some("") => StageFiles { url, path: String::new(), choice: Choice::Named(vec![path]), spelled: None },
         Some(pattern) => {
             let spelled = argument.strip_prefix(url.as_str()).map(str::to_owned);
-            Target { url, path, choice: Choice::Pattern(pattern.to_owned()), spelled }
+            StageFiles { url, path, choice: Choice::Pattern(pattern.to_owned()), spelled }
         }
-        None => Target { url, path, choice: Choice::All, spelled: None },
+        None => StageFiles { url, path, choice: Choice::All, spelled: None },
     }
 }
 
 fn named(names: Vec<String>, way: &str) -> Result<Choice> {
-    if names.iter().map(|name| name.len() + 4).sum::<usize>() > MOST_NAMES {
+    if names.iter().map(|name| name.len() + 4).sum::<usize>() > MAX_NAMES {
         return Err(Error::exhausted(format!(
             "the names of {} files are too long for one statement",
             names.len()
@@ -185,7 +185,7 @@ fn below_one_folder(paths: &[String]) -> (String, Vec<String>) {
 }
 
 /// Several URLs as one place.
-fn together(sources: &[Source], arguments: &[String]) -> Result<Target> {
+fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> {
     if let ([source], [argument]) = (sources, arguments) {
         return Ok(target_of(source, argument));
     }
@@ -208,7 +208,7 @@ fn together(sources: &[Source], arguments: &[String]) -> Result<Target> {
             return Err(Error::invalid(format!("'{argument}' cannot be loaded together with other URLs"))
                 .hint("load it by a command of its own"));
         }
-        return Ok(Target {
+        return Ok(StageFiles {
             url,
             path: String::new(),
             choice: named(names, "name a folder or a glob")?,
@@ -225,11 +225,11 @@ fn together(sources: &[Source], arguments: &[String]) -> Result<Target> {
         }
     });
     let pattern = each.collect::<Vec<_>>().join("|");
-    if pattern.len() > MOST_PATTERN {
+    if pattern.len() > MAX_PATTERN {
         return Err(Error::exhausted("these are too many folders and globs for one load")
             .hint("name one glob that all files match"));
     }
-    Ok(Target { url, path: String::new(), choice: Choice::Pattern(pattern), spelled: None })
+    Ok(StageFiles { url, path: String::new(), choice: Choice::Pattern(pattern), spelled: None })
 }
 
 #[cfg(test)]
@@ -242,7 +242,7 @@ mod tests {
         Sources::parse(&arguments, current)
     }
 
-    fn server(arguments: &[&str]) -> Target {
+    fn server(arguments: &[&str]) -> StageFiles {
         match parse(arguments, Path::new("/nowhere")).unwrap() {
             Sources::Server(target) => target,
             other => panic!("{other:?}"),

@@ -20,7 +20,7 @@ use stevedore_storage::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
 use stevedore_types::uploaded_file::{UPLOAD_FOLDER as FOLDER, upload_path};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::files::{Choice, Files, MOST_NAMES};
+use super::files::{Choice, Files, MAX_NAMES};
 use super::loaded_files::LoadedFiles;
 use super::{rows_of, unplaced};
 use crate::client::Client;
@@ -33,9 +33,9 @@ const PARALLEL: usize = 4;
 /// How often a file is tried that changes while it is sent.
 const ATTEMPTS: u32 = 3;
 /// Files that are looked up in the ledger at a time.
-const CHECKED_AT_ONCE: usize = 200;
+const CHECK_BATCH_SIZE: usize = 200;
 /// Names of removed files that a pattern holds.
-const REMOVED_AT_ONCE: usize = 50;
+const REMOVE_BATCH_SIZE: usize = 50;
 /// Bytes of a name in a statement beside the file's own.
 const OTHER_BYTES: usize = 60;
 
@@ -110,7 +110,7 @@ impl<'a> Uploads<'a> {
     /// What a file or the server says.
     pub(super) async fn send(&self, files: &[Sending], table: Option<&str>, bar: &Progress) -> Result<Ready> {
         let bytes = |file: &Sending| OTHER_BYTES + file.known_as.rsplit('/').next().map_or(0, str::len);
-        if files.iter().map(bytes).sum::<usize>() > MOST_NAMES {
+        if files.iter().map(bytes).sum::<usize>() > MAX_NAMES {
             return Err(Error::exhausted(format!(
                 "{} files are too many to be sent for one load",
                 files.len()
@@ -119,7 +119,7 @@ impl<'a> Uploads<'a> {
         }
         bar.expect(files.len(), files.iter().map(|file| file.file.size).sum());
         let (mut ready, mut loaded) = (Ready::default(), LoadedFiles::new(self.client, table));
-        for files in files.chunks(CHECKED_AT_ONCE) {
+        for files in files.chunks(CHECK_BATCH_SIZE) {
             let hashed = futures::stream::iter(files).map(Sending::hashed).buffered(PARALLEL);
             let hashed: Vec<v1::LocalFile> = hashed.try_collect().await?;
             let statuses = loaded.statuses(&hashed).await?;
@@ -145,7 +145,7 @@ impl<'a> Uploads<'a> {
     /// A conflict if it has.
     pub(super) async fn confirm(&self, ready: &Ready, table: &str) -> Result<()> {
         let mut loaded = LoadedFiles::new(self.client, Some(table));
-        for files in ready.sent.chunks(CHECKED_AT_ONCE) {
+        for files in ready.sent.chunks(CHECK_BATCH_SIZE) {
             let statuses = loaded.statuses(files).await?;
             if let Some((file, _)) = files.iter().zip(statuses).find(|(_, status)| !is_to_be_loaded(*status))
             {
@@ -219,9 +219,9 @@ impl<'a> Uploads<'a> {
             let mut bytes = 0;
             let fits = |name: &&String| {
                 bytes += name.len() + 1;
-                bytes <= super::files::MOST_PATTERN
+                bytes <= super::files::MAX_PATTERN
             };
-            let count = rest.iter().take(REMOVED_AT_ONCE).take_while(fits).count().max(1);
+            let count = rest.iter().take(REMOVE_BATCH_SIZE).take_while(fits).count().max(1);
             let (now, later) = rest.split_at(count);
             let pattern = literal(&now.join("|"));
             self.client

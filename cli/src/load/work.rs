@@ -29,9 +29,9 @@ use super::interrupt::Interrupt;
 use super::plan::{Depth, Plan, plan};
 use super::report::{Report, print_all};
 use super::scratch::Scratch;
-use super::sources::{LocalSources, Sources, Target};
+use super::sources::{LocalSources, Sources, StageFiles};
 use super::upload::{Ready, Sending, Uploads};
-use super::{Load, job, known_columns, rows_of, tell, unplaced};
+use super::{Load, job, known_columns, print_message, rows_of, unplaced};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::{self, Format, Options};
@@ -83,7 +83,10 @@ impl Work<'_> {
 
     async fn load_sources(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         if let Some(job) = self.known_job().await? {
-            tell(&format!("note: the idempotency key is that of job {}, which is not run again", job.job_id));
+            print_message(&format!(
+                "note: the idempotency key is that of job {}, which is not run again",
+                job.job_id
+            ));
             return self.finish(&job.job_id, &Ready::default(), out).await;
         }
         let arguments = self.load.sources.clone();
@@ -191,12 +194,12 @@ impl Work<'_> {
         }
     }
 
-    async fn stage(&self, target: &Target, connection: &Connection) -> Result<String> {
+    async fn stage(&self, target: &StageFiles, connection: &Connection) -> Result<String> {
         self.scratch.stage(&format!("URL = {}{}", literal(&target.url), connection.in_sql())).await
     }
 
     /// The path of what was taken for a glob, if a file has exactly this name.
-    async fn spelled(&self, target: &Target, stage: &str) -> Option<String> {
+    async fn spelled(&self, target: &StageFiles, stage: &str) -> Option<String> {
         let path = target.spelled.clone()?;
         let file = Some(v1::StagePath { stage: stage.to_owned(), path: path.clone() });
         let request = v1::DescribeStageFileRequest { file, with_sha256: false };
@@ -268,7 +271,7 @@ impl Work<'_> {
         if let Some(columns) = &plan.new_columns {
             match self.client.query(&self.create_table(columns)).await {
                 Ok(_) => {
-                    tell(&format!("created table {} ({columns})", self.load.table));
+                    print_message(&format!("created table {} ({columns})", self.load.table));
                     self.created.store(true, Ordering::Relaxed);
                 }
                 // Another load was quicker.
@@ -280,7 +283,10 @@ impl Work<'_> {
                 Err(error) => return Err(unplaced(error)),
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
-            tell(&format!("note: table {} exists; --partition-by is for a new one", self.load.table));
+            print_message(&format!(
+                "note: table {} exists; --partition-by is for a new one",
+                self.load.table
+            ));
         }
         let mut ended = self.run_job(&plan, ready, out).await;
         if let Some(copy) = super::late_fields::for_older_cluster(&plan.copy, &ended) {
@@ -313,7 +319,7 @@ impl Work<'_> {
         if self.client.query(&self.create_table(columns)).await.is_err() {
             return Err(error);
         }
-        tell(&format!(
+        print_message(&format!(
             "note: later records have other types or fields than the first ones, so table {} is ({columns})",
             self.load.table
         ));
@@ -375,7 +381,7 @@ impl Work<'_> {
 
     pub(super) async fn clear_scratch(&self) {
         if let Err(error) = self.scratch.clear().await {
-            tell(&format!("note: {error}"));
+            print_message(&format!("note: {error}"));
         }
     }
 
@@ -417,10 +423,10 @@ impl Work<'_> {
         };
         print_all(out, async |out| report.print(self.client, self.options, out).await).await;
         for note in &job.notes {
-            tell(&format!("note: {}", ready.shown(note)));
+            print_message(&format!("note: {}", ready.shown(note)));
         }
         for note in ready.notes() {
-            tell(&format!("note: {note}"));
+            print_message(&format!("note: {note}"));
         }
     }
 
@@ -505,7 +511,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
     done.map_err(|e| Error::internal(format!("looking for files failed: {e}")))?
 }
 
-fn files_of(target: &Target, spelled: Option<String>, stage: &str, shown: String) -> Files {
+fn files_of(target: &StageFiles, spelled: Option<String>, stage: &str, shown: String) -> Files {
     match spelled {
         Some(path) => Files { shown, location: format!("@{stage}/"), choice: Choice::Named(vec![path]) },
         None => Files { shown, location: format!("@{stage}/{}", target.path), choice: target.choice.clone() },

@@ -30,12 +30,12 @@ pub(super) struct Tour<'a> {
 }
 
 /// The rows of a statement, as texts.
-struct Answer {
+struct ResultTable {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
 }
 
-impl Answer {
+impl ResultTable {
     fn of(batches: &[RecordBatch]) -> Result<Self> {
         let mut answer = Self { columns: Vec::new(), rows: Vec::new() };
         for batch in batches {
@@ -112,7 +112,7 @@ impl<'a> Tour<'a> {
     }
 
     /// Prints a statement in full, runs it, prints its rows.
-    async fn statement(&mut self, sql: &str) -> Result<Answer> {
+    async fn statement(&mut self, sql: &str) -> Result<ResultTable> {
         let indented = sql.replace('\n', "\n    ");
         writeln!(self.out, "  > {indented};\n")?;
         self.out.flush()?;
@@ -120,17 +120,17 @@ impl<'a> Tour<'a> {
         self.run_statement(sql).await.context(|| format!("statement '{first_line} …'"))
     }
 
-    async fn run_statement(&mut self, sql: &str) -> Result<Answer> {
+    async fn run_statement(&mut self, sql: &str) -> Result<ResultTable> {
         let started = Instant::now();
         let statement = self.client.prepare(sql).await?;
         let rows = shell::start(self.client, &statement, &self.options).await?;
         let batches: Vec<RecordBatch> = rows.batches.try_collect().await?;
         let elapsed = started.elapsed();
-        let answer = Answer::of(&batches)?;
+        let answer = ResultTable::of(&batches)?;
         let count = (!rows.schema.fields().is_empty()).then_some(answer.rows.len() as u64);
         let batches = futures::stream::iter(batches.into_iter().map(Ok)).boxed();
         shell::render(&rows.schema, batches, &self.options, self.out).await?;
-        let told = shell::told_of_job(self.client, statement.job_id.as_deref()).await;
+        let told = shell::job_details(self.client, statement.job_id.as_deref()).await;
         writeln!(self.out, "{}{}\n", shell::footer(count, elapsed, true), told.skipped)?;
         told.print_notes();
         Ok(answer)
@@ -244,7 +244,7 @@ impl<'a> Tour<'a> {
     async fn wait_for_a_run(&self) -> Result<()> {
         let started = Instant::now();
         loop {
-            let answer = Answer::of(&self.client.query(sql::ENDED_RUNS).await?)?;
+            let answer = ResultTable::of(&self.client.query(sql::ENDED_RUNS).await?)?;
             if answer.rows.first().and_then(|row| row.first()).is_some_and(|ended| ended != "0") {
                 return Ok(());
             }
@@ -301,11 +301,11 @@ mod tests {
         let files: ArrayRef = Arc::new(StringArray::from(vec!["a", "b"]));
         let rows: ArrayRef = Arc::new(UInt64Array::from(vec![2, 5]));
         let batch = RecordBatch::try_from_iter([("File", files), ("Rows_loaded", rows)]).unwrap();
-        let answer = Answer::of(&[batch.clone(), batch.slice(0, 1)]).unwrap();
+        let answer = ResultTable::of(&[batch.clone(), batch.slice(0, 1)]).unwrap();
         assert_eq!(answer.sum("Rows_loaded").unwrap(), 9);
         assert_eq!(answer.column("File").unwrap(), ["a", "b", "a"]);
         assert!(answer.column("Errors").is_err() && answer.sum("File").is_err());
-        assert_eq!(Answer::of(&[]).unwrap().sum("Rows_loaded").unwrap(), 0);
+        assert_eq!(ResultTable::of(&[]).unwrap().sum("Rows_loaded").unwrap(), 0);
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::sql_text;
 
 /// How long somebody waits for names.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The helper of the line editor.
 pub(super) struct Completion {
@@ -187,7 +187,7 @@ impl Catalog {
         if self.is_silent {
             return Vec::new();
         }
-        let asked = async { tokio::time::timeout(PATIENCE, read(&self.client, sql, column)).await };
+        let asked = async { tokio::time::timeout(TIMEOUT, read(&self.client, sql, column)).await };
         let Ok(Ok(names)) = self.runtime.block_on(asked) else { return Vec::new() };
         self.known.borrow_mut().insert(sql.to_owned(), names.clone());
         names

@@ -8,7 +8,7 @@ use stevedore_types::{Error, Result};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::tell;
+use super::print_message;
 use crate::client::Client;
 
 /// The exit code of a process that Ctrl-C ended.
@@ -43,14 +43,14 @@ impl ScriptState {
                 state.job_id.clone()
             };
             if let Some(job_id) = job_id {
-                tell(&format!("interrupted: cancelling job {job_id}; Ctrl-C again leaves at once"));
+                print_message(&format!("interrupted: cancelling job {job_id}; Ctrl-C again leaves at once"));
                 let mut jobs = client.jobs();
                 tokio::select! {
                     // If the server takes the request, the script ends the process with the job's outcome.
                     Err(_) = jobs.cancel_job(v1::CancelJobRequest { job_id }) => {}
                     _ = interrupts.recv() => {}
                 }
-                tell("left: the job may still run; SHOW JOBS says how it ends");
+                print_message("left: the job may still run; SHOW JOBS says how it ends");
             }
             std::process::exit(EXIT_INTERRUPTED);
         })))

@@ -27,7 +27,7 @@ pub(crate) use output::terminal::Escaping;
 pub use output::{Format, render};
 pub(crate) use progress::follow;
 pub use prompt::prompt;
-pub(crate) use run::{run_interruptible, told_of_job};
+pub(crate) use run::{job_details, run_interruptible};
 pub use run::{run_script, run_statement, start};
 pub(crate) use summary::{duration, footer};
 
@@ -62,6 +62,6 @@ impl Default for Options {
 }
 
 /// A line on standard error. Where it cannot be written nobody reads it, and what was done stands.
-pub(crate) fn tell(text: &str) {
+pub(crate) fn print_message(text: &str) {
     let _ = writeln!(std::io::stderr(), "{}", stevedore_types::printable::printable(text, &['\n', '\t']));
 }

@@ -13,7 +13,7 @@ use stevedore_types::ErrorKind;
 use crate::client::{Client, Statement};
 
 /// A job that ends sooner shows no bar.
-const PATIENCE: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_millis(300);
 /// How often is asked for a job that does not exist yet, and for a query.
 const RETRY: Duration = Duration::from_millis(200);
 
@@ -48,7 +48,7 @@ impl Drop for Bar {
 /// Shows a job until it ends or this future is dropped.
 pub(crate) async fn follow(client: &Client, job_id: &str) {
     let started = Instant::now();
-    tokio::time::sleep(PATIENCE).await;
+    tokio::time::sleep(TIMEOUT).await;
     let mut jobs = loop {
         match client.watch(job_id).await {
             Ok(jobs) => break jobs,
@@ -64,7 +64,7 @@ pub(crate) async fn follow(client: &Client, job_id: &str) {
 
 /// Shows a statement that is no job, until this future is dropped.
 pub(super) async fn follow_query(client: &Client, statement: &Statement, started: Instant) {
-    tokio::time::sleep_until((started + PATIENCE).into()).await;
+    tokio::time::sleep_until((started + TIMEOUT).into()).await;
     let bar = Bar::since(started);
     while let Ok(progress) = client.query_progress(statement).await {
         // What it does once all is read takes a time that nobody knows.

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use console::Term;
 use stevedore_proto::v1;
-use stevedore_sql::script::split_script_with_places;
+use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::{Error, ErrorKind, Result};
 
 use super::commands::{self, Command};
@@ -18,7 +18,7 @@ use super::editor::{Input, Reader};
 use super::output::screen::Screen;
 use super::output::terminal::Escaping;
 use super::pager::Pager;
-use super::{Options, mistakes, run, tell};
+use super::{Options, mistakes, print_message, run};
 use crate::client::{Client, Statement};
 use crate::{sql_text, transfer};
 
@@ -105,7 +105,7 @@ impl Shell<'_> {
             }
             Command::Format(format) => self.options.format = format,
             Command::File(file) => self.run_file(&file).await?,
-            Command::Refused(text) => tell(&text),
+            Command::Refused(text) => print_message(&text),
         }
         Ok(())
     }
@@ -153,7 +153,7 @@ impl Shell<'_> {
 
     /// Runs what was entered, and says what went wrong.
     async fn run_text(&mut self, text: &str) -> Result<()> {
-        let statements = match split_script_with_places(text) {
+        let statements = match split_script_with_positions(text) {
             Ok(statements) => statements,
             Err(error) => {
                 failed(text, &error);
@@ -237,10 +237,10 @@ fn cancelled() -> Error {
 /// Says what went wrong, and where in the text.
 fn failed(text: &str, error: &Error) {
     if let Some(excerpt) = mistakes::excerpt(text, error) {
-        tell(excerpt.trim_end_matches('\n'));
+        print_message(excerpt.trim_end_matches('\n'));
     }
-    tell(&format!("error: {}", error.message_with_context()));
+    print_message(&format!("error: {}", error.message_with_context()));
     if let Some(hint) = error.hint_text() {
-        tell(&format!("hint: {hint}"));
+        print_message(&format!("hint: {hint}"));
     }
 }

@@ -6,22 +6,22 @@ use std::time::Instant;
 use futures::{FutureExt, StreamExt};
 use stevedore_proto::v1;
 use stevedore_sql::ast::{Statement as Parsed, TransactionControl};
-use stevedore_sql::script::split_script_with_places;
+use stevedore_sql::script::split_script_with_positions;
 use stevedore_types::{Error, Result};
 
 use super::interrupt::ScriptState;
 use super::output::screen::Seen;
 use super::summary::{footer, lost, summary};
 use super::watched::Watched;
-use super::{Format, Options, mistakes, output, progress, tell};
-use crate::client::{Client, Rows, Statement};
+use super::{Format, Options, mistakes, output, print_message, progress};
+use crate::client::{Client, ResultRows, Statement};
 use crate::transfer;
 
 /// Runs an accepted statement up to its rows; a bar follows it as long as that takes.
 ///
 /// # Errors
 /// What came in its way.
-pub async fn start(client: &Client, statement: &Statement, options: &Options) -> Result<Rows> {
+pub async fn start(client: &Client, statement: &Statement, options: &Options) -> Result<ResultRows> {
     let running = client.run(statement);
     if !options.progress {
         return running.await;
@@ -103,19 +103,19 @@ pub(super) async fn run_accepted(
 ) -> Result<()> {
     let rows = start(client, statement, options).await?;
     for note in &statement.notes {
-        tell(&format!("note: {note}"));
+        print_message(&format!("note: {note}"));
     }
     let gives_rows = !rows.schema.fields().is_empty();
     let seen = if options.progress && statement.job_id.is_none() && prints_to_file() {
         // Rows that are always there would never give the bar a turn.
         let batches = rows.batches.then(|batch| tokio::task::yield_now().map(|()| batch)).boxed();
-        let printing = print_rows(Rows { batches, schema: rows.schema }, options, out);
+        let printing = print_rows(ResultRows { batches, schema: rows.schema }, options, out);
         progress::beside(printing, progress::follow_query(client, statement, started)).await?
     } else {
         print_rows(rows, options, out).await?
     };
     let elapsed = started.elapsed();
-    let told = told_of_job(client, statement.job_id.as_deref()).await;
+    let told = job_details(client, statement.job_id.as_deref()).await;
     if options.format == Format::Table {
         let summary = if gives_rows {
             summary(&seen, elapsed, options.timing)
@@ -133,7 +133,7 @@ pub(super) async fn run_accepted(
 }
 
 /// Prints rows as the options say.
-async fn print_rows(rows: Rows, options: &Options, out: &mut (dyn Write + Send)) -> Result<Seen> {
+async fn print_rows(rows: ResultRows, options: &Options, out: &mut (dyn Write + Send)) -> Result<Seen> {
     match &options.screen {
         Some(screen) if options.format == Format::Table && !rows.schema.fields().is_empty() => {
             output::screen::show(&rows.schema, rows.batches, screen, out).await
@@ -154,7 +154,7 @@ pub(super) async fn run_transfer(
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     let batch = transfer::run(client, statement, options.progress).await?;
-    let rows = Rows { schema: batch.schema(), batches: futures::stream::iter([Ok(batch)]).boxed() };
+    let rows = ResultRows { schema: batch.schema(), batches: futures::stream::iter([Ok(batch)]).boxed() };
     let seen = print_rows(rows, options, out).await?;
     if options.format == Format::Table {
         writeln!(out, "{}", summary(&seen, started.elapsed(), options.timing))?;
@@ -165,28 +165,28 @@ pub(super) async fn run_transfer(
 
 /// What a job's record tells and its rows do not.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct JobDetails {
     /// Files that it left out, for the last line of the answer; empty: none.
     pub(crate) skipped: String,
     notes: Vec<String>,
 }
 
-impl Told {
+impl JobDetails {
     /// Each note on a line of standard error.
     pub(crate) fn print_notes(&self) {
         for note in &self.notes {
-            tell(&format!("note: {note}"));
+            print_message(&format!("note: {note}"));
         }
     }
 }
 
 /// Asks for the record of a statement's job, if it was one. An answer that does not come is no reason to fail.
-pub(crate) async fn told_of_job(client: &Client, job_id: Option<&str>) -> Told {
-    let Some(job_id) = job_id else { return Told::default() };
+pub(crate) async fn job_details(client: &Client, job_id: Option<&str>) -> JobDetails {
+    let Some(job_id) = job_id else { return JobDetails::default() };
     let request = v1::GetJobRequest { job_id: job_id.to_owned(), idempotency_key: String::new() };
     match client.jobs().get_job(request).await.map(tonic::Response::into_inner) {
-        Ok(job) => Told { skipped: skipped_text(job.skipped), notes: job.notes },
-        Err(_) => Told::default(),
+        Ok(job) => JobDetails { skipped: skipped_text(job.skipped), notes: job.notes },
+        Err(_) => JobDetails::default(),
     }
 }
 
@@ -225,7 +225,7 @@ pub(crate) async fn run_interruptible(
     state: &ScriptState,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
-    let statements = match split_script_with_places(text) {
+    let statements = match split_script_with_positions(text) {
         Ok(statements) => statements,
         Err(error) => return Err(shown(text, error)),
     };
@@ -241,7 +241,9 @@ pub(crate) async fn run_interruptible(
         open = transaction_open_after(&sql, open);
     }
     if open {
-        tell("warning: the statements end within a transaction, which is rolled back; COMMIT would keep it");
+        print_message(
+            "warning: the statements end within a transaction, which is rolled back; COMMIT would keep it",
+        );
     }
     Ok(())
 }
@@ -256,7 +258,7 @@ pub(super) fn transaction_open_after(sql: &str, open: bool) -> bool {
 
 fn shown(text: &str, error: Error) -> Error {
     if let Some(excerpt) = mistakes::excerpt(text, &error) {
-        tell(excerpt.trim_end_matches('\n'));
+        print_message(excerpt.trim_end_matches('\n'));
     }
     error
 }

@@ -14,11 +14,11 @@ use stevedore_status::error_of_status;
 use stevedore_types::{Error, Result};
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 
-use super::{Moved, Outcome, Progress, each, retried, sha256_of, stage_path};
+use super::{Outcome, Progress, TransferredFile, each, retried, sha256_of, stage_path};
 use crate::client::Client;
 use crate::local_files::about;
 
-pub(super) async fn run(client: &Client, get: &GetFiles, bar: &Progress) -> Result<Vec<Moved>> {
+pub(super) async fn run(client: &Client, get: &GetFiles, bar: &Progress) -> Result<Vec<TransferredFile>> {
     let from = stage_path(&get.location)?;
     let folder = local_folder(&get.local)?;
     let files = list(client, &from, get.pattern.as_deref()).await?;
@@ -127,8 +127,8 @@ async fn fetch(
     file: &v1::StageFile,
     local: &Path,
     bar: &Progress,
-) -> Result<Moved> {
-    let moved = |outcome| Moved { file: local.display().to_string(), outcome, size: file.size };
+) -> Result<TransferredFile> {
+    let moved = |outcome| TransferredFile { file: local.display().to_string(), outcome, size: file.size };
     let at = v1::StagePath { stage: from.stage.clone(), path: file.path.clone() };
     if is_here(client, &at, file, local).await? {
         bar.add(file.size);

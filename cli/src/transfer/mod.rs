@@ -56,7 +56,7 @@ impl Outcome {
 
 /// A file that is where it should be.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Moved {
+struct TransferredFile {
     /// The local path, or for GET the path that it now has.
     file: String,
     outcome: Outcome,
@@ -90,13 +90,13 @@ pub async fn run(client: &Client, statement: &Statement, progress: bool) -> Resu
     rows(&moved?)
 }
 
-fn rows(moved: &[Moved]) -> Result<RecordBatch> {
+fn rows(moved: &[TransferredFile]) -> Result<RecordBatch> {
     let schema = Schema::new(vec![
         Field::new("file", DataType::Utf8, true),
         Field::new("status", DataType::Utf8, true),
         Field::new("size", DataType::Int64, true),
     ]);
-    let size = |file: &Moved| i64::try_from(file.size).unwrap_or(i64::MAX);
+    let size = |file: &TransferredFile| i64::try_from(file.size).unwrap_or(i64::MAX);
     Ok(RecordBatch::try_new(
         Arc::new(schema),
         vec![
@@ -143,14 +143,15 @@ impl Progress {
 }
 
 /// Moves each of the files, some at a time. All are tried, whatever becomes of the others.
-async fn each<T, F: Future<Output = Result<Moved>>>(
+async fn each<T, F: Future<Output = Result<TransferredFile>>>(
     files: Vec<T>,
     parallel: Option<u32>,
     one: impl Fn(T) -> F,
-) -> Result<Vec<Moved>> {
+) -> Result<Vec<TransferredFile>> {
     let at_once = parallel.unwrap_or(DEFAULT_PARALLEL).max(1) as usize;
     let count = files.len();
-    let results: Vec<Result<Moved>> = futures::stream::iter(files).map(one).buffered(at_once).collect().await;
+    let results: Vec<Result<TransferredFile>> =
+        futures::stream::iter(files).map(one).buffered(at_once).collect().await;
     let failed = results.iter().filter(|result| result.is_err()).count();
     results.into_iter().collect::<Result<Vec<_>>>().map_err(|error| {
         error.context(format!("{failed} of {count} files failed; run the statement again to go on"))
@@ -217,7 +218,7 @@ mod tests {
                 if n == 1 {
                     return Err(Error::bad_data("file 1 is bad"));
                 }
-                Ok(Moved { file: n.to_string(), outcome: Outcome::Success, size: 1 })
+                Ok(TransferredFile { file: n.to_string(), outcome: Outcome::Success, size: 1 })
             }
         };
         let error = each(vec![0, 1, 2], Some(1), one).await.unwrap_err();

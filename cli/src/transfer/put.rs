@@ -17,10 +17,10 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{Moved, Outcome, PIECE_BYTES, Progress, each, retried, sha256_of, stage_path};
+use super::{Outcome, PIECE_BYTES, Progress, TransferredFile, each, retried, sha256_of, stage_path};
 use crate::client::Client;
 use crate::local_files::{LocalFile, about, find};
-use crate::source::Source;
+use crate::source::FileSource;
 
 /// Pieces that wait for the network.
 const WAITING_PIECES: usize = 4;
@@ -40,7 +40,7 @@ pub(crate) struct Upload {
     pub(crate) sha256: Option<Vec<u8>>,
 }
 
-pub(super) async fn run(client: &Client, put: &PutFiles, bar: &Progress) -> Result<Vec<Moved>> {
+pub(super) async fn run(client: &Client, put: &PutFiles, bar: &Progress) -> Result<Vec<TransferredFile>> {
     let to = stage_path(&put.location)?;
     let local = put.local.clone();
     let files = tokio::task::spawn_blocking(move || local_files(&local))
@@ -76,7 +76,7 @@ fn upload_of(local: PathBuf, size: u64, to: &v1::StagePath, auto_compress: bool)
 /// The regular files that a path or glob names, by path. A folder with its slash is the files in it.
 fn local_files(url: &str) -> Result<Vec<LocalFile>> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let mut source = Source::parse(&format!("fs://{rest}"), Path::new("/"))?;
+    let mut source = FileSource::parse(&format!("fs://{rest}"), Path::new("/"))?;
     if source.pattern.as_deref() == Some("") {
         let file = source.local.clone().unwrap_or_default().join(&source.path);
         if file.is_dir() {
@@ -113,8 +113,8 @@ async fn is_there(client: &Client, upload: &Upload) -> Result<bool> {
     Ok(there.into_inner().sha256 == sha256_of(&upload.local, upload.size).await?)
 }
 
-async fn send(client: &Client, upload: &Upload, bar: &Progress) -> Result<Moved> {
-    let moved = |outcome, size| Moved { file: upload.local.display().to_string(), outcome, size };
+async fn send(client: &Client, upload: &Upload, bar: &Progress) -> Result<TransferredFile> {
+    let moved = |outcome, size| TransferredFile { file: upload.local.display().to_string(), outcome, size };
     if !upload.gzip && is_there(client, upload).await? {
         bar.add(upload.size);
         return Ok(moved(Outcome::Skipped, upload.size));

@@ -83,7 +83,7 @@ pub fn origin_name<'f>(table_location: &str, file: &'f str) -> &'f str {
 
 /// Why the changes between two snapshots are not known row by row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Unexplained {
+pub enum LineageGap {
     /// The first one is gone.
     FromGone(i64),
     /// The last one is gone.
@@ -106,7 +106,7 @@ pub enum Unexplained {
     },
 }
 
-impl std::fmt::Display for Unexplained {
+impl std::fmt::Display for LineageGap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::FromGone(id) | Self::ToGone(id) | Self::BetweenGone(id) => {
@@ -141,31 +141,31 @@ pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -
 ///
 /// # Errors
 /// Why they are not.
-pub fn explain(metadata: &TableMetadata, from: i64, to: i64) -> std::result::Result<(), Unexplained> {
+pub fn explain(metadata: &TableMetadata, from: i64, to: i64) -> std::result::Result<(), LineageGap> {
     if to == 0 {
         return match from {
             0 => Ok(()),
-            from => Err(Unexplained::NotAncestor { from, to }),
+            from => Err(LineageGap::NotAncestor { from, to }),
         };
     }
-    let mut snapshot: &SnapshotRef = metadata.snapshot_by_id(to).ok_or(Unexplained::ToGone(to))?;
+    let mut snapshot: &SnapshotRef = metadata.snapshot_by_id(to).ok_or(LineageGap::ToGone(to))?;
     if from == 0 {
         return Ok(());
     }
     if metadata.snapshot_by_id(from).is_none() {
-        return Err(Unexplained::FromGone(from));
+        return Err(LineageGap::FromGone(from));
     }
     let mut between = Vec::new();
     while snapshot.snapshot_id() != from {
         between.push(snapshot);
-        let parent = snapshot.parent_snapshot_id().ok_or(Unexplained::NotAncestor { from, to })?;
-        snapshot = metadata.snapshot_by_id(parent).ok_or(Unexplained::BetweenGone(parent))?;
+        let parent = snapshot.parent_snapshot_id().ok_or(LineageGap::NotAncestor { from, to })?;
+        snapshot = metadata.snapshot_by_id(parent).ok_or(LineageGap::BetweenGone(parent))?;
     }
     for snapshot in between.into_iter().rev() {
         let summary = snapshot.summary();
         if !explains_rows(&summary.operation, &summary.additional_properties) {
             let operation = summary.operation.as_str().to_owned();
-            return Err(Unexplained::Replaced { snapshot: snapshot.snapshot_id(), operation });
+            return Err(LineageGap::Replaced { snapshot: snapshot.snapshot_id(), operation });
         }
     }
     Ok(())
@@ -252,24 +252,24 @@ mod tests {
         assert_eq!(explain(&metadata, 1, 4), Ok(()));
         assert_eq!(explain(&metadata, 4, 4), Ok(()));
         assert_eq!(explain(&metadata, 5, 6), Ok(()));
-        let replaced = Unexplained::Replaced { snapshot: 5, operation: "replace".to_owned() };
+        let replaced = LineageGap::Replaced { snapshot: 5, operation: "replace".to_owned() };
         assert_eq!(explain(&metadata, 4, 5), Err(replaced.clone()));
         assert_eq!(explain(&metadata, 1, 6), Err(replaced));
         // Before the first snapshot there was no row.
         assert_eq!(explain(&metadata, 0, 6), Ok(()));
         assert_eq!(explain(&metadata, 0, 0), Ok(()));
-        assert_eq!(explain(&metadata, 1, 0), Err(Unexplained::NotAncestor { from: 1, to: 0 }));
-        assert_eq!(explain(&metadata, 4, 2), Err(Unexplained::NotAncestor { from: 4, to: 2 }));
+        assert_eq!(explain(&metadata, 1, 0), Err(LineageGap::NotAncestor { from: 1, to: 0 }));
+        assert_eq!(explain(&metadata, 4, 2), Err(LineageGap::NotAncestor { from: 4, to: 2 }));
     }
 
     #[test]
     fn snapshots_that_are_gone_explain_nothing() {
         let appends =
             || table(&[(Operation::Append, &[]), (Operation::Append, &[]), (Operation::Append, &[])]);
-        assert_eq!(explain(&appends(), 7, 3), Err(Unexplained::FromGone(7)));
-        assert_eq!(explain(&appends(), 0, 7), Err(Unexplained::ToGone(7)));
-        assert_eq!(explain(&without(appends(), 1), 1, 3), Err(Unexplained::FromGone(1)));
-        assert_eq!(explain(&without(appends(), 2), 1, 3), Err(Unexplained::BetweenGone(2)));
+        assert_eq!(explain(&appends(), 7, 3), Err(LineageGap::FromGone(7)));
+        assert_eq!(explain(&appends(), 0, 7), Err(LineageGap::ToGone(7)));
+        assert_eq!(explain(&without(appends(), 1), 1, 3), Err(LineageGap::FromGone(1)));
+        assert_eq!(explain(&without(appends(), 2), 1, 3), Err(LineageGap::BetweenGone(2)));
         assert_eq!(explain(&without(appends(), 1), 2, 3), Ok(()));
     }
 

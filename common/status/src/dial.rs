@@ -12,7 +12,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tonic::transport::{Channel, Endpoint};
 use tower::{Service, service_fn};
 
-use crate::ShownToken;
+use crate::BearerToken;
 
 /// Connects to `endpoint` at once, secured by `tls`.
 ///
@@ -34,7 +34,7 @@ pub struct Dialer {
     workers: Option<ClientTls>,
     /// Why the last connection to an address could not be secured.
     said: Arc<Mutex<HashMap<String, String>>>,
-    token: Option<ShownToken>,
+    token: Option<BearerToken>,
 }
 
 impl Dialer {
@@ -53,7 +53,7 @@ impl Dialer {
 
     /// The same, with a token for the cluster port.
     #[must_use]
-    pub fn with_token(self, token: ShownToken) -> Self {
+    pub fn with_token(self, token: BearerToken) -> Self {
         Self { token: Some(token), ..self }
     }
 

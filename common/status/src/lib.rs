@@ -1,8 +1,9 @@
 //! Errors at the border: [`stevedore_types::Error`] to gRPC status and back, the whole of it in the
 //! status' details, so that nothing is lost on the way through several processes. And the cluster's token as calls
-//! show it ([`ShownToken`]). And ports and channels of gRPC that TLS may secure ([`port`], [`dial()`]). And what
+//! show it ([`BearerToken`]). And ports and channels of gRPC that TLS may secure ([`port`], [`dial()`]). And what
 //! the [`progress`] of a statement means to people.
 
+mod compat;
 mod dial;
 pub mod port;
 pub mod progress;
@@ -12,8 +13,10 @@ pub use dial::{Dialer, dial};
 use prost::Message;
 use stevedore_proto::v1::{ErrorInfo, RpcDetail, RpcStatus};
 use stevedore_types::{Error, ErrorKind};
-pub use token::{ShownToken, shown_token, shows_token};
+pub use token::{BearerToken, bearer_token, shows_token};
 use tonic::{Code, Status};
+
+pub use crate::compat::in_root::*;
 
 /// What a status' details hold, as the type URL of an `Any`.
 const DETAIL_TYPE: &str = "type.googleapis.com/stevedore.v1.ErrorInfo";

@@ -15,13 +15,14 @@ use tonic::service::{Interceptor, InterceptorLayer};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::{Request, Status};
 
+pub use crate::compat::in_port::*;
 use crate::{shows_token, status_of};
 
 /// The connections of a port.
 pub struct Incoming(SecuredListener);
 
 impl Incoming {
-    /// Takes connections, secured by `tls`. The server needs the [`door`] of the same.
+    /// Takes connections, secured by `tls`. The server needs the [`role_interceptor`] of the same.
     ///
     /// # Errors
     /// If the port has no address.
@@ -98,17 +99,17 @@ impl AsyncWrite for Caller {
 }
 
 /// What every call to a port passes before its service: one without TLS is told so, where the port needs it.
-pub fn door(tls: Option<&ServerTls>) -> InterceptorLayer<Door> {
-    InterceptorLayer::new(Door { needs_tls: tls.is_some_and(|tls| !tls.is_optional) })
+pub fn role_interceptor(tls: Option<&ServerTls>) -> InterceptorLayer<RoleInterceptor> {
+    InterceptorLayer::new(RoleInterceptor { needs_tls: tls.is_some_and(|tls| !tls.is_optional) })
 }
 
-/// See [`door`].
+/// See [`role_interceptor`].
 #[derive(Debug, Clone, Copy)]
-pub struct Door {
+pub struct RoleInterceptor {
     needs_tls: bool,
 }
 
-impl Interceptor for Door {
+impl Interceptor for RoleInterceptor {
     fn call(&mut self, mut request: Request<()>) -> std::result::Result<Request<()>, Status> {
         let caller = request.extensions().get::<CallerInfo>().cloned();
         if self.needs_tls && !caller.as_ref().is_some_and(|caller| caller.is_secured) {

@@ -11,9 +11,9 @@ const SCHEME: &str = "Bearer ";
 
 /// Shows a token with each call. Its Debug form hides the token.
 #[derive(Debug, Clone)]
-pub struct ShownToken(MetadataValue<Ascii>);
+pub struct BearerToken(MetadataValue<Ascii>);
 
-impl ShownToken {
+impl BearerToken {
     /// Shows this token.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ impl ShownToken {
     }
 }
 
-impl Interceptor for ShownToken {
+impl Interceptor for BearerToken {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         self.add_to(request.metadata_mut());
         Ok(request)
@@ -38,13 +38,13 @@ impl Interceptor for ShownToken {
 }
 
 /// The token that a call shows.
-pub fn shown_token(metadata: &MetadataMap) -> Option<&str> {
+pub fn bearer_token(metadata: &MetadataMap) -> Option<&str> {
     metadata.get(HEADER)?.to_str().ok()?.strip_prefix(SCHEME)
 }
 
 /// Whether a call shows this token. Every wrong token takes the same time.
 pub fn shows_token(metadata: &MetadataMap, token: &Secret<String>) -> bool {
-    let (shown, token) = (shown_token(metadata).unwrap_or_default().as_bytes(), token.expose().as_bytes());
+    let (shown, token) = (bearer_token(metadata).unwrap_or_default().as_bytes(), token.expose().as_bytes());
     let differs = shown.iter().zip(token).fold(0, |differs, (a, b)| differs | (a ^ b));
     shown.len() == token.len() && differs == 0
 }
@@ -56,11 +56,11 @@ mod tests {
 
     #[test]
     fn a_shown_token_is_found_and_is_not_in_debug_text() {
-        let mut shown = ShownToken::new(&Secret::new("0123abcd".to_owned())).unwrap();
+        let mut shown = BearerToken::new(&Secret::new("0123abcd".to_owned())).unwrap();
         let request = shown.call(Request::new(())).unwrap();
-        assert_eq!(shown_token(request.metadata()), Some("0123abcd"));
+        assert_eq!(bearer_token(request.metadata()), Some("0123abcd"));
         assert!(!format!("{shown:?} {request:?}").contains("0123abcd"));
-        assert_eq!(shown_token(&MetadataMap::new()), None);
-        assert!(ShownToken::new(&Secret::new("a\nb".to_owned())).is_err());
+        assert_eq!(bearer_token(&MetadataMap::new()), None);
+        assert!(BearerToken::new(&Secret::new("a\nb".to_owned())).is_err());
     }
 }

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 
 /// Keeps buffers of one size or of several. Cheap to clone; clones share what is kept.
 #[derive(Debug, Clone)]
-pub struct BufferPool(Arc<Shelves>);
+pub struct BufferPool(Arc<SizeClasses>);
 
 #[derive(Debug)]
-struct Shelves {
+struct SizeClasses {
     smallest: usize,
     sizes: usize,
     kept_bytes: usize,
@@ -39,7 +39,7 @@ impl BufferPool {
     /// Buffers of so many sizes, each twice the one before; `kept_bytes` are kept while nobody uses them.
     pub fn of_sizes(smallest: usize, sizes: usize, kept_bytes: usize) -> Self {
         let free = Mutex::new(Free { buffers: vec![Vec::new(); sizes], bytes: 0 });
-        Self(Arc::new(Shelves { smallest: smallest.max(1), sizes, kept_bytes, free }))
+        Self(Arc::new(SizeClasses { smallest: smallest.max(1), sizes, kept_bytes, free }))
     }
 
     /// The size of the smallest buffer.
@@ -76,7 +76,7 @@ impl BufferPool {
     }
 }
 
-impl Shelves {
+impl SizeClasses {
     /// The shelf for a buffer with room for `bytes`, and the size of those on it.
     fn shelf_of(&self, bytes: usize) -> Option<(usize, usize)> {
         let shelf = bytes.div_ceil(self.smallest).next_power_of_two().trailing_zeros() as usize;

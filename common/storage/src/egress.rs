@@ -29,12 +29,12 @@ use super::retry::{Attempts, Failure};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-const PATIENCE: Patience = Patience { answer: READ_TIMEOUT, slowest_line: 32 << 10 };
+const TIMEOUT: Timeouts = Timeouts { answer: READ_TIMEOUT, slowest_line: 32 << 10 };
 const CONNECT_ATTEMPTS: u32 = 3;
 
 /// How long a request of `object_store` may take.
 #[derive(Debug, Clone, Copy)]
-struct Patience {
+struct Timeouts {
     /// From the end of a request to its answer, and between two pieces of that.
     answer: Duration,
     /// Uploads have a second more for so many bytes.
@@ -261,7 +261,7 @@ impl PolicyConnector {
 
 impl HttpConnector for PolicyConnector {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let service = PolicyService::new(self.policy, PATIENCE, self.accept_encoding.clone())
+        let service = PolicyService::new(self.policy, TIMEOUT, self.accept_encoding.clone())
             .map_err(|e| object_store::Error::Generic { store: "http", source: Box::new(e) })?;
         Ok(HttpClient::new(service))
     }
@@ -270,7 +270,7 @@ impl HttpConnector for PolicyConnector {
 #[derive(Debug)]
 struct PolicyService {
     policy: EgressPolicy,
-    patience: Patience,
+    patience: Timeouts,
     client: reqwest::Client,
     /// Made for the first large upload: each client reads the machine's certificates.
     uploads: OnceLock<reqwest::Client>,
@@ -278,7 +278,7 @@ struct PolicyService {
 }
 
 impl PolicyService {
-    fn new(policy: EgressPolicy, patience: Patience, accept_encoding: HeaderValue) -> Result<Self> {
+    fn new(policy: EgressPolicy, patience: Timeouts, accept_encoding: HeaderValue) -> Result<Self> {
         let client = policy.client_with(|builder| builder.read_timeout(patience.answer))?;
         Ok(Self { policy, patience, client, uploads: OnceLock::new(), accept_encoding })
     }
@@ -307,7 +307,7 @@ impl PolicyService {
     }
 
     async fn send_in_time(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let Patience { answer, slowest_line } = self.patience;
+        let Timeouts { answer, slowest_line } = self.patience;
         let bytes = request.body().content_length();
         if bytes < slowest_line {
             return HttpService::call(&self.client, request).await;
@@ -473,7 +473,7 @@ mod tests {
 
     /// Sends so many bytes to a server that takes its time over each piece, and more for its answer than a small request
     /// is given.
-    async fn upload(patience: Patience, bytes: usize) -> Result<http::StatusCode, HttpErrorKind> {
+    async fn upload(patience: Timeouts, bytes: usize) -> Result<http::StatusCode, HttpErrorKind> {
         let answer = |request: axum::extract::Request| async {
             let mut pieces = request.into_body().into_data_stream();
             let mut taken = 0;
@@ -499,7 +499,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_upload_over_a_slow_line_has_time_for_its_size() {
-        let patience = Patience { answer: Duration::from_millis(100), slowest_line: 32 << 10 };
+        let patience = Timeouts { answer: Duration::from_millis(100), slowest_line: 32 << 10 };
         assert_eq!(upload(patience, 2 << 20).await.unwrap(), http::StatusCode::OK);
         // What is small has no more time than any other request.
         assert_eq!(upload(patience, 1 << 10).await.unwrap_err(), HttpErrorKind::Timeout);

@@ -26,12 +26,12 @@ use super::egress::EgressPolicy;
 use super::failure::{StoreLabel, changed};
 use super::web::{WebClient, WebRequest, content_length, content_range, header, text};
 
-const HEADS_AT_ONCE: usize = 8;
+const HEAD_CONCURRENCY: usize = 8;
 /// The largest file whose bytes are counted.
-const MOST_COUNTED: u64 = 64 << 30;
+const MAX_COUNTED: u64 = 64 << 30;
 
 /// What a server tells of a file.
-enum Told {
+enum FileHeaders {
     /// Its version, and whether ranges of it are served.
     All(FileVersion, bool),
     /// All but its size; the answer goes on with its content.
@@ -69,8 +69,8 @@ impl HttpBackend {
     /// The version of a file, and whether ranges of it are served.
     async fn probe(&self, path: &str) -> Result<(FileVersion, bool)> {
         match self.told(path).await? {
-            Told::All(version, ranges) => Ok((version, ranges)),
-            Told::NoSize(response) => {
+            FileHeaders::All(version, ranges) => Ok((version, ranges)),
+            FileHeaders::NoSize(response) => {
                 let headers = response.headers().clone();
                 Ok((version_of(&headers, self.counted(response, path).await?), false))
             }
@@ -82,9 +82,9 @@ impl HttpBackend {
         let mut size = 0;
         while let Some(bytes) = body.next().await {
             size += bytes.map_err(|e| self.web.explain(&e, shown(path)))?.len() as u64;
-            if size > MOST_COUNTED {
+            if size > MAX_COUNTED {
                 return Err(Error::exhausted(format!(
-                    "'{}' does not tell the size of '{}', which has more than {MOST_COUNTED} bytes",
+                    "'{}' does not tell the size of '{}', which has more than {MAX_COUNTED} bytes",
                     self.root,
                     shown(path)
                 )));
@@ -93,14 +93,17 @@ impl HttpBackend {
         Ok(size)
     }
 
-    async fn told(&self, path: &str) -> Result<Told> {
+    async fn told(&self, path: &str) -> Result<FileHeaders> {
         let response = self.send(Method::HEAD, path, HeaderMap::new()).await?;
         let status = response.status();
         // Some servers say 0 to HEAD, whatever the file holds.
         if status.is_success()
             && let Some(size) = content_length(response.headers()).filter(|size| *size > 0)
         {
-            return Ok(Told::All(version_of(response.headers(), size), serves_ranges(response.headers())));
+            return Ok(FileHeaders::All(
+                version_of(response.headers(), size),
+                serves_ranges(response.headers()),
+            ));
         }
         if matches!(status, StatusCode::NOT_FOUND | StatusCode::GONE | StatusCode::UNAUTHORIZED) {
             return Err(self.refused(status, path));
@@ -111,14 +114,16 @@ impl HttpBackend {
         let response = self.send(Method::GET, path, headers).await?;
         match response.status() {
             StatusCode::PARTIAL_CONTENT => match content_range(response.headers()) {
-                Some((_, size)) => Ok(Told::All(version_of(response.headers(), size), true)),
+                Some((_, size)) => Ok(FileHeaders::All(version_of(response.headers(), size), true)),
                 None => Err(self.no_size(path)),
             },
             // An empty file has no first byte.
-            StatusCode::RANGE_NOT_SATISFIABLE => Ok(Told::All(version_of(response.headers(), 0), false)),
+            StatusCode::RANGE_NOT_SATISFIABLE => {
+                Ok(FileHeaders::All(version_of(response.headers(), 0), false))
+            }
             status if status.is_success() => match content_length(response.headers()) {
-                Some(size) => Ok(Told::All(version_of(response.headers(), size), false)),
-                None => Ok(Told::NoSize(response)),
+                Some(size) => Ok(FileHeaders::All(version_of(response.headers(), size), false)),
+                None => Ok(FileHeaders::NoSize(response)),
             },
             status => Err(self.refused(status, path)),
         }
@@ -185,7 +190,7 @@ impl Backend for HttpBackend {
                 let this = this.clone();
                 async move { this.head(&path).await }
             })
-            .buffered(HEADS_AT_ONCE)
+            .buffered(HEAD_CONCURRENCY)
             .boxed()
     }
 
@@ -196,10 +201,10 @@ impl Backend for HttpBackend {
 
     async fn open(&self, path: &str, version: &FileVersion) -> Result<Arc<dyn BackendFile>> {
         let ranges = match self.told(path).await? {
-            Told::All(now, ranges) if now.same_content(version) => ranges,
-            Told::All(..) => return Err(changed(shown(path))),
+            FileHeaders::All(now, ranges) if now.same_content(version) => ranges,
+            FileHeaders::All(..) => return Err(changed(shown(path))),
             // Whoever reads it counts.
-            Told::NoSize(_) => false,
+            FileHeaders::NoSize(_) => false,
         };
         Ok(Arc::new(HttpFile {
             backend: self.clone(),

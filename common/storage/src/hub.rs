@@ -25,7 +25,7 @@ use super::object::endpoint_of;
 use super::web::{Follow, ImmutableFile, WebClient, WebRequest, header, text};
 
 /// A page of a listing, or what is told of a commit.
-const MAX_ANSWER: usize = 32 << 20;
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
 const PAGE: &str = "1000";
 
 #[derive(Debug, Clone)]
@@ -151,7 +151,7 @@ impl HubBackend {
     }
 
     async fn json<T: for<'a> Deserialize<'a>>(&self, response: Response, path: &str) -> Result<T> {
-        let body = self.web.body(response, MAX_ANSWER, path).await?;
+        let body = self.web.body(response, MAX_RESPONSE_BYTES, path).await?;
         serde_json::from_slice(&body).map_err(|e| {
             Error::storage(format!(
                 "the answer of {} is not what the Hub answers: {e}",

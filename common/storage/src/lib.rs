@@ -199,7 +199,7 @@ impl StorageSpec {
 }
 
 /// Small files that are read at a time, where each is a request.
-const SMALL_AT_ONCE: usize = 8;
+const SMALL_FILE_CONCURRENCY: usize = 8;
 
 /// Stores that were built, so that slices of one job share connections. A cache belongs to one runtime.
 #[derive(Debug, Default)]
@@ -439,7 +439,7 @@ impl Store {
         }
         futures::stream::iter(files)
             .map(|(path, version)| async move { self.open(&path, &version).await?.read_all(version.size).await })
-            .buffered(SMALL_AT_ONCE)
+            .buffered(SMALL_FILE_CONCURRENCY)
             .collect()
             .await
     }

@@ -11,7 +11,7 @@ use super::Store;
 /// How the names of files begin that are being written. They are listed only by a prefix that begins so itself.
 pub const UNFINISHED: &str = ".stevedore-";
 
-const HEADS_AT_ONCE: usize = 16;
+const HEAD_CONCURRENCY: usize = 16;
 const MAX_PATTERN_PROGRAM: usize = 4 << 20;
 
 /// PATTERN: a regular expression that must match the whole of the path after `@stage/path`.
@@ -124,7 +124,7 @@ impl Store {
                     })
                 }
             })
-            .buffered(HEADS_AT_ONCE)
+            .buffered(HEAD_CONCURRENCY)
             .boxed()
     }
 }

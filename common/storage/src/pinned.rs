@@ -21,7 +21,7 @@ const ATTEMPTS: u32 = 4;
 const COALESCE_GAP: u64 = 256 << 10;
 /// The largest request that coalescing makes.
 const COALESCE_MAX: u64 = 16 << 20;
-const RANGES_AT_ONCE: usize = 8;
+const RANGE_CONCURRENCY: usize = 8;
 
 /// How far a sequential read runs ahead of its reader; memory is `chunk_bytes * (ahead + 1)` at most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,7 +132,7 @@ impl PinnedFile {
                 let this = this.clone();
                 async move { Ok::<_, Error>((range.clone(), this.read_range(range).await?)) }
             })
-            .buffered(RANGES_AT_ONCE)
+            .buffered(RANGE_CONCURRENCY)
             .try_collect()
             .await?;
         ranges

@@ -12,7 +12,7 @@ use rand::Rng as _;
 
 /// How long a store may go on being busy.
 pub(crate) const BUSY_BUDGET: Duration = Duration::from_secs(90);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 const FAILURES: u32 = 4;
 
 /// What a failure says about trying again.
@@ -61,7 +61,7 @@ impl Attempts {
     /// attempt.
     pub(crate) fn pause(&mut self, failure: Failure, spent: Duration) -> Option<Duration> {
         self.failed += 1;
-        let ceiling = LONGEST_PAUSE.min(Duration::from_millis(100 << self.failed.min(10)));
+        let ceiling = MAX_PAUSE.min(Duration::from_millis(100 << self.failed.min(10)));
         let pause = ceiling.mul_f64(rand::rng().random_range(0.5..=1.0));
         match failure {
             Failure::Broken => {
@@ -121,7 +121,7 @@ mod tests {
         let mut spent = Duration::ZERO;
         let mut asked = 0;
         while let Some(pause) = attempts.pause(Failure::Busy { retry_after: None }, spent) {
-            assert!(pause <= LONGEST_PAUSE);
+            assert!(pause <= MAX_PAUSE);
             spent += pause;
             asked += 1;
         }

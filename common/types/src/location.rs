@@ -8,9 +8,9 @@
 //! Does no I/O. Fails with errors that quote the text and say which part is wrong.
 
 pub mod aliases;
-pub mod folders;
 mod glob;
 mod hidden;
+pub mod hive_partitions;
 pub mod signatures;
 mod table_directory;
 #[cfg(test)]

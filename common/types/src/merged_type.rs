@@ -4,7 +4,7 @@
 use crate::sql_type::SqlType;
 
 /// The largest precision of a decimal.
-pub const MOST_DIGITS: u8 = 38;
+pub const MAX_DIGITS: u8 = 38;
 /// Every decimal of this precision survives a round trip through DOUBLE.
 const DOUBLE_DIGITS: u8 = 15;
 
@@ -113,7 +113,7 @@ fn number(a: &SqlType, b: &SqlType) -> SqlType {
     match before + behind {
         // Unlike integers.
         _ if !is_decimal && before < 20 => SqlType::Int64,
-        precision if precision <= MOST_DIGITS => SqlType::Decimal(precision, behind),
+        precision if precision <= MAX_DIGITS => SqlType::Decimal(precision, behind),
         _ => SqlType::String,
     }
 }

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 /// The group of every worker that names none.
 const DEFAULT: &str = "default";
 /// The longest name, bytes.
-const MOST_BYTES: usize = 63;
+const MAX_BYTES: usize = 63;
 
 /// The name of a group, in lower case.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -24,10 +24,10 @@ impl WorkerGroup {
     pub fn parse(text: &str) -> Result<Self> {
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         let begins = text.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
-        if begins && text.len() <= MOST_BYTES && text.chars().all(is_part) {
+        if begins && text.len() <= MAX_BYTES && text.chars().all(is_part) {
             return Ok(Self(text.to_ascii_lowercase()));
         }
-        let shown: String = text.chars().take(MOST_BYTES).collect();
+        let shown: String = text.chars().take(MAX_BYTES).collect();
         let cut = if shown.len() < text.len() { "…" } else { "" };
         Err(Error::invalid(format!("'{shown}{cut}' is not the name of a worker group"))
             .hint(format!("a name {}", Self::RULE)))
@@ -74,11 +74,11 @@ mod tests {
 
     #[test]
     fn a_name_is_like_an_identifier_and_in_any_case_the_same() {
-        let long = "a".repeat(MOST_BYTES);
+        let long = "a".repeat(MAX_BYTES);
         for name in ["etl", "ETL_2", "_x", "2nd-floor", &long] {
             assert_eq!(WorkerGroup::parse(name).unwrap().as_str(), name.to_lowercase());
         }
-        let too_long = "a".repeat(MOST_BYTES + 1);
+        let too_long = "a".repeat(MAX_BYTES + 1);
         for name in ["", "-a", "a b", "a.b", "größe", "a'", "a\n", &too_long] {
             let error = WorkerGroup::parse(name).unwrap_err();
             assert!(error.to_string().contains("is not the name of a worker group"), "{name}: {error}");

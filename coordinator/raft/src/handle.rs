@@ -18,9 +18,9 @@ use crate::MAX_COMMAND_BYTES;
 use crate::config::{NodeConfig, Start};
 use crate::driver::{self, DriverLinks, Input};
 use crate::identity::Identity;
+use crate::liveness::Liveness;
 use crate::node::{MembershipChange, NodeCore, Stores};
 use crate::proposals::{Proposal, ProposeError, Proposed};
-use crate::pulse::Pulse;
 use crate::snapshot_files::{PartialSnapshot, SnapshotFolder};
 use crate::state_machine::StateMachine;
 use crate::state_store::{StateStore, StateView};
@@ -83,7 +83,7 @@ impl RaftNode {
                 budget: Arc::new(Semaphore::new(config.max_bytes_in_flight)),
                 queued_messages,
                 admitted,
-                pulse: Arc::clone(node.pulse()),
+                pulse: Arc::clone(node.liveness()),
             }),
         };
         std::thread::Builder::new().name(format!("raft-{}", config.id)).spawn(move || {
@@ -111,7 +111,7 @@ struct Shared {
     budget: Arc<Semaphore>,
     queued_messages: Arc<AtomicUsize>,
     admitted: Arc<Mutex<HashMap<u64, String>>>,
-    pulse: Arc<Pulse>,
+    pulse: Arc<Liveness>,
 }
 
 /// A running node. The node runs until [`RaftHandle::shutdown`] or a fatal error, which

@@ -17,12 +17,12 @@ pub mod config;
 mod driver;
 mod handle;
 pub mod identity;
+mod liveness;
 pub mod log_store;
 #[doc(hidden)]
 pub mod memory_network;
 pub mod node;
 mod proposals;
-mod pulse;
 mod reads;
 pub mod seed;
 mod slog_to_tracing;

@@ -182,7 +182,7 @@ fn has_user_part(key: &str, value: &str) -> bool {
 }
 
 /// The value of an option that is not a secret, as listings show it. Earlier versions stored endpoints with a password.
-pub fn shown_value(key: &str, value: &str) -> String {
+pub fn display_value(key: &str, value: &str) -> String {
     match value.rsplit_once('@').filter(|_| has_user_part(key, value)) {
         Some((_, host)) => format!("{}{MASK}@{host}", value.find("://").map_or("", |end| &value[..end + 3])),
         None => value.to_owned(),
@@ -195,7 +195,7 @@ pub fn masked_params<'a>(
     secret_keys: impl IntoIterator<Item = &'a String>,
 ) -> String {
     let mut shown: BTreeMap<&str, String> =
-        params.iter().map(|(k, v)| (k.as_str(), shown_value(k, v))).collect();
+        params.iter().map(|(k, v)| (k.as_str(), display_value(k, v))).collect();
     shown.extend(secret_keys.into_iter().map(|key| (key.as_str(), MASK.to_owned())));
     let parts: Vec<String> =
         shown.iter().map(|(key, value)| format!("{key} = '{}'", value.replace('\'', "''"))).collect();

@@ -7,6 +7,7 @@
 //! by the coordinator. Bad input never panics: length, nesting and chains are limited.
 
 pub mod ast;
+mod compat;
 pub mod completion;
 pub mod connection;
 mod lexer;

@@ -8,6 +8,7 @@ use stevedore_types::{Error, Result};
 
 use crate::MAX_STATEMENT_BYTES;
 use crate::ast::Statement;
+pub use crate::compat::in_script::*;
 use crate::lexer::{LexError, Tok, Token, tokenize};
 use crate::parser::parse_statement;
 use crate::session::Session;
@@ -82,7 +83,7 @@ pub fn split_script(text: &str) -> Result<Vec<String>> {
 ///
 /// # Errors
 /// As [`split_script`].
-pub fn split_script_with_places(text: &str) -> Result<Vec<(Position, String)>> {
+pub fn split_script_with_positions(text: &str) -> Result<Vec<(Position, String)>> {
     let tokens = tokenize(text).map_err(|failed| failed.error)?;
     let place = |piece: &[Token]| {
         piece.first().map_or(Position { line: 1, column: 1 }, |token| Position {
@@ -118,7 +119,7 @@ fn key_comment<'t>(text: &'t str, tokens: &[Token], statement: &[Token]) -> Opti
 
 /// Where a name first stands in the text of a statement: as a name, a stage, or a string that names an
 /// object. A place where it is only given to something (`… AS name`) comes last.
-pub fn place_of_name(text: &str, name: &str) -> Option<Position> {
+pub fn position_of_name(text: &str, name: &str) -> Option<Position> {
     let tokens = tokenize(text).ok()?;
     let rank = |index: usize, token: &Token| {
         let same = |other: &str| other.eq_ignore_ascii_case(name);
@@ -201,7 +202,7 @@ mod tests {
         let script = "/* idempotency_key = a */\nSELECT 1; SELECT 2 /* idempotency_key = b */; /* other */ SELECT 3;\n\
                       -- /* idempotency_key = c */\nSELECT 4";
         let statements: Vec<String> =
-            split_script_with_places(script).unwrap().into_iter().map(|(_, sql)| sql).collect();
+            split_script_with_positions(script).unwrap().into_iter().map(|(_, sql)| sql).collect();
         let keyed = ["SELECT 1 /* idempotency_key = a */", "SELECT 2 /* idempotency_key = b */"];
         assert_eq!(statements, [keyed[0], keyed[1], "SELECT 3", "SELECT 4"]);
     }
@@ -256,7 +257,7 @@ mod tests {
 
     #[test]
     fn a_name_is_found_where_it_is_used() {
-        let place = |text: &str, name: &str| place_of_name(text, name).map(|p| (p.line, p.column));
+        let place = |text: &str, name: &str| position_of_name(text, name).map(|p| (p.line, p.column));
         assert_eq!(place("SELECT a AS x,\n  x + 1 FROM t", "x"), Some((2, 3)));
         assert_eq!(place("SELECT 'x', X FROM t", "x"), Some((1, 13)));
         assert_eq!(place("COPY INTO t FROM @landing/a/", "landing"), Some((1, 18)));

@@ -21,9 +21,9 @@ use crate::{query, statement_text};
 /// How the names begin that views bring into a statement.
 const GENERATED: &str = "__in_view_";
 /// How many views may rest on each other.
-const MOST_LEVELS: usize = 32;
+const MAX_LEVELS: usize = 32;
 /// How often a statement may read views. A worker plans a view anew for each place that names it.
-const MOST_READS: usize = 1000;
+const MAX_READS: usize = 1000;
 /// The text of a statement with its views.
 const MAX_EXPANDED_BYTES: usize = 8 << 20;
 
@@ -234,12 +234,12 @@ impl<'a> Expansion<'a> {
                 .about(&view.name)
                 .hint("give one of them another query"));
         }
-        if self.path.len() >= MOST_LEVELS {
+        if self.path.len() >= MAX_LEVELS {
             return Err(too_many(format!(
-                "more than {MOST_LEVELS} views rest on each other, down to '{view}'"
+                "more than {MAX_LEVELS} views rest on each other, down to '{view}'"
             )));
         }
-        if self.names > 10 * MOST_READS {
+        if self.names > 10 * MAX_READS {
             return Err(too_many_reads());
         }
         self.path.push(view.clone());
@@ -252,7 +252,7 @@ fn too_many(what: String) -> Error {
 }
 
 fn too_many_reads() -> Error {
-    too_many(format!("the statement reads views more than {MOST_READS} times"))
+    too_many(format!("the statement reads views more than {MAX_READS} times"))
 }
 
 /// Rendered SQL with names replaced. Adds the views that are so read to `reads`.
@@ -269,7 +269,7 @@ fn replaced(sql: &str, replacements: &HashMap<String, Replacement>, reads: &mut 
         let name = quoted.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
         let replacement = name.and_then(|name| replacements.get(name));
         *reads += replacement.map_or(0, |replacement| replacement.reads);
-        if *reads > MOST_READS {
+        if *reads > MAX_READS {
             return Err(too_many_reads());
         }
         out.push_str(before);

@@ -15,12 +15,12 @@ use stevedore_types::Result;
 use stevedore_types::ids::NodeId;
 use tonic::{Request, Response, Status};
 
-use super::doors::{caller_of, require_super};
+use super::auth::{caller_of, require_super};
 use crate::cluster::backup::folder::Backup;
 use crate::cluster::backup::{Backups, folder};
 use crate::cluster::members::{admission, members};
+use crate::cluster::node_stats::NodeStats;
 use crate::cluster::replica::Replica;
-use crate::cluster::vitals::Vitals;
 use crate::cluster::worker_directory::WorkerDirectory;
 use crate::cluster::workers::Workers;
 use crate::config::CoordinatorConfig;
@@ -38,7 +38,7 @@ pub struct Admin {
     replica: Replica,
     workers: Arc<Workers>,
     directory: Arc<WorkerDirectory>,
-    vitals: Vitals,
+    vitals: NodeStats,
     config: Arc<CoordinatorConfig>,
     backups: Backups,
     sealing: Sealing,
@@ -51,7 +51,7 @@ impl Admin {
         replica: Replica,
         workers: Arc<Workers>,
         directory: Arc<WorkerDirectory>,
-        vitals: Vitals,
+        vitals: NodeStats,
         config: Arc<CoordinatorConfig>,
         (backups, sealing, audit): (Backups, Sealing, AuditLog),
     ) -> Self {

@@ -19,10 +19,10 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
-use super::doors::caller_of;
-use crate::engine::job_keys::{shown_key, stored_key};
+use super::auth::caller_of;
+use crate::engine::job_keys::{display_key, stored_key};
 use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, seen_job};
-use crate::jobs::progress::shown_phase;
+use crate::jobs::progress::display_phase;
 use crate::security::sign_in::Caller;
 
 /// Between two answers of a watch, at least.
@@ -54,13 +54,13 @@ impl Jobs {
             idempotency_key: spec
                 .as_ref()
                 .and_then(|spec| spec.idempotency_key.as_deref())
-                .map(shown_key)
+                .map(display_key)
                 .unwrap_or_default()
                 .to_owned(),
             kind: job.kind.as_str().to_owned(),
             statement: spec.as_ref().map(|spec| spec.statement.clone()).unwrap_or_default(),
             table: spec.map(|spec| spec.table_name).unwrap_or_default(),
-            phase: phase_message(shown_phase(view, job)?).into(),
+            phase: phase_message(display_phase(view, job)?).into(),
             progress: Some(progress),
             error: job.error.as_ref().map(error_info),
             created_at_ms: job.created_on_ms,

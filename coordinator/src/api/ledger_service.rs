@@ -8,7 +8,7 @@ use stevedore_status::status_of;
 use stevedore_types::Error;
 use tonic::{Request, Response, Status};
 
-use super::doors::caller_of;
+use super::auth::caller_of;
 use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle};
 
 /// Files of one request.

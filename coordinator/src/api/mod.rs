@@ -2,8 +2,8 @@
 //! answers. Nothing below imports anything here.
 
 pub mod admin_service;
+pub mod auth;
 pub mod databend;
-pub mod doors;
 pub mod flight_sql;
 pub mod job_service;
 pub(crate) mod ledger_service;
@@ -15,3 +15,4 @@ pub mod stage_service;
 mod transfers;
 mod withheld;
 pub mod worker_service;
+pub use crate::compat::in_api::*;

@@ -18,16 +18,16 @@ use crate::cluster::replica::Replica;
 /// A Raft thread that has not ticked for this long is stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// Between two looks until it is ready.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-type Answer = std::result::Result<(), String>;
+type ProbeResponse = std::result::Result<(), String>;
 
 /// Whether this coordinator is to get calls. A clone is another handle to the same.
 #[derive(Clone)]
 pub struct Readiness(Arc<watch::Sender<State>>);
 
 struct State {
-    answer: Answer,
+    answer: ProbeResponse,
     has_ended: bool,
 }
 
@@ -51,7 +51,7 @@ impl Readiness {
                 if is_ready {
                     return;
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -62,7 +62,7 @@ impl Readiness {
         Ok(())
     }
 
-    fn note(&self, answer: Answer) {
+    fn note(&self, answer: ProbeResponse) {
         self.0.send_modify(|state| {
             if !state.has_ended {
                 state.answer = answer;
@@ -111,7 +111,7 @@ impl Readiness {
     }
 }
 
-async fn has_caught_up(replica: &Replica, needs_users: bool) -> Answer {
+async fn has_caught_up(replica: &Replica, needs_users: bool) -> ProbeResponse {
     if replica.leader().is_none() {
         return Err("the group has no leader".to_owned());
     }

@@ -18,14 +18,14 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::members::admission::admit;
 use crate::cluster::members::presence::{refusal, was_removed};
+use crate::cluster::node_stats::NodeStats;
 use crate::cluster::peers::Progress;
-use crate::cluster::vitals::Vitals;
 use crate::cluster::workers::Workers;
 use crate::context::Context;
 use crate::jobs::progress::ProgressBoard;
 use crate::security::audit::{AuditLog, Newest};
 use crate::security::key_ring::KeyRing;
-use crate::tables::table_turns;
+use crate::tables::locks;
 
 /// The service.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub struct RaftMessages {
     progress: Arc<ProgressBoard>,
     cluster_id: String,
     sealing: Arc<KeyRing>,
-    vitals: Vitals,
+    vitals: NodeStats,
     audit: AuditLog,
     closing: CancellationToken,
 }
@@ -48,7 +48,7 @@ impl RaftMessages {
         progress: Arc<ProgressBoard>,
         cluster_id: String,
         sealing: Arc<KeyRing>,
-        (vitals, audit): (Vitals, AuditLog),
+        (vitals, audit): (NodeStats, AuditLog),
         closing: CancellationToken,
     ) -> Self {
         Self { context, workers, progress, cluster_id, sealing, vitals, audit, closing }
@@ -182,7 +182,7 @@ impl RaftService for RaftMessages {
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id).map_err(status_of)?;
         let (table, hold) = (TableId(request.table_id), Duration::from_millis(request.hold_ms));
-        let turn = table_turns::take_here(&self.context, table, request.purpose(), hold);
+        let turn = locks::take_here(&self.context, table, request.purpose(), hold);
         let turn = self.closing.run_until_cancelled(turn).await;
         let closing = self.closing.clone();
         let held = async move {

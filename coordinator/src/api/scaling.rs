@@ -14,14 +14,14 @@ use stevedore_state::jobs;
 use stevedore_types::Result;
 use stevedore_types::worker_group::WorkerGroup;
 
+use crate::cluster::node_stats::NodeStats;
 use crate::cluster::replica::Replica;
-use crate::cluster::vitals::Vitals;
 
 /// Without a leader the state is taken as it is here.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `GET /scaling/<group>`.
-pub fn routes(replica: Replica, vitals: Vitals) -> Router {
+pub fn routes(replica: Replica, vitals: NodeStats) -> Router {
     let answer = move |Path(name): Path<String>| {
         let (replica, vitals) = (replica.clone(), vitals.clone());
         async move {
@@ -36,7 +36,7 @@ pub fn routes(replica: Replica, vitals: Vitals) -> Router {
 }
 
 /// Slices that wait or run, and queries. A group that nobody has heard of wants none.
-async fn slots_wanted(replica: &Replica, vitals: &Vitals, group: &WorkerGroup) -> Result<u64> {
+async fn slots_wanted(replica: &Replica, vitals: &NodeStats, group: &WorkerGroup) -> Result<u64> {
     let (view, answers) =
         tokio::join!(tokio::time::timeout(READ_TIMEOUT, replica.read()), replica.peers().hello());
     let view = match view {

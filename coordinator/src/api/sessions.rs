@@ -10,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use stevedore_sql::variables::Variables;
-use stevedore_state::accounts::{ActiveRoles, Who};
+use stevedore_state::accounts::{ActiveRoles, Identity};
 use stevedore_types::clock::{Clock, UnixMillis};
 use stevedore_types::{Error, Result};
 use tonic::metadata::MetadataMap;
@@ -66,8 +66,8 @@ pub struct Sessions {
 
 impl ClientSession {
     /// On whose behalf its statements run.
-    pub fn who(&self) -> Who {
-        Who { roles: self.roles.clone(), ..self.caller.who() }
+    pub fn who(&self) -> Identity {
+        Identity { roles: self.roles.clone(), ..self.caller.who() }
     }
 
     /// Takes the setting that names the next statement, and no other, out of the settings. True: this statement used it up.

@@ -22,7 +22,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
-use super::doors::caller_of;
+use super::auth::caller_of;
 use super::sessions::Sessions;
 use super::transfers::{Transfers, next_piece};
 use crate::engine::Engine;

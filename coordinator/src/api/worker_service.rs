@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::peers::Progress;
 use crate::cluster::replica::Replica;
-use crate::cluster::workers::{Condition, WorkerInfo, Workers};
+use crate::cluster::workers::{WorkerHealth, WorkerInfo, Workers};
 use crate::config::Scheduling;
 use crate::jobs::progress::ProgressBoard;
 use crate::jobs::scheduler::job_driver::Driver;
@@ -169,7 +169,7 @@ impl WorkerSessions {
         heartbeat: v1::Heartbeat,
         outbox: &mpsc::Sender<v1::CoordinatorMessage>,
     ) -> Result<()> {
-        let condition = Condition {
+        let condition = WorkerHealth {
             memory_used: heartbeat.memory_used,
             disk_free: heartbeat.disk_free,
             memory_free: heartbeat.memory_free,

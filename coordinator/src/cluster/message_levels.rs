@@ -11,7 +11,7 @@ use stevedore_proto::v1::{
     SchemaScan, SliceSpec, StageScan, UnloadSource,
 };
 use stevedore_types::file_format::FileFormat;
-use stevedore_types::location::folders::folder_values;
+use stevedore_types::location::hive_partitions::folder_values;
 use stevedore_types::location::signatures;
 use stevedore_types::scan_optimizations;
 

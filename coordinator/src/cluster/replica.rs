@@ -33,7 +33,7 @@ use crate::cluster::proposal::Proposal;
 /// How long a proposal is tried.
 const PROPOSE_FOR: Duration = Duration::from_secs(30);
 /// The state is looked at this often while a job runs, whatever events say.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a job that was created may take to show in this node's state.
 const CATCH_UP_FOR: Duration = Duration::from_secs(30);
 /// Between two tries.
@@ -266,7 +266,7 @@ impl Replica {
                     }
                 }
             };
-            let _ = timeout(LOOK_EVERY, of_this_job).await;
+            let _ = timeout(POLL_INTERVAL, of_this_job).await;
         }
     }
 

@@ -25,7 +25,7 @@ use prost::Message;
 use stevedore_proto::v1::admin_service_client::AdminServiceClient;
 use stevedore_proto::{MAX_MESSAGE_BYTES, v1};
 use stevedore_server::tls::Role;
-use stevedore_status::{ShownToken, error_of_status};
+use stevedore_status::{BearerToken, error_of_status};
 use stevedore_types::feature_level::{KNOWN_LEVEL, first_version};
 use stevedore_types::ids::{NodeId, WorkerId};
 use stevedore_types::worker_group::WorkerGroup;
@@ -36,9 +36,9 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 use crate::cluster::message_levels;
+use crate::cluster::node_stats::Queries;
 use crate::cluster::peers::Peers;
 use crate::cluster::replica::Replica;
-use crate::cluster::vitals::Queries;
 use crate::cluster::workers::Workers;
 use crate::security::flight_tokens::FlightTokens;
 
@@ -49,10 +49,10 @@ const WAIT_FOR_WORKERS: Duration = Duration::from_secs(10);
 /// A worker that was last heard so long before another one has fallen silent: it has left out a heartbeat.
 const SILENT_FOR_MS: i64 = 2_000;
 /// While an answer is waited for, whether its worker has fallen silent is looked at this often.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A connection over which something is waited for is tested this often, and given up without an answer.
-const TEST_EVERY: Duration = Duration::from_secs(5);
-const TEST_PATIENCE: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes that all results of one worker may have on their way; each has 2 MiB at most. With HTTP/2's usual 5 MiB, three
 /// clients that pause would hold up every other query.
 const CONNECTION_WINDOW: u32 = 1 << 30;
@@ -69,7 +69,7 @@ pub struct WorkerDirectory {
     queries: Arc<Queries>,
 }
 
-type WorkerClient = FlightServiceClient<InterceptedService<Channel, ShownToken>>;
+type WorkerClient = FlightServiceClient<InterceptedService<Channel, BearerToken>>;
 
 impl WorkerDirectory {
     /// Over this node's sessions, for when it leads, and its peers, for when it does not; the tokens open the
@@ -171,8 +171,8 @@ impl WorkerDirectory {
             .endpoint(address)?
             .connect_timeout(CONNECT_TIMEOUT)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            .http2_keep_alive_interval(TEST_EVERY)
-            .keep_alive_timeout(TEST_PATIENCE);
+            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(KEEPALIVE_TIMEOUT);
         let channel = dialer.channel(Role::Worker, &endpoint);
         if channels.len() > 1_000 {
             channels.clear();
@@ -185,7 +185,7 @@ impl WorkerDirectory {
         let token =
             self.tokens.of(&WorkerId(worker.worker_id.clone()), &worker.incarnation, &worker.token_key);
         let channel = self.channel(&worker.flight_address)?;
-        Ok(FlightServiceClient::with_interceptor(channel, ShownToken::new(&token)?)
+        Ok(FlightServiceClient::with_interceptor(channel, BearerToken::new(&token)?)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES))
     }
@@ -193,7 +193,7 @@ impl WorkerDirectory {
     /// Ends once a worker has fallen silent.
     async fn silence(&self, worker: &str) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             // Of one that left the list its connection tells more.
             let listed = self.listed().await.unwrap_or_default();
             let newest = newest(&listed);

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 /// The workers that a load is planned for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Fleet {
+pub struct WorkerCapacity {
     /// How many.
     pub workers: u32,
     /// Slices that they run at a time.
@@ -83,12 +83,12 @@ struct Worker {
     /// It has said in this session what it runs.
     has_reported: bool,
     last_heard_ms: UnixMillis,
-    condition: Condition,
+    condition: WorkerHealth,
 }
 
 /// How a worker is, as its last heartbeat said.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Condition {
+pub struct WorkerHealth {
     /// Bytes of its budget that are in use.
     pub memory_used: u64,
     /// Bytes that it can write for what its memory does not hold; `None`: it does not say.
@@ -142,7 +142,7 @@ impl Workers {
             promised: BTreeSet::new(),
             has_reported: false,
             last_heard_ms: now_ms,
-            condition: Condition::default(),
+            condition: WorkerHealth::default(),
             info,
         };
         inner.workers.insert(worker.info.id.clone(), worker);
@@ -184,7 +184,7 @@ impl Workers {
     }
 
     /// Notes how a worker is.
-    pub fn found(&self, id: &WorkerId, session: u64, condition: Condition) {
+    pub fn found(&self, id: &WorkerId, session: u64, condition: WorkerHealth) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {
             if worker.condition.trouble.is_empty() && !condition.trouble.is_empty() {
                 tracing::warn!(worker = %id, trouble = condition.trouble, "other workers get the work first");
@@ -262,13 +262,13 @@ impl Workers {
     }
 
     /// How many there are of a group, and what they run at a time.
-    pub fn fleet(&self, group: &WorkerGroup) -> Fleet {
+    pub fn fleet(&self, group: &WorkerGroup) -> WorkerCapacity {
         let inner = self.inner.lock();
         let of_group = inner
             .workers
             .values()
             .filter(|worker| worker.info.group == *group && !worker.condition.is_stopping);
-        of_group.fold(Fleet::default(), |fleet, worker| Fleet {
+        of_group.fold(WorkerCapacity::default(), |fleet, worker| WorkerCapacity {
             workers: fleet.workers + 1,
             slots: fleet.slots.saturating_add(worker.info.slots),
         })
@@ -552,9 +552,9 @@ mod tests {
         for (id, group) in [("a", WorkerGroup::default()), ("b", etl.clone()), ("c", etl.clone())] {
             workers.register(in_group(id, "x", &group), outbox.clone(), 0);
         }
-        assert_eq!(workers.fleet(&etl), Fleet { workers: 2, slots: 4 });
-        assert_eq!(workers.fleet(&WorkerGroup::default()), Fleet { workers: 1, slots: 2 });
-        assert_eq!(workers.fleet(&WorkerGroup::parse("ml").unwrap()), Fleet::default());
+        assert_eq!(workers.fleet(&etl), WorkerCapacity { workers: 2, slots: 4 });
+        assert_eq!(workers.fleet(&WorkerGroup::default()), WorkerCapacity { workers: 1, slots: 2 });
+        assert_eq!(workers.fleet(&WorkerGroup::parse("ml").unwrap()), WorkerCapacity::default());
         assert_eq!(workers.others(&WorkerId("b".into()), 0)[0].0, "http://c");
         assert!(workers.others(&WorkerId("b".into()), 1).is_empty());
         assert!(workers.others(&WorkerId("a".into()), 0).is_empty());
@@ -574,9 +574,9 @@ mod tests {
         workers.assigned(&id, attempt(0), 0);
         workers.left(&id, session);
         assert!(workers.holds(attempt(0)));
-        workers.found(&id, session, Condition { is_stopping: true, ..Condition::default() });
+        workers.found(&id, session, WorkerHealth { is_stopping: true, ..WorkerHealth::default() });
         assert!(workers.views(|_| false).is_empty());
-        assert_eq!(workers.fleet(&WorkerGroup::default()), Fleet::default());
+        assert_eq!(workers.fleet(&WorkerGroup::default()), WorkerCapacity::default());
         assert!(workers.holds(attempt(0)));
         workers.left(&id, session);
         assert!(!workers.holds(attempt(0)));
@@ -602,7 +602,7 @@ mod tests {
         workers.register(info("a", "x"), outbox, 0);
         assert!(workers.statuses()[0].connected);
         assert!(!workers.heard(&info("a", "x"), old, 100));
-        let condition = Condition { memory_used: 100, ..Condition::default() };
+        let condition = WorkerHealth { memory_used: 100, ..WorkerHealth::default() };
         workers.found(&WorkerId("a".into()), old, condition);
         let statuses = workers.statuses();
         assert_eq!((statuses[0].last_heartbeat_ms, statuses[0].memory_used), (0, 0));

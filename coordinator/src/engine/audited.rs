@@ -2,14 +2,14 @@
 
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
-use stevedore_state::accounts::{Grantee, Principal, Who};
+use stevedore_state::accounts::{Grantee, Identity, Principal};
 
 use super::core::{Engine, Execution};
 use super::session::handle::{NO_SESSION, StatementHandle};
 use crate::security::audit::Entry;
 
 /// The user in the records of who asks; none where there are no accounts, and for tasks that a role owns.
-pub(super) fn user_of(who: &Who) -> Option<&str> {
+pub(super) fn user_of(who: &Identity) -> Option<&str> {
     match &who.principal {
         Principal::User(name) | Principal::Owner(Grantee::User(name)) => Some(name),
         Principal::Owner(Grantee::Role(_)) | Principal::Nobody => None,

@@ -4,7 +4,7 @@
 
 use stevedore_sql::ast::{AnalyzedQuery, CopyInto, Mutation, Statement};
 
-use super::columns::answers::{
+use super::columns::statements::{
     CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT, INTEGRATIONS,
     JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, ROLES, SETTINGS, SHOW_COLUMNS,
     SHOW_CREATE, SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VIEWS, WAREHOUSES,
@@ -19,7 +19,7 @@ pub(super) type Explain = Option<(bool, bool)>;
 #[derive(Debug, Clone)]
 pub(super) struct Class<'a> {
     /// What it answers.
-    pub(super) answer: Answer<'a>,
+    pub(super) answer: ResultKind<'a>,
     /// Whether it runs as a job, whose id is the handle's.
     pub(super) is_job: bool,
     /// How it goes with a transaction.
@@ -28,7 +28,7 @@ pub(super) struct Class<'a> {
 
 /// What a statement answers.
 #[derive(Debug, Clone)]
-pub(super) enum Answer<'a> {
+pub(super) enum ResultKind<'a> {
     /// Nothing.
     Nothing,
     /// Rows of these columns; it changes nothing.
@@ -58,20 +58,20 @@ pub(super) enum Joins {
 
 /// Rows that the coordinator has itself.
 fn listing(columns: Columns) -> Class<'static> {
-    Class { answer: Answer::Rows(columns), is_job: false, joins: Joins::WithoutTables }
+    Class { answer: ResultKind::Rows(columns), is_job: false, joins: Joins::WithoutTables }
 }
 
 /// Changes something at once.
-fn command(answer: Answer<'_>) -> Class<'_> {
+fn command(answer: ResultKind<'_>) -> Class<'_> {
     Class { answer, is_job: false, joins: Joins::Never }
 }
 
-fn job(answer: Answer<'_>, joins: Joins) -> Class<'_> {
+fn job(answer: ResultKind<'_>, joins: Joins) -> Class<'_> {
     Class { answer, is_job: true, joins }
 }
 
 /// Reads tables.
-fn reading(answer: Answer<'_>) -> Class<'_> {
+fn reading(answer: ResultKind<'_>) -> Class<'_> {
     Class { answer, is_job: false, joins: Joins::WithTables }
 }
 
@@ -92,26 +92,32 @@ impl<'a> Class<'a> {
     /// What a statement is.
     pub(super) fn of(statement: &'a Statement) -> Self {
         match statement {
-            Statement::Query(query) => reading(Answer::Query(query, None)),
+            Statement::Query(query) => reading(ResultKind::Query(query, None)),
             Statement::Explain { query, analyze, verbose } => {
-                reading(Answer::Query(query, Some((*analyze, *verbose))))
+                reading(ResultKind::Query(query, Some((*analyze, *verbose))))
             }
             Statement::ExplainMutation { mutation, verbose } => {
-                reading(Answer::PlanOfChanges(mutation, *verbose))
+                reading(ResultKind::PlanOfChanges(mutation, *verbose))
             }
-            Statement::CopyIntoTable(copy) if copy.validation.is_some() => reading(Answer::Validation(copy)),
+            Statement::CopyIntoTable(copy) if copy.validation.is_some() => {
+                reading(ResultKind::Validation(copy))
+            }
             Statement::CopyIntoTable(copy) if copy.is_insert => {
-                job(Answer::Counts(INSERT), Joins::WithTables)
+                job(ResultKind::Counts(INSERT), Joins::WithTables)
             }
-            Statement::CopyIntoTable(_) => job(Answer::RowsAndChanges(COPY_INTO), Joins::WithTables),
+            Statement::CopyIntoTable(_) => job(ResultKind::RowsAndChanges(COPY_INTO), Joins::WithTables),
             Statement::ExplainCopy { .. } => listing(EXPLAIN_COPY),
-            Statement::Insert(_) => job(Answer::Counts(INSERT), Joins::WithTables),
+            Statement::Insert(_) => job(ResultKind::Counts(INSERT), Joins::WithTables),
             Statement::Mutation(mutation) => {
-                job(Answer::Counts(mutation_columns(mutation)), Joins::WithTables)
+                job(ResultKind::Counts(mutation_columns(mutation)), Joins::WithTables)
             }
-            Statement::Unload(unload) => job(Answer::RowsAndChanges(unload_columns(unload)), Joins::Never),
-            Statement::CreateTable(create) if create.as_query.is_some() => job(Answer::Nothing, Joins::Never),
-            Statement::ConsumeStream { .. } | Statement::SetVariables { .. } => reading(Answer::Nothing),
+            Statement::Unload(unload) => {
+                job(ResultKind::RowsAndChanges(unload_columns(unload)), Joins::Never)
+            }
+            Statement::CreateTable(create) if create.as_query.is_some() => {
+                job(ResultKind::Nothing, Joins::Never)
+            }
+            Statement::ConsumeStream { .. } | Statement::SetVariables { .. } => reading(ResultKind::Nothing),
             Statement::Use { .. }
             | Statement::Set { .. }
             | Statement::Unset { .. }
@@ -121,7 +127,7 @@ impl<'a> Class<'a> {
             | Statement::Kill { .. }
             | Statement::Put(_)
             | Statement::Get(_) => {
-                Class { answer: Answer::Nothing, is_job: false, joins: Joins::WithoutTables }
+                Class { answer: ResultKind::Nothing, is_job: false, joins: Joins::WithoutTables }
             }
             Statement::ShowDatabases { .. } => listing(DATABASES),
             Statement::ShowTables { .. } => listing(TABLES),
@@ -146,9 +152,9 @@ impl<'a> Class<'a> {
             Statement::ShowProcesslist { .. } => listing(PROCESSES),
             Statement::List(_) => listing(FILES),
             Statement::Presign(_) => listing(PRESIGNED),
-            Statement::Remove(_) => command(Answer::RowsAndChanges(REMOVED)),
-            Statement::CreateToken(_) => command(Answer::RowsAndChanges(NEW_TOKEN)),
-            Statement::OptimizeTable { .. } => command(Answer::RowsAndChanges(OPTIMIZE_TABLE)),
+            Statement::Remove(_) => command(ResultKind::RowsAndChanges(REMOVED)),
+            Statement::CreateToken(_) => command(ResultKind::RowsAndChanges(NEW_TOKEN)),
+            Statement::OptimizeTable { .. } => command(ResultKind::RowsAndChanges(OPTIMIZE_TABLE)),
             Statement::Transaction(_)
             | Statement::CreateDatabase { .. }
             | Statement::DropDatabase { .. }
@@ -190,7 +196,7 @@ impl<'a> Class<'a> {
             | Statement::Grant(_)
             | Statement::Revoke(_)
             | Statement::NotSupportedYet(_)
-            | Statement::NotSupported(_) => command(Answer::Nothing),
+            | Statement::NotSupported(_) => command(ResultKind::Nothing),
             Statement::WithSettings { statement, .. } => Self::of(statement),
         }
     }
@@ -205,13 +211,13 @@ mod tests {
         let statement = stevedore_sql::parse(sql).unwrap();
         let Class { answer, is_job, joins } = Class::of(&statement);
         let answer = match answer {
-            Answer::Rows(columns) => format!("rows of {}", columns[0].0),
-            Answer::RowsAndChanges(columns) => format!("changes, and rows of {}", columns[0].0),
-            Answer::Counts(columns) => format!("counts of {}", columns[0].0),
-            Answer::Nothing => "nothing".to_owned(),
-            Answer::Query(_, explain) => format!("query {explain:?}"),
-            Answer::PlanOfChanges(_, verbose) => format!("plan of changes, verbose: {verbose}"),
-            Answer::Validation(_) => "validation".to_owned(),
+            ResultKind::Rows(columns) => format!("rows of {}", columns[0].0),
+            ResultKind::RowsAndChanges(columns) => format!("changes, and rows of {}", columns[0].0),
+            ResultKind::Counts(columns) => format!("counts of {}", columns[0].0),
+            ResultKind::Nothing => "nothing".to_owned(),
+            ResultKind::Query(_, explain) => format!("query {explain:?}"),
+            ResultKind::PlanOfChanges(_, verbose) => format!("plan of changes, verbose: {verbose}"),
+            ResultKind::Validation(_) => "validation".to_owned(),
         };
         (answer, is_job, joins)
     }

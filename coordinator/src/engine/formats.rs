@@ -45,7 +45,7 @@ impl Engine {
     }
 
     /// The format of files that are looked at where neither the statement nor the stage says it.
-    pub(super) fn format_if_said(
+    pub(super) fn declared_format(
         &self,
         view: &dyn ReadView,
         statement: Option<&FileFormatRef>,

@@ -32,6 +32,6 @@ pub(crate) fn stored_key(rights: &Rights, key: &str) -> Result<String> {
 }
 
 /// The key as its user has written it.
-pub(crate) fn shown_key(stored: &str) -> &str {
+pub(crate) fn display_key(stored: &str) -> &str {
     stored.split_once(SEPARATOR).map_or(stored, |(key, _)| key)
 }

@@ -19,9 +19,9 @@ use crate::jobs::planner::level;
 use crate::jobs::planner::plan::JobPlan;
 
 /// The longest statement text that a job's record keeps, bytes.
-const MOST_STATEMENT: usize = 4 * 1024;
+const MAX_STATEMENT: usize = 4 * 1024;
 /// How often a statement is run when others change the same rows.
-pub(super) const MOST_RUNS: u32 = 5;
+pub(super) const MAX_RUNS: u32 = 5;
 
 /// How far a job is.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,8 +43,8 @@ pub struct SubmittedJob {
 
 pub(super) fn recorded_text(sql: &str) -> String {
     let mut text = stevedore_sql::mask_for_job(sql);
-    if text.len() > MOST_STATEMENT {
-        let cut = (0..=MOST_STATEMENT).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+    if text.len() > MAX_STATEMENT {
+        let cut = (0..=MAX_STATEMENT).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         text.truncate(cut);
         text.push('…');
     }
@@ -80,7 +80,7 @@ impl Engine {
     /// The text of a plan for the job's record. Whoever comes to lead must know what is in it.
     pub(super) async fn store_plan(&self, job: JobId, mut plan: JobPlan) -> Result<String> {
         if self.replica.level()? == 0 {
-            level::without_news(&mut plan);
+            level::downgrade_to_level_0(&mut plan);
         }
         self.replica.require_level(level::of_plan(&plan), "an option of the statement")?;
         plan.store(job, self.stores.warehouse().store()).await
@@ -143,7 +143,7 @@ impl Engine {
 
     /// Cancels whichever run of the statement is live.
     pub(super) async fn cancel_runs(&self, id: Uuid) -> Result<bool> {
-        for run in 0..MOST_RUNS {
+        for run in 0..MAX_RUNS {
             if self.cancel_job(job_of_run(id, run)).await? {
                 return Ok(true);
             }

@@ -35,13 +35,13 @@ use arrow::datatypes::{DataType, Schema};
 use futures::FutureExt;
 use stevedore_server::telemetry::SpanParentExt;
 use stevedore_sql::ast::Statement;
-use stevedore_state::accounts::Who;
+use stevedore_state::accounts::Identity;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 use tracing::Instrument;
 use uuid::Uuid;
 
-use self::class::{Answer, Class};
+use self::class::{Class, ResultKind};
 pub use self::columns::system::{CATALOG, SYSTEM_VIEW};
 pub use self::core::{Engine, Execution, SessionChange, change_values};
 pub use self::jobs::{JobProgress, SubmittedJob};
@@ -76,7 +76,7 @@ impl Engine {
         handle: &StatementHandle,
         statement: &Statement,
     ) -> Option<Arc<Schema>> {
-        if handle.transaction.is_some() || matches!(Class::of(statement).answer, Answer::Nothing) {
+        if handle.transaction.is_some() || matches!(Class::of(statement).answer, ResultKind::Nothing) {
             return None;
         }
         Some(self.describe(handle).await.ok()?.schema)
@@ -113,15 +113,17 @@ impl Engine {
     ) -> Result<Description> {
         let class = Class::of(statement);
         let (kind, schema) = match class.answer {
-            Answer::Query(query, explain) => return self.describe_query(handle, query, explain).await,
-            Answer::PlanOfChanges(mutation, verbose) => {
+            ResultKind::Query(query, explain) => return self.describe_query(handle, query, explain).await,
+            ResultKind::PlanOfChanges(mutation, verbose) => {
                 return self.describe_changes(handle, mutation, verbose).await;
             }
-            Answer::Validation(copy) => (StatementKind::Query, self.validation_schema(handle, copy).await?),
-            Answer::Rows(columns) => (StatementKind::Query, schema_of(columns)),
-            Answer::RowsAndChanges(columns) => (StatementKind::RowsAndChanges, schema_of(columns)),
-            Answer::Counts(columns) => (StatementKind::Dml, schema_of(columns)),
-            Answer::Nothing => (StatementKind::Ddl, Arc::new(Schema::empty())),
+            ResultKind::Validation(copy) => {
+                (StatementKind::Query, self.validation_schema(handle, copy).await?)
+            }
+            ResultKind::Rows(columns) => (StatementKind::Query, schema_of(columns)),
+            ResultKind::RowsAndChanges(columns) => (StatementKind::RowsAndChanges, schema_of(columns)),
+            ResultKind::Counts(columns) => (StatementKind::Dml, schema_of(columns)),
+            ResultKind::Nothing => (StatementKind::Ddl, Arc::new(Schema::empty())),
         };
         let parameters = match statement {
             Statement::Insert(insert) => self.insert_parameters(handle, insert).await?,
@@ -161,7 +163,7 @@ impl Engine {
         let (statement, handle) = self.enter(handle, parsed).await?;
         let is_recorded = Class::has_recorded_result(&statement);
         let class = Class::of(&statement);
-        let is_read = matches!(class.answer, Answer::Query(..));
+        let is_read = matches!(class.answer, ResultKind::Query(..));
         if class.is_job {
             entry.job(handle.id.to_string());
         }
@@ -198,7 +200,7 @@ impl Engine {
     ///
     /// # Errors
     /// Unavailable, or outcome unknown.
-    pub async fn cancel(&self, id: Uuid, who: &Who) -> Result<bool> {
+    pub async fn cancel(&self, id: Uuid, who: &Identity) -> Result<bool> {
         let mut entry = self.audit.begin(audited::user_of(who));
         entry.action("CANCEL");
         entry.job(id.to_string());
@@ -206,7 +208,7 @@ impl Engine {
         entry.end(cancelled)
     }
 
-    async fn cancel_for(&self, id: Uuid, who: &Who, entry: &mut Entry) -> Result<bool> {
+    async fn cancel_for(&self, id: Uuid, who: &Identity, entry: &mut Entry) -> Result<bool> {
         if !self.may_see_job(who, JobId(id)).await? {
             entry.hides();
             return Ok(false);
@@ -224,7 +226,7 @@ impl Engine {
 
 /// Points an error about a name to where the name stands in the statement.
 fn pointed(error: Error, handle: &StatementHandle) -> Error {
-    let place = error.subject().and_then(|name| stevedore_sql::script::place_of_name(&handle.sql, name));
+    let place = error.subject().and_then(|name| stevedore_sql::script::position_of_name(&handle.sql, name));
     match place {
         Some(place) => error.at(place.line, place.column),
         None => error,

@@ -2,7 +2,7 @@
 
 use stevedore_sql::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
 use stevedore_sql::connection::StorageType;
-use stevedore_state::accounts::{Grantee, Who};
+use stevedore_state::accounts::{Grantee, Identity};
 use stevedore_state::catalog::views::{self, View};
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::streams::{self, Stream};
@@ -101,7 +101,7 @@ impl Engine {
     ///
     /// # Errors
     /// Unauthenticated; unavailable.
-    pub async fn has_database(&self, who: &Who, name: &str) -> Result<bool> {
+    pub async fn has_database(&self, who: &Identity, name: &str) -> Result<bool> {
         Ok(is_virtual_database(name) || catalog::database(&*self.seen(who).await?, name)?.is_some())
     }
 

@@ -1,7 +1,7 @@
 //! The text of a handle as a checked statement, with the settings that hold for it.
 
 use stevedore_sql::ast::Statement;
-use stevedore_state::accounts::Who;
+use stevedore_state::accounts::Identity;
 use stevedore_state::worker_groups::require_worker_group;
 use stevedore_types::Result;
 use stevedore_types::worker_group::WorkerGroup;
@@ -55,7 +55,7 @@ impl Engine {
     ///
     /// # Errors
     /// Invalid input that names the setting and what is allowed; not found, for a warehouse that there is not.
-    pub async fn check_setting(&self, who: &Who, name: &str, value: Option<&str>) -> Result<()> {
+    pub async fn check_setting(&self, who: &Identity, name: &str, value: Option<&str>) -> Result<()> {
         settings::check(name, value)?;
         match value {
             Some(value) if name == WAREHOUSE => {

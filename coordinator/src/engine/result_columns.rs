@@ -11,8 +11,8 @@ use arrow::datatypes::{DataType, SchemaRef};
 use parking_lot::Mutex;
 
 const KEPT_FOR: Duration = Duration::from_secs(5);
-const MOST_QUERIES: usize = 256;
-const MOST_KEY_BYTES: usize = 64 << 10;
+const MAX_QUERIES: usize = 256;
+const MAX_KEY_BYTES: usize = 64 << 10;
 
 /// The columns of a query's rows, and the types of its parameters.
 pub(super) type Described = (SchemaRef, Vec<DataType>);
@@ -32,10 +32,10 @@ impl ResultColumns {
 
     pub(super) fn keep(&self, key: String, described: Described) {
         let mut kept = self.0.lock();
-        if kept.len() >= MOST_QUERIES {
+        if kept.len() >= MAX_QUERIES {
             kept.clear();
         }
-        if key.len() <= MOST_KEY_BYTES {
+        if key.len() <= MAX_KEY_BYTES {
             kept.insert(key, (Instant::now(), described));
         }
     }

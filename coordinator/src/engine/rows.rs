@@ -6,13 +6,13 @@ use stevedore_types::Result;
 use crate::engine::results::{Columns, Value, batch_of};
 
 /// Rows that one statement may read, and their text in bytes: the answer travels in one message.
-pub(super) const MOST_ROWS: usize = 100_000;
-pub(super) const MOST_BYTES: usize = 24 << 20;
+pub(super) const MAX_ROWS: usize = 100_000;
+pub(super) const MAX_BYTES: usize = 24 << 20;
 /// Rows of a batch, and entries read from the state at a time.
 pub(super) const PAGE: usize = 1_000;
 
 /// Rows on their way into batches, within a limit.
-pub(super) struct Rows {
+pub(super) struct RowBuffer {
     columns: Columns,
     batches: Vec<RecordBatch>,
     rows: Vec<Vec<Value>>,
@@ -21,7 +21,7 @@ pub(super) struct Rows {
     most: usize,
 }
 
-impl Rows {
+impl RowBuffer {
     pub(super) fn new(columns: Columns, most: usize) -> Self {
         Self { columns, batches: Vec::new(), rows: Vec::new(), count: 0, bytes: 0, most }
     }
@@ -30,7 +30,7 @@ impl Rows {
     pub(super) fn push(&mut self, row: Vec<Value>) -> Result<bool> {
         let text = |value: &Value| if let Value::Text(text) = value { text.len() } else { 8 };
         self.bytes += row.iter().map(text).sum::<usize>();
-        if self.count >= self.most || self.bytes > MOST_BYTES {
+        if self.count >= self.most || self.bytes > MAX_BYTES {
             return Ok(false);
         }
         self.count += 1;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use stevedore_sql::ast::{Statement, TransactionControl};
-use stevedore_state::accounts::Who;
+use stevedore_state::accounts::Identity;
 use stevedore_state::jobs;
 use stevedore_state::result::TransactionOutcome;
 use stevedore_state::transactions::{self, ClientTransaction, TransactionCommand, TransactionPhase};
@@ -26,7 +26,7 @@ use crate::cluster::replica::Replica;
 use crate::jobs::scheduler::transactions::{commit, propose, rolled_back};
 
 /// How often a long answer says that its client is there.
-const SIGN_EVERY: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) fn refused(what: &str) -> Error {
     Error::invalid(format!("{what} cannot run inside a transaction: COMMIT or ROLLBACK first"))
@@ -71,13 +71,13 @@ impl Engine {
     ///
     /// # Errors
     /// As COMMIT: a transaction that failed did not commit, whatever its client was told before.
-    pub async fn end_transaction(&self, who: &Who, id: TransactionId, commits: bool) -> Result<()> {
+    pub async fn end_transaction(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
         let mut entry = self.audit.begin(user_of(who));
         entry.action(if commits { "COMMIT" } else { "ROLLBACK" });
         entry.end(self.end_named(who, id, commits).await)
     }
 
-    async fn end_named(&self, who: &Who, id: TransactionId, commits: bool) -> Result<()> {
+    async fn end_named(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
         let rights = self.rights(who).await?;
         if let Some(record) = transactions::transaction(&**rights.view(), id)?
             && rights.has_accounts()
@@ -165,7 +165,7 @@ impl Engine {
         id: TransactionId,
         session: Option<String>,
     ) -> Result<()> {
-        const MAX_OF_USER: usize = transactions::MOST_OPEN / 2;
+        const MAX_OF_USER: usize = transactions::MAX_OPEN / 2;
         let user = handle.user.clone();
         if handle.asked_by.is_some() {
             let open = transactions::open_transactions(&*self.replica.local())?;
@@ -298,7 +298,7 @@ impl Engine {
                 let batch = batches.next().await?;
                 if let Err(error) = &batch {
                     fail(&replica, &unrecorded, id, error).await;
-                } else if signed.elapsed() > SIGN_EVERY {
+                } else if signed.elapsed() > KEEPALIVE_INTERVAL {
                     signed = tokio::time::Instant::now();
                     let sign = propose(&replica, TransactionCommand::Touch { id });
                     if let Err(error) = sign.await {

@@ -141,7 +141,7 @@ fn long_loads(replica: &Replica) -> Result<Vec<Job>> {
 }
 
 /// A job that only adds rows goes from Running into its table: while it waits for that, it is committing to whoever asks.
-pub(crate) fn shown_phase(view: &dyn ReadView, job: &Job) -> Result<JobPhase> {
+pub(crate) fn display_phase(view: &dyn ReadView, job: &Job) -> Result<JobPhase> {
     let is_done = job.phase == JobPhase::Running && job.all_accepted();
     let waits = is_done && jobs::job_columns(view, job.id)?.is_none();
     Ok(if waits { JobPhase::Committing } else { job.phase })

@@ -13,7 +13,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
 /// Ticks that are counted one by one; of more it is only said that there were so many.
-const MOST_COUNTED: u32 = 1_000;
+const MAX_COUNTED: u32 = 1_000;
 const FIELDS: &str = "second, minute, hour, day of the month, month, day of the week";
 /// What each field may hold, beside `*`, lists, ranges and steps.
 const ALLOWED: [(&str, &str); 7] = [
@@ -113,7 +113,7 @@ impl Ticks {
                 while let Some(next) = next_ms.filter(|next| *next <= now_ms) {
                     last_ms = next;
                     count += 1;
-                    if count == MOST_COUNTED {
+                    if count == MAX_COUNTED {
                         last_ms = at_or_before(cron, *zone, now_ms).unwrap_or(last_ms);
                         next_ms = after(cron, *zone, last_ms);
                         break;
@@ -293,6 +293,6 @@ mod tests {
         let start = ms("2026-01-01T00:00:00Z");
         let due = ticks.due(start, start + 86_400_500);
         assert_eq!(due.last_ms, start + 86_400_000);
-        assert_eq!((due.count, due.next_ms), (MOST_COUNTED, Some(start + 86_401_000)));
+        assert_eq!((due.count, due.next_ms), (MAX_COUNTED, Some(start + 86_401_000)));
     }
 }

@@ -37,7 +37,7 @@ use crate::security::key_ring::KeyRing;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourcePlan {
     /// The location: a URI, or the stage's for internal stages.
-    pub place: PlacePlan,
+    pub place: LocationPlan,
     /// The path after `@stage/` (or nothing for a URI): a folder with its slash, or a raw prefix.
     pub path: String,
     /// FILES, relative to the path.
@@ -48,18 +48,18 @@ pub struct SourcePlan {
     pub pattern: Option<String>,
     /// Which folders `name=value` of the files' paths are columns; none: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub folder_columns: Option<FolderColumns>,
+    pub folder_columns: Option<HivePartitionRoot>,
 }
 
 impl SourcePlan {
     /// The ids of the keys that its own secrets are sealed with.
     pub fn sealing_keys(&self) -> impl Iterator<Item = String> {
         let secrets = match &self.place {
-            PlacePlan::Inline { secrets, .. } => Some(secrets),
-            PlacePlan::Internal(_)
-            | PlacePlan::User(_)
-            | PlacePlan::LaterUser { .. }
-            | PlacePlan::Connection { .. } => None,
+            LocationPlan::Inline { secrets, .. } => Some(secrets),
+            LocationPlan::Internal(_)
+            | LocationPlan::User(_)
+            | LocationPlan::LaterUser { .. }
+            | LocationPlan::Connection { .. } => None,
         };
         secrets.into_iter().flat_map(|secrets| secrets.values().map(|sealed| sealed.key_id.clone()))
     }
@@ -68,7 +68,7 @@ impl SourcePlan {
 /// Where the folders of a path begin that are columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FolderColumns {
+pub enum HivePartitionRoot {
     /// At the top of the bucket: the location is a URI.
     BelowBucket,
     /// Behind the URL of the stage.
@@ -78,7 +78,7 @@ pub enum FolderColumns {
 /// How a place is reached, resolved again each time it is used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum PlacePlan {
+pub enum LocationPlan {
     /// An internal stage.
     Internal(StageId),
     /// The own stage of the user of this name.
@@ -384,8 +384,8 @@ impl Stores {
             }
         };
         let folder_columns = match location {
-            LocationRef::Uri { .. } => FolderColumns::BelowBucket,
-            LocationRef::Stage { .. } | LocationRef::UserStage { .. } => FolderColumns::BelowStage,
+            LocationRef::Uri { .. } => HivePartitionRoot::BelowBucket,
+            LocationRef::Stage { .. } | LocationRef::UserStage { .. } => HivePartitionRoot::BelowStage,
         };
         let source = SourcePlan { place, path, files, pattern, folder_columns: Some(folder_columns) };
         self.resolve(view, &source)?;
@@ -397,7 +397,7 @@ impl Stores {
         view: &dyn ReadView,
         url: &str,
         connection: Option<&ConnectionRef>,
-    ) -> Result<PlacePlan> {
+    ) -> Result<LocationPlan> {
         let (url, mut secrets) = extract_signatures(view, url)?;
         let mut params = BTreeMap::new();
         match connection {
@@ -405,7 +405,7 @@ impl Stores {
                 self.require_connection(view, name, *storage_type)?;
                 // A connection to a web server has no options, so a signed URL loses nothing without it.
                 if secrets.is_empty() {
-                    return Ok(PlacePlan::Connection { url, connection: name.clone() });
+                    return Ok(LocationPlan::Connection { url, connection: name.clone() });
                 }
             }
             Some(ConnectionRef::Inline(options)) => {
@@ -415,7 +415,7 @@ impl Stores {
             None => {}
         }
         let owner = "statement".to_owned();
-        Ok(PlacePlan::Inline { url, params, secrets: self.seal_all(&owner, &secrets)?, owner })
+        Ok(LocationPlan::Inline { url, params, secrets: self.seal_all(&owner, &secrets)?, owner })
     }
 
     /// Refuses a stage that could never be read.
@@ -443,17 +443,17 @@ impl Stores {
     /// Not found, when the connection is gone; denied by the policy; invalid paths.
     pub fn resolve(&self, view: &dyn ReadView, plan: &SourcePlan) -> Result<ResolvedSource> {
         let (url, mut params, mut secrets) = match &plan.place {
-            PlacePlan::Internal(stage) => return self.resolve_internal(stage, plan),
-            PlacePlan::User(user) => return self.resolve_internal(user_folder(user, None), plan),
-            PlacePlan::LaterUser { user, stage } => {
+            LocationPlan::Internal(stage) => return self.resolve_internal(stage, plan),
+            LocationPlan::User(user) => return self.resolve_internal(user_folder(user, None), plan),
+            LocationPlan::LaterUser { user, stage } => {
                 return self.resolve_internal(user_folder(user, Some(*stage)), plan);
             }
-            PlacePlan::Connection { url, connection } => {
+            LocationPlan::Connection { url, connection } => {
                 let connection = self.require_connection(view, connection, StorageType::of_uri(url)?)?;
                 let secrets = self.open_all(&connection_owner(&connection.name), &connection.secrets)?;
                 (url, connection.params, secrets)
             }
-            PlacePlan::Inline { url, owner, params, secrets } => {
+            LocationPlan::Inline { url, owner, params, secrets } => {
                 (url, params.clone(), self.open_all(owner, secrets)?)
             }
         };
@@ -473,8 +473,8 @@ impl Stores {
             declared.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty()).map(alias).collect();
         let spec = StorageSpec { root: base.store_root(), params, secrets, policy: self.policy.clone() };
         let folders_from = plan.folder_columns.map(|from| match from {
-            FolderColumns::BelowBucket => 0,
-            FolderColumns::BelowStage => base.folder_path().len() as u32,
+            HivePartitionRoot::BelowBucket => 0,
+            HivePartitionRoot::BelowStage => base.folder_path().len() as u32,
         });
         Ok(ResolvedSource {
             store: self.cache.get(&spec)?,
@@ -553,27 +553,27 @@ fn user_folder(user: &str, stage: Option<u64>) -> String {
     }
 }
 
-fn user_place(view: &dyn ReadView, name: &str) -> Result<PlacePlan> {
+fn user_place(view: &dyn ReadView, name: &str) -> Result<LocationPlan> {
     let user = name.to_owned();
     Ok(match accounts::user(view, name)?.and_then(|user| user.stage) {
-        Some(stage) => PlacePlan::LaterUser { user, stage },
-        None => PlacePlan::User(user),
+        Some(stage) => LocationPlan::LaterUser { user, stage },
+        None => LocationPlan::User(user),
     })
 }
 
-fn stage_place(stage: &Stage) -> PlacePlan {
+fn stage_place(stage: &Stage) -> LocationPlan {
     match &stage.kind {
-        StageKind::Internal => PlacePlan::Internal(stage.id),
+        StageKind::Internal => LocationPlan::Internal(stage.id),
         StageKind::External { url, source } => external_place(&stage.name, url, source),
     }
 }
 
-fn external_place(stage: &str, url: &str, source: &StageSource) -> PlacePlan {
+fn external_place(stage: &str, url: &str, source: &StageSource) -> LocationPlan {
     match source {
         StageSource::Named(connection) => {
-            PlacePlan::Connection { url: url.to_owned(), connection: connection.clone() }
+            LocationPlan::Connection { url: url.to_owned(), connection: connection.clone() }
         }
-        StageSource::Inline { params, secrets, .. } => PlacePlan::Inline {
+        StageSource::Inline { params, secrets, .. } => LocationPlan::Inline {
             url: url.to_owned(),
             owner: stage_owner(stage),
             params: params.clone(),

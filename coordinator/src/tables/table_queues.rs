@@ -15,13 +15,13 @@ use tokio::sync::oneshot;
 use crate::tables::committer::Append;
 
 /// Jobs that commit together at most.
-const MOST_TOGETHER: usize = 128;
+const MAX_GROUP_SIZE: usize = 128;
 /// A version costs the same for one job as for a hundred. After a group, the next one gathers for so many times as long
 /// as the commit took, within a limit that no client minds.
 const GATHER_TIMES: u32 = 2;
-const GATHER_AT_MOST: Duration = Duration::from_millis(50);
+const MAX_GATHER_TIME: Duration = Duration::from_millis(50);
 /// Tables whose queues are kept although nobody waits.
-const MOST_IDLE: usize = 1024;
+const MAX_IDLE: usize = 1024;
 
 /// Who waits to commit, by table.
 #[derive(Default)]
@@ -36,11 +36,11 @@ pub(crate) struct TableQueue {
     pub(crate) row_turn: Arc<tokio::sync::Mutex<()>>,
     /// Until when the next group may wait for jobs that are on their way.
     gathers_until: Mutex<Option<Instant>>,
-    appends: Mutex<Vec<Waiting>>,
+    appends: Mutex<Vec<QueuedAppend>>,
 }
 
 /// A job with rows to add.
-pub(crate) struct Waiting {
+pub(crate) struct QueuedAppend {
     pub(crate) job: JobId,
     pub(crate) spec: JobSpec,
     pub(crate) append: Append,
@@ -51,7 +51,7 @@ pub(crate) struct Waiting {
 impl TableQueues {
     pub(crate) fn of(&self, table: TableId) -> Arc<TableQueue> {
         let mut queues = self.0.lock();
-        if queues.len() > MOST_IDLE {
+        if queues.len() > MAX_IDLE {
             queues.retain(|_, queue| Arc::strong_count(queue) > 1);
         }
         queues.entry(table).or_default().clone()
@@ -59,33 +59,33 @@ impl TableQueues {
 }
 
 impl TableQueue {
-    pub(crate) fn add(&self, waiting: Waiting) {
+    pub(crate) fn add(&self, waiting: QueuedAppend) {
         self.appends.lock().push(waiting);
     }
 
     /// Notes a commit of so many jobs.
     pub(crate) fn committed(&self, jobs: usize, began: Instant, now: Instant) {
         *self.gathers_until.lock() =
-            (jobs > 1).then(|| now + ((now - began) * GATHER_TIMES).min(GATHER_AT_MOST));
+            (jobs > 1).then(|| now + ((now - began) * GATHER_TIMES).min(MAX_GATHER_TIME));
     }
 
     /// Whether the next group should wait for more of the table's `live` jobs. A single writer never waits.
     pub(crate) fn gathers(&self, live: usize, now: Instant) -> bool {
         self.gathers_until.lock().is_some_and(|until| now < until)
-            && self.appends.lock().len() < live.min(MOST_TOGETHER) * 3 / 4
+            && self.appends.lock().len() < live.min(MAX_GROUP_SIZE) * 3 / 4
     }
 
     /// The next ones that can commit together: of those that consume the same stream only one can. Left out are those
     /// that nobody waits for any more: when a term of leadership ends, its commits are given up wherever they are, and the
     /// next term adds the same jobs anew.
-    pub(crate) fn next_group(&self) -> Vec<Waiting> {
+    pub(crate) fn next_group(&self) -> Vec<QueuedAppend> {
         let mut consumed = BTreeSet::new();
         let mut group = Vec::new();
         let mut appends = self.appends.lock();
         let mut rest = Vec::new();
         for waiting in appends.drain(..).filter(|waiting| !waiting.done.is_closed()) {
             let streams = || waiting.spec.consumes.iter().map(|consumed| consumed.stream);
-            if group.len() < MOST_TOGETHER && streams().all(|stream| !consumed.contains(&stream)) {
+            if group.len() < MAX_GROUP_SIZE && streams().all(|stream| !consumed.contains(&stream)) {
                 consumed.extend(streams());
                 group.push(waiting);
             } else {
@@ -114,7 +114,7 @@ mod tests {
         assert!(queue.gathers(50, at(29)) && !queue.gathers(50, at(30)));
         assert!(!queue.gathers(1, at(10)));
         queue.committed(2, at(0), at(1_000));
-        assert!(!queue.gathers(50, at(1_000) + GATHER_AT_MOST));
+        assert!(!queue.gathers(50, at(1_000) + MAX_GATHER_TIME));
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
                 evolution: None,
                 loads: Default::default(),
             };
-            queue.add(Waiting { job, spec, append, done });
+            queue.add(QueuedAppend { job, spec, append, done });
             outcome
         };
         drop(add());

@@ -15,6 +15,7 @@ mod apply;
 pub mod catalog;
 mod changes;
 pub mod command;
+mod compat;
 mod dedup;
 pub mod event;
 pub mod jobs;

@@ -12,6 +12,7 @@ use stevedore_types::secret::Sealed;
 use stevedore_types::{Error, Result};
 
 use crate::catalog::{self, StageKind, StageSource};
+pub use crate::compat::in_sealing::*;
 use crate::event::Event;
 use crate::result::CommandResult;
 use crate::view::ReadView;
@@ -40,7 +41,7 @@ impl SealingKeys {
 /// Where a secret stands in the state.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum SecretPlace {
+pub enum SecretLocation {
     /// A key of a connection.
     Connection {
         /// The connection.
@@ -67,7 +68,7 @@ pub enum SecretPlace {
     },
 }
 
-impl SecretPlace {
+impl SecretLocation {
     /// The URL of an integration's webhook.
     pub fn webhook_url(integration: &str) -> Self {
         Self::WebhookUrl { integration: integration.to_owned() }
@@ -122,7 +123,7 @@ pub enum SealingCommand {
     /// Puts a secret that was sealed anew in its place, unless that has another one by now.
     Reseal {
         /// Its place.
-        place: SecretPlace,
+        place: SecretLocation,
         /// The nonce of the sealed value that it takes the place of.
         nonce: String,
         /// The secret.
@@ -160,26 +161,26 @@ pub fn sealing_keys(view: &dyn ReadView) -> Result<Option<SealingKeys>> {
 ///
 /// # Errors
 /// Storage.
-pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretPlace, Sealed)>> {
+pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretLocation, Sealed)>> {
     let mut found = Vec::new();
     for connection in catalog::connections(view)? {
         for (key, sealed) in connection.secrets {
-            found.push((SecretPlace::Connection { name: connection.name.clone(), key }, sealed));
+            found.push((SecretLocation::Connection { name: connection.name.clone(), key }, sealed));
         }
     }
     for stage in catalog::stages(view)? {
         if let StageKind::External { source: StageSource::Inline { secrets, .. }, .. } = stage.kind {
             for (key, sealed) in secrets {
-                found.push((SecretPlace::Stage { name: stage.name.clone(), key }, sealed));
+                found.push((SecretLocation::Stage { name: stage.name.clone(), key }, sealed));
             }
         }
     }
     for integration in tasks::integrations(view)? {
         let name = integration.name;
         if let Some(header) = integration.webhook.authorization_header {
-            found.push((SecretPlace::WebhookHeader { integration: name.clone() }, header));
+            found.push((SecretLocation::WebhookHeader { integration: name.clone() }, header));
         }
-        found.push((SecretPlace::WebhookUrl { integration: name }, integration.webhook.url));
+        found.push((SecretLocation::WebhookUrl { integration: name }, integration.webhook.url));
     }
     Ok(found)
 }
@@ -233,7 +234,7 @@ fn use_key(writes: &mut WriteSet<'_>, key_id: &str) -> Outcome<()> {
     put(writes, &keys)
 }
 
-fn reseal(writes: &mut WriteSet<'_>, place: &SecretPlace, nonce: &str, sealed: &Sealed) -> Outcome<()> {
+fn reseal(writes: &mut WriteSet<'_>, place: &SecretLocation, nonce: &str, sealed: &Sealed) -> Outcome<()> {
     check(writes, [sealed])?;
     let takes = |slot: Option<&mut Sealed>| match slot {
         Some(slot) if slot.nonce() == nonce => {
@@ -243,14 +244,14 @@ fn reseal(writes: &mut WriteSet<'_>, place: &SecretPlace, nonce: &str, sealed: &
         _ => false,
     };
     match place {
-        SecretPlace::Connection { name, key } => {
+        SecretLocation::Connection { name, key } => {
             if let Some(mut connection) = catalog::connection(writes.view(), name)?
                 && takes(connection.secrets.get_mut(key))
             {
                 writes.put(keys::connection(name), &connection)?;
             }
         }
-        SecretPlace::Stage { name, key } => {
+        SecretLocation::Stage { name, key } => {
             if let Some(mut stage) = catalog::stage(writes.view(), name)?
                 && let StageKind::External { source: StageSource::Inline { secrets, .. }, .. } =
                     &mut stage.kind
@@ -259,10 +260,10 @@ fn reseal(writes: &mut WriteSet<'_>, place: &SecretPlace, nonce: &str, sealed: &
                 writes.put(keys::stage(name), &stage)?;
             }
         }
-        SecretPlace::WebhookUrl { integration } | SecretPlace::WebhookHeader { integration } => {
+        SecretLocation::WebhookUrl { integration } | SecretLocation::WebhookHeader { integration } => {
             if let Some(mut record) = tasks::integration(writes.view(), integration)? {
                 let slot = match place {
-                    SecretPlace::WebhookUrl { .. } => Some(&mut record.webhook.url),
+                    SecretLocation::WebhookUrl { .. } => Some(&mut record.webhook.url),
                     _ => record.webhook.authorization_header.as_mut(),
                 };
                 if takes(slot) {

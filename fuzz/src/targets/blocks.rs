@@ -1,14 +1,14 @@
 //! The block cutter: blocks put together are the file, and so are those of the parts of a file.
 
 use arbitrary::Unstructured;
-use stevedore_decode::blocks::{BlockCutter, TextBlock};
+use stevedore_decode::blocks::{BlockSplitter, TextBlock};
 use stevedore_decode::limits::TextLimits;
 use stevedore_types::Result;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use crate::{knobs, split};
 
-fn cut(mut cutter: BlockCutter, file: &[u8], piece: usize) -> Result<Vec<TextBlock>> {
+fn cut(mut cutter: BlockSplitter, file: &[u8], piece: usize) -> Result<Vec<TextBlock>> {
     let mut blocks = Vec::new();
     let mut each = |block| {
         blocks.push(block);
@@ -45,14 +45,14 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
     let format = FileFormat { skip_header: 0, parse_header: false, ..knobs::format(&mut u, kind)? };
     let limits = TextLimits { block_bytes: usize::from(block) + 1, max_record_bytes: 1 << 20 };
     let piece = usize::from(piece) + 1;
-    let Ok(blocks) = cut(BlockCutter::new(&format, limits), file, piece) else { return Ok(()) };
+    let Ok(blocks) = cut(BlockSplitter::new(&format, limits), file, piece) else { return Ok(()) };
     check_blocks(&format, &blocks);
     let bytes: Vec<u8> = blocks.into_iter().flat_map(|block| block.bytes).collect();
     let end = file.strip_prefix(&bytes[..]).expect("the blocks are the file");
     // Empty lines at the end of a TSV file may be no records.
     let is_blank = |byte: &u8| *byte == b'\r' || format.record_delimiter.as_bytes().contains(byte);
     assert!(end.is_empty() || kind == FormatKind::Tsv && end.iter().all(is_blank));
-    if !BlockCutter::is_splittable(&format) {
+    if !BlockSplitter::is_splittable(&format) {
         return Ok(());
     }
     let size = file.len() as u64;
@@ -61,7 +61,7 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
     let mut start = 0;
     while start < size {
         let end = (start + step).min(size);
-        let cutter = BlockCutter::for_range(&format, limits, start, end).expect("the format is splittable");
+        let cutter = BlockSplitter::for_range(&format, limits, start, end).expect("the format is splittable");
         let blocks = cut(cutter, file, piece).expect("what the whole file did");
         check_blocks(&format, &blocks);
         together.extend(blocks.into_iter().flat_map(|block| block.bytes));

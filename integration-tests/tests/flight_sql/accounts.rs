@@ -207,7 +207,7 @@ async fn each_does_and_sees_what_was_granted() {
         rows(&ada, &kill).await;
     };
     let both = futures::future::join(refused(&bob, endless), killing);
-    let (killed, ()) = tokio::time::timeout(super::PATIENCE, both).await.unwrap();
+    let (killed, ()) = tokio::time::timeout(super::TIMEOUT, both).await.unwrap();
     assert_eq!(killed.kind(), ErrorKind::Cancelled, "{killed}");
 
     // A load that may bring columns changes the table.
@@ -275,7 +275,7 @@ async fn ended_runs(client: &Client, count: usize) -> Vec<String> {
         if found.len() == count {
             return found;
         }
-        assert!(start.elapsed() < super::PATIENCE, "{found:?}");
+        assert!(start.elapsed() < super::TIMEOUT, "{found:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -325,7 +325,7 @@ async fn a_task_may_do_what_its_owner_may() {
     let insert = "INSERT INTO hidden VALUES (1)";
     rows(&bob, &format!("CREATE TASK slow AS BEGIN {insert}; {load}; {insert}; END")).await;
     rows(&bob, "EXECUTE TASK slow").await;
-    let (waiting, _) = tokio::time::timeout(super::PATIENCE, gate.accept()).await.unwrap().unwrap();
+    let (waiting, _) = tokio::time::timeout(super::TIMEOUT, gate.accept()).await.unwrap().unwrap();
     let error = refused(&ada, "DROP ROLE etl").await.to_string();
     assert!(error.contains("GRANT OWNERSHIP ON TASK"), "{error}");
     rows(&ada, "DROP ROLE extra").await;
@@ -446,13 +446,13 @@ async fn users_of_an_issuer_sign_in_with_its_tokens() {
     let newer = token(600, "stevedore", &["/data/analysts"]);
     let start = std::time::Instant::now();
     while let Err(error) = shown(&newer).await {
-        assert!(start.elapsed() < super::PATIENCE, "{error}");
+        assert!(start.elapsed() < super::TIMEOUT, "{error}");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     issuer.stop();
     assert_eq!(rows(&shown(&newer).await.unwrap(), "SELECT * FROM t").await, ["1"]);
     while short.query("SELECT 1").await.is_ok() {
-        assert!(start.elapsed() < super::PATIENCE, "a session goes on without its token");
+        assert!(start.elapsed() < super::TIMEOUT, "a session goes on without its token");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     let error = refused(&short, "SELECT 1").await.to_string();

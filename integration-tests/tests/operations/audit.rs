@@ -7,7 +7,7 @@ use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::show;
 use stevedore_types::secret::Secret;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 const ADMIN: &str = "the password of admin";
 const BOB: &str = "the password of bob";
@@ -94,11 +94,11 @@ async fn any_coordinator_tells_who_did_what_and_which_records_are_missing() {
     let start = Instant::now();
     loop {
         // Until another one leads, if it was the leader.
-        if let Ok(found) = tokio::time::timeout(PATIENCE, admin.query(missing)).await.expect("the query ends")
+        if let Ok(found) = tokio::time::timeout(TIMEOUT, admin.query(missing)).await.expect("the query ends")
         {
             assert_eq!(show::lines(&found), ["coordinator-2 | unavailable"]);
             return;
         }
-        assert!(start.elapsed() < PATIENCE);
+        assert!(start.elapsed() < TIMEOUT);
     }
 }

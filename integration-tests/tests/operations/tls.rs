@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use stevedore::client::Client;
-use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, PATIENCE, free_ports};
+use stevedore_integration_tests::cluster::{Cluster, ClusterConfig, TIMEOUT, free_ports};
 use stevedore_integration_tests::cluster_jobs::has_ended;
 use stevedore_integration_tests::server::{self, Process};
 use stevedore_integration_tests::{certs, show, wait};
@@ -41,7 +41,7 @@ impl Server {
         let server = Self { process, client_port, http_port, root };
         let start = Instant::now();
         while server.get("https", "/ready").await.is_none_or(|(status, _)| status != 200) {
-            assert!(start.elapsed() < PATIENCE, "the server is not ready within {PATIENCE:?}");
+            assert!(start.elapsed() < TIMEOUT, "the server is not ready within {TIMEOUT:?}");
             sleep(Duration::from_millis(50)).await;
         }
         server
@@ -66,7 +66,7 @@ impl Server {
             if let Some((rest, _)) = log.split_once(words).and_then(|(_, rest)| rest.split_once('\n')) {
                 return rest.to_owned();
             }
-            assert!(start.elapsed() < PATIENCE, "'{words}' is not in\n{log}");
+            assert!(start.elapsed() < TIMEOUT, "'{words}' is not in\n{log}");
             sleep(Duration::from_millis(50)).await;
         }
     }
@@ -149,7 +149,7 @@ impl Server {
             if page.lines().any(|line| line.starts_with(metric) && line.ends_with(ending)) {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "{metric} does not become{ending} in\n{page}");
+            assert!(start.elapsed() < TIMEOUT, "{metric} does not become{ending} in\n{page}");
             sleep(Duration::from_millis(50)).await;
         }
     }
@@ -182,7 +182,7 @@ impl Writer {
                 if timeout(Duration::from_secs(10), self.insert(host, number)).await.is_ok_and(|done| done) {
                     break;
                 }
-                assert!(start.elapsed() < PATIENCE, "{number} is not written within {PATIENCE:?}");
+                assert!(start.elapsed() < TIMEOUT, "{number} is not written within {TIMEOUT:?}");
                 sleep(Duration::from_millis(50)).await;
             }
             self.written.store(number + 1, Ordering::Relaxed);
@@ -244,11 +244,11 @@ async fn a_cluster_goes_to_tls_process_by_process_while_it_works() {
         cluster.secure(is_optional);
         for i in 0..cluster.coordinators() {
             cluster.change_coordinator(i, None).await;
-            timeout(PATIENCE, writer.goes_on()).await.unwrap();
+            timeout(TIMEOUT, writer.goes_on()).await.unwrap();
         }
         for i in 0..cluster.workers() {
             cluster.change_worker(i, None).await;
-            timeout(PATIENCE, writer.goes_on()).await.unwrap();
+            timeout(TIMEOUT, writer.goes_on()).await.unwrap();
         }
     }
     writer.is_asked_to_stop.store(true, Ordering::Relaxed);
@@ -299,7 +299,7 @@ async fn a_cluster_goes_to_tls_process_by_process_while_it_works() {
             cluster.client(leader).await.query("INSERT INTO t VALUES (0)").await.unwrap();
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "{:?}", status.workers);
+        assert!(start.elapsed() < TIMEOUT, "{:?}", status.workers);
         sleep(Duration::from_millis(50)).await;
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use stevedore_integration_tests::objectstore::{Operation, Refusal};
+use stevedore_integration_tests::objectstore::{Operation, S3Error};
 use stevedore_integration_tests::oracle::Oracle;
 use stevedore_integration_tests::settings::{number, seed};
 use stevedore_integration_tests::wait;
@@ -39,7 +39,7 @@ async fn step(site: &mut Site, model: &mut Model, random: &mut StdRng) {
     }
     if action == 1 {
         let part = ["/data/", "/loads/", ".avro", ".metadata.json", "/checkpoints/"].choose(random).unwrap();
-        let refusal = *[BROKEN, Refusal::BUSY].choose(random).unwrap();
+        let refusal = *[BROKEN, S3Error::BUSY].choose(random).unwrap();
         site.s3.refuse(Operation::Write, part, 0, 4, refusal);
     }
     site.run(COPY).await;

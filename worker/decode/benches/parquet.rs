@@ -17,8 +17,8 @@ use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
 use parquet::basic::{Compression, Encoding};
 use parquet::file::properties::WriterProperties;
 use stevedore_decode::parquet::{
-    ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, PartBounds, RowFilter,
-    RowGroupTask, StoredLayout, StoredTarget, decode_joined, read_footer,
+    ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedColumn, Footer, ParquetFile, ParquetLayout,
+    PartBounds, PassthroughTarget, RowFilter, RowGroupTask, decode_joined, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_types::error::{Error, Result};
@@ -163,9 +163,9 @@ fn benches(criterion: &mut Criterion) {
     let file = file_of(&batch);
     let (parquet, task, fetched) = open(&file, &spec_of(&batch));
     let schema = ArrowSchemaConverter::new().convert(&batch.schema()).unwrap();
-    let layout = Arc::new(StoredLayout::new(&schema, Arc::new(Nothing)));
+    let layout = Arc::new(ParquetLayout::new(&schema, Arc::new(Nothing)));
     let columns = (0..batch.num_columns()).map(Some).collect();
-    let target = StoredTarget { layout, columns, defaults: Arc::new(Nothing), least_rows: 1 };
+    let target = PassthroughTarget { layout, columns, defaults: Arc::new(Nothing), least_rows: 1 };
     let plan = parquet.stored_plan(0, &target).unwrap();
 
     let mut group = criterion.benchmark_group("parquet");

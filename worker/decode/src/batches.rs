@@ -16,7 +16,7 @@ use stevedore_types::{Error, Result};
 
 use crate::blocks::TextBlock;
 use crate::charset::encoding_name;
-use crate::columns::{Builder, ColumnInfo, Marks, Rejects, Room, TextSize, ValueRules, builder};
+use crate::columns::{Builder, Capacity, ColumnInfo, Marks, Rejects, TextSize, ValueRules, builder};
 use crate::errors;
 use crate::parse::lossy_head;
 use crate::spec::{DecodeSpec, DecodedBatch, EachBatch, RowError};
@@ -51,7 +51,7 @@ impl BatchPlan {
                     Some(ty) => ty.clone(),
                     None => SqlType::from_arrow_field(field)?,
                 };
-                builder(&ty, &rules[i], Room::default())?;
+                builder(&ty, &rules[i], Capacity::default())?;
                 Ok(ColumnInfo {
                     number: spec.number(i),
                     name: column.name.clone(),
@@ -137,14 +137,14 @@ impl<'a> BatchAssembler<'a> {
         if block.bytes.len() > i32::MAX as usize {
             return Err(Error::internal("a block of text is larger than 2 GiB"));
         }
-        let rows = plan.most_rows.min(block.most_records()).min(block.bytes.len() / width.max(1) + 1);
+        let rows = plan.most_rows.min(block.max_records()).min(block.bytes.len() / width.max(1) + 1);
         let builders = plan
             .columns
             .iter()
             .zip(&plan.rules)
             .map(|(column, rules)| {
                 let bytes = column.text.expected(rows).min(block.bytes.len());
-                builder(&column.ty, rules, Room { rows, bytes })
+                builder(&column.ty, rules, Capacity { rows, bytes })
             })
             .collect::<Result<Vec<_>>>()?;
         Ok(Self {

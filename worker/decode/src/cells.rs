@@ -16,7 +16,7 @@ pub(crate) enum Cell<'a> {
 }
 
 /// What a glance at a field tells.
-pub(crate) enum Glance<'a> {
+pub(crate) enum PeekedField<'a> {
     /// Its text stands in the block as it is.
     Text(Padded<'a>),
     Null,
@@ -27,7 +27,7 @@ pub(crate) enum Glance<'a> {
 /// The fields of one column over a run of records.
 pub(crate) trait Cells {
     /// Tells of a row what takes no look at the options; that is all of most fields.
-    fn glance<'s>(&'s self) -> impl Fn(usize) -> Glance<'s>;
+    fn peek<'s>(&'s self) -> impl Fn(usize) -> PeekedField<'s>;
     /// How many.
     fn rows(&self) -> usize;
 

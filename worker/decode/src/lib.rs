@@ -16,19 +16,20 @@ mod cells;
 pub mod charset;
 pub(crate) mod columnar;
 mod columns;
+mod compat;
 pub(crate) mod csv;
 pub mod decompress;
 pub mod errors;
 pub mod findings;
 pub mod json;
 pub mod limits;
-pub mod look;
 pub mod names;
 pub(crate) mod ndjson;
 pub mod orc;
 mod padded;
 pub mod parquet;
 pub mod parse;
+pub mod sniff;
 pub mod spec;
 pub mod text;
 pub mod variant;
@@ -36,3 +37,5 @@ pub mod vector;
 
 pub use csv::header;
 pub use padded::Padded;
+
+pub use crate::compat::in_root::*;

@@ -5,7 +5,7 @@ use arrow::datatypes::ToByteSlice;
 /// Values that are packed together, and the shortest run.
 pub(crate) const GROUP: usize = 32;
 /// Groups under one header, which so has one byte.
-const GROUPS_TOGETHER: usize = 15;
+const GROUPS_PER_RUN: usize = 15;
 
 /// ULEB128.
 pub(crate) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
@@ -62,7 +62,7 @@ fn write_packed_header(values: usize, out: &mut Vec<u8>) {
 
 /// Writes a bitmap as values of one bit.
 pub(crate) fn write_bitmap(bitmap: &[u8], out: &mut Vec<u8>) {
-    for bytes in bitmap.chunks(GROUPS_TOGETHER * GROUP / 8) {
+    for bytes in bitmap.chunks(GROUPS_PER_RUN * GROUP / 8) {
         write_packed_header(8 * bytes.len(), out);
         out.extend_from_slice(bytes);
     }
@@ -74,7 +74,7 @@ pub(crate) fn write_indexes(mut indexes: &[u32], entries: usize, out: &mut Vec<u
     out.push(width as u8);
     let is_run = |group: &[u32]| group.iter().fold(0, |bits, index| bits | index ^ group[0]) == 0;
     while let Some(first) = indexes.first() {
-        let mixed = indexes.chunks(GROUP).take(GROUPS_TOGETHER).take_while(|group| !is_run(group));
+        let mixed = indexes.chunks(GROUP).take(GROUPS_PER_RUN).take_while(|group| !is_run(group));
         let mut length = mixed.map(<[u32]>::len).sum();
         if length == 0 {
             length = indexes.iter().take_while(|index| *index == first).count();

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use arrow::array::{Array, AsArray, BooleanBufferBuilder};
 use parquet::basic::Encoding;
-use stevedore_decode::parquet::Facts;
+use stevedore_decode::parquet::ColumnStats;
 
 use crate::compress::Content;
 use crate::flat::{Values, each_valid};
@@ -18,7 +18,7 @@ impl Booleans {
 }
 
 impl Values for Booleans {
-    fn take(&mut self, array: &dyn Array, rows: Range<usize>, _: usize, _: &mut Facts) -> usize {
+    fn take(&mut self, array: &dyn Array, rows: Range<usize>, _: usize, _: &mut ColumnStats) -> usize {
         let bits = array.as_boolean().values();
         match array.null_count() {
             0 => self.0.append_buffer(&bits.slice(rows.start, rows.len())),
@@ -31,7 +31,7 @@ impl Values for Booleans {
         self.0.len() / 8
     }
 
-    fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut Facts) -> (Encoding, Content) {
+    fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut ColumnStats) -> (Encoding, Content) {
         let bits = self.0.finish();
         let ones = bits.count_set_bits();
         facts.booleans((!bits.is_empty()).then_some((ones == bits.len(), ones > 0)));

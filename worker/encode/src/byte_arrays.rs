@@ -10,7 +10,7 @@ use arrow::datatypes::{ArrowNativeType, ByteArrayType, DataType, UInt32Type};
 use foldhash::fast::RandomState;
 use parquet::basic::Encoding;
 use stevedore_decode::Padded;
-use stevedore_decode::parquet::{Extremes, Facts};
+use stevedore_decode::parquet::{ColumnStats, Extremes};
 
 use crate::bit_packing::write_indexes;
 use crate::compress::Content;
@@ -62,7 +62,7 @@ impl ByteArrays {
         array: &GenericByteArray<T>,
         rows: Range<usize>,
         room: usize,
-        facts: &mut Facts,
+        facts: &mut ColumnStats,
     ) -> usize {
         let (data, offsets) = (array.value_data(), array.value_offsets());
         let limit = offsets[rows.start].as_usize() + room;
@@ -108,7 +108,7 @@ impl ByteArrays {
         array: &DictionaryArray<UInt32Type>,
         rows: Range<usize>,
         room: usize,
-        facts: &mut Facts,
+        facts: &mut ColumnStats,
     ) -> usize {
         /// Rows between two looks at the room.
         const STEP: usize = 256;
@@ -154,7 +154,7 @@ fn write_plain(value: Padded<'_>, out: &mut Vec<u8>) {
 }
 
 impl Values for ByteArrays {
-    fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, facts: &mut Facts) -> usize {
+    fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, facts: &mut ColumnStats) -> usize {
         match array.data_type() {
             DataType::Utf8 => self.take_of(array.as_string::<i32>(), rows, room, facts),
             DataType::Dictionary(..) => self.take_entries(array.as_dictionary(), rows, room, facts),
@@ -172,7 +172,7 @@ impl Values for ByteArrays {
         if self.is_long_text() { LONG_PAGE_BYTES } else { PAGE_BYTES }
     }
 
-    fn end_page(&mut self, page: &mut Vec<u8>, _: &mut Facts) -> (Encoding, Content) {
+    fn end_page(&mut self, page: &mut Vec<u8>, _: &mut ColumnStats) -> (Encoding, Content) {
         if !self.indexed {
             // A buffer that doubled would take the room of two raw pages.
             page.reserve_exact(self.plain.len());
@@ -224,7 +224,7 @@ struct Table {
 }
 
 const FREE: u32 = u32::MAX;
-const LEAST_SLOTS_AN_ENTRY: usize = 6;
+const MIN_SLOTS_AN_ENTRY: usize = 6;
 
 impl Default for Table {
     fn default() -> Self {
@@ -316,8 +316,8 @@ impl Dictionary {
         let table = &mut self.table;
         table.entries.push(Entry { head: value.head(), bytes: end - value.bytes().len() as u32..end });
         table.slots[slot] = place;
-        if table.slots.len() < LEAST_SLOTS_AN_ENTRY * self.entries {
-            table.slots = vec![FREE; (LEAST_SLOTS_AN_ENTRY * self.entries).next_power_of_two()];
+        if table.slots.len() < MIN_SLOTS_AN_ENTRY * self.entries {
+            table.slots = vec![FREE; (MIN_SLOTS_AN_ENTRY * self.entries).next_power_of_two()];
             for (place, entry) in (0..).zip(&table.entries) {
                 let slot = table.slot(hash(&self.hasher, entry.head, entry.value(&self.plain)), |_| false);
                 table.slots[slot] = place;

@@ -21,7 +21,7 @@ use crate::sample::Choices;
 
 /// What the pages under way of all columns hold together, where the bounds of a page allow it.
 const OPEN_PAGES_BYTES: usize = 8 << 20;
-const LEAST_PAGE_BYTES: usize = 64 << 10;
+const MIN_PAGE_BYTES: usize = 64 << 10;
 /// The library has a compressor for each leaf, which grows up to this with its pages, and does not count it.
 const COMPRESSOR_BYTES: usize = 512 << 10;
 
@@ -123,7 +123,7 @@ impl FileLayout {
         let field = self.schema.fields().get(column).ok_or_else(missing)?.clone();
         let (leaves, encodings) =
             (&self.leaves[column], self.choices[column].choose(sample, self.compatible));
-        let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(LEAST_PAGE_BYTES);
+        let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(MIN_PAGE_BYTES);
         let flat = leaves.first().zip(encodings.first()).and_then(|(leaf, encoding)| {
             let pages = Pages::new(self.compression, self.trials[column].clone());
             FlatWriter::new(field.data_type(), leaf, *encoding, pages, page_bytes)

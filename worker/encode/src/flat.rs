@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::errors::{ParquetError, Result};
 use parquet::schema::types::ColumnDescPtr;
-use stevedore_decode::parquet::{EncodedChunk, Facts};
+use stevedore_decode::parquet::{ColumnStats, EncodedChunk};
 
 use crate::bit_packing::{write_bitmap, write_run};
 use crate::booleans::Booleans;
@@ -27,7 +27,7 @@ pub(crate) const DICTIONARY_BYTES: usize = 1 << 20;
 /// The values of the page under way, and the chunk's dictionary.
 pub(crate) trait Values: Send {
     /// Takes the first of `rows`, at least one and about as many as fill `room` bytes; says how many. NULLs have no value.
-    fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, facts: &mut Facts) -> usize;
+    fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, facts: &mut ColumnStats) -> usize;
 
     /// Bytes of the values that were taken, before they are encoded.
     fn page_bytes(&self) -> usize;
@@ -38,7 +38,7 @@ pub(crate) trait Values: Send {
     }
 
     /// Appends the values that were taken, encoded, and forgets them.
-    fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut Facts) -> (Encoding, Content);
+    fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut ColumnStats) -> (Encoding, Content);
 
     /// The entries in plain encoding and their number, where pages refer to a dictionary.
     fn dictionary(&self) -> Option<(&[u8], usize)> {
@@ -74,7 +74,7 @@ pub(crate) struct FlatWriter {
     values: Box<dyn Values>,
     /// For each row of the page under way whether it has a value.
     valid: BooleanBufferBuilder,
-    facts: Facts,
+    facts: ColumnStats,
     pages: Pages,
 }
 
@@ -106,7 +106,7 @@ impl FlatWriter {
             page_bytes,
             values,
             valid: BooleanBufferBuilder::new(0),
-            facts: Facts::default(),
+            facts: ColumnStats::default(),
             pages,
         })
     }

@@ -7,7 +7,7 @@ use arrow::array::{Array, AsArray};
 use arrow::datatypes::{ArrowNativeType, Decimal128Type, ToByteSlice};
 use foldhash::fast::RandomState;
 use parquet::basic::Encoding;
-use stevedore_decode::parquet::Facts;
+use stevedore_decode::parquet::ColumnStats;
 
 use crate::bit_packing::write_indexes;
 use crate::compress::Content;
@@ -25,7 +25,7 @@ pub(crate) trait Number: ArrowNativeType {
     fn bits(self) -> u64;
     /// Of a decimal whose precision the type holds.
     fn of_decimal(value: i128) -> Self;
-    fn widen_bounds(values: &[Self], facts: &mut Facts);
+    fn widen_bounds(values: &[Self], facts: &mut ColumnStats);
     /// Writes integers as differences; floats have no such encoding.
     fn write_deltas(values: &[Self], page: &mut Vec<u8>) -> Encoding {
         write_plain(values, page)
@@ -42,7 +42,7 @@ macro_rules! integers {
         impl Number for $ty {
             fn bits(self) -> u64 { self as u64 }
             fn of_decimal(value: i128) -> Self { value as Self }
-            fn widen_bounds(values: &[Self], facts: &mut Facts) {
+            fn widen_bounds(values: &[Self], facts: &mut ColumnStats) {
                 let widen = |(least, greatest): (Self, Self), value: &Self| (least.min(*value), greatest.max(*value));
                 let (least, greatest) = values.iter().fold((Self::MAX, Self::MIN), widen);
                 facts.integers((least <= greatest).then_some((least.into(), greatest.into())));
@@ -62,7 +62,7 @@ macro_rules! floats {
             const PLAIN: Content = Content::$plain;
             fn bits(self) -> u64 { self.to_bits().into() }
             fn of_decimal(value: i128) -> Self { value as Self }
-            fn widen_bounds(values: &[Self], facts: &mut Facts) { facts.$widen(values.iter().copied()) }
+            fn widen_bounds(values: &[Self], facts: &mut ColumnStats) { facts.$widen(values.iter().copied()) }
         }
     )*};
 }
@@ -114,7 +114,7 @@ impl<T: Number> Numbers<T> {
 }
 
 impl<T: Number> Values for Numbers<T> {
-    fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, _: &mut Facts) -> usize {
+    fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, _: &mut ColumnStats) -> usize {
         let taken = rows.len().min(room.div_ceil(size_of::<T>()));
         gather(array, rows.start..rows.start + taken, &mut self.values);
         taken
@@ -124,7 +124,7 @@ impl<T: Number> Values for Numbers<T> {
         size_of_val(self.values.as_slice())
     }
 
-    fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut Facts) -> (Encoding, Content) {
+    fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut ColumnStats) -> (Encoding, Content) {
         T::widen_bounds(&self.values, facts);
         let encoding = match self.encoding {
             LeafEncoding::Dictionary => {

@@ -8,7 +8,7 @@ use parquet::basic::{Compression, Encoding, PageType};
 use parquet::errors::Result;
 use parquet::file::metadata::{ColumnChunkMetaData, PageEncodingStats};
 use parquet::schema::types::ColumnDescPtr;
-use stevedore_decode::parquet::{EncodedChunk, Facts};
+use stevedore_decode::parquet::{ColumnStats, EncodedChunk};
 
 use crate::bit_packing::write_zigzag;
 use crate::compress::{Content, Trials};
@@ -133,7 +133,7 @@ impl Pages {
     pub(crate) fn finish(
         self,
         column: ColumnDescPtr,
-        facts: Facts,
+        facts: ColumnStats,
         byte_array_bytes: Option<usize>,
     ) -> Result<EncodedChunk> {
         let (nans, statistics) = (facts.nans(), facts.statistics(&column));

@@ -18,7 +18,7 @@ use stevedore_types::{Error, Result};
 /// Resource exhausted, where a part would have 2 GiB of text in a column.
 pub fn scatter(batches: &[RecordBatch], part_of: &[Vec<u32>], parts: usize) -> Result<Vec<RecordBatch>> {
     let Some(schema) = batches.first().map(RecordBatch::schema) else { return Ok(Vec::new()) };
-    let mut dealer = Dealer { part_of, rows: vec![0; parts] };
+    let mut dealer = Partitioner { part_of, rows: vec![0; parts] };
     part_of.iter().flatten().for_each(|part| dealer.rows[*part as usize] += 1);
     let places = LazyCell::new(|| dealer.deal((0..).map(|batch| (0..).map(move |row| (batch, row)))));
     let mut columns = vec![Vec::with_capacity(schema.fields().len()); parts];
@@ -36,13 +36,13 @@ pub fn scatter(batches: &[RecordBatch], part_of: &[Vec<u32>], parts: usize) -> R
     columns.into_iter().map(|columns| Ok(RecordBatch::try_new(schema.clone(), columns)?)).collect()
 }
 
-struct Dealer<'a> {
+struct Partitioner<'a> {
     part_of: &'a [Vec<u32>],
     /// By part.
     rows: Vec<usize>,
 }
 
-impl Dealer<'_> {
+impl Partitioner<'_> {
     fn deal<T>(&self, batches: impl Iterator<Item = impl Iterator<Item = T>>) -> Vec<Vec<T>> {
         let mut parts: Vec<Vec<T>> = self.rows.iter().map(|rows| Vec::with_capacity(*rows)).collect();
         for (part_of, values) in self.part_of.iter().zip(batches) {

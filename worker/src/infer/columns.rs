@@ -7,7 +7,7 @@ use stevedore_types::sql_type::SqlType;
 use super::column_type::ColumnType;
 
 /// Files of a column that are named; of the others only the number is told.
-const MOST_NAMES: usize = 20;
+const MAX_NAMES: usize = 20;
 
 /// A column of one file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl InferredColumn {
         let (mut names, mut count) = (Vec::new(), 0);
         for file in having {
             count += 1;
-            if names.len() < MOST_NAMES {
+            if names.len() < MAX_NAMES {
                 names.push(file);
             }
         }
@@ -129,7 +129,7 @@ impl Merge {
                     merged_column.column.ty.add(column.ty);
                     merged_column.column.nullable |= column.nullable;
                     merged_column.files += 1;
-                    if merged_column.names.len() < MOST_NAMES {
+                    if merged_column.names.len() < MAX_NAMES {
                         merged_column.names.push(file.to_owned());
                     }
                 }

@@ -19,7 +19,7 @@ use super::column_type::ColumnType;
 use super::columns::FileColumn;
 
 /// The most columns of a file.
-const MOST_COLUMNS: usize = 10_000;
+const MAX_COLUMNS: usize = 10_000;
 
 /// The columns of the objects so far.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl Objects {
 
     /// The same for records that are refused where they have too many columns.
     pub(super) fn bounded(self) -> Self {
-        Self { most_columns: MOST_COLUMNS, ..self }
+        Self { most_columns: MAX_COLUMNS, ..self }
     }
 
     /// The same with DATE and TIMESTAMP for strings that are such, or without.
@@ -176,9 +176,9 @@ impl Objects {
     /// # Errors
     /// Invalid input for names that are data rather than columns.
     pub(super) fn finish(self) -> AnyResult<Vec<FileColumn>> {
-        if self.spellings.len() > MOST_COLUMNS {
+        if self.spellings.len() > MAX_COLUMNS {
             return Err(Error::invalid(format!(
-                "the records have more than {MOST_COLUMNS} fields of different names"
+                "the records have more than {MAX_COLUMNS} fields of different names"
             ))
             .hint("load them as one VARIANT column: COPY INTO t FROM (SELECT $1 FROM …)"));
         }
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn names_without_end_are_refused() -> Result<(), String> {
         let mut objects = Objects::new(Vec::new(), false).bounded();
-        for n in 0..=MOST_COLUMNS {
+        for n in 0..=MAX_COLUMNS {
             objects.add(&format!("{{\"{n}\": 1}}"))?;
         }
         assert!(objects.finish().is_err_and(|error| error.to_string().contains("more than 10000 fields")));

@@ -10,10 +10,10 @@
 
 mod column_type;
 mod columns;
+mod detection;
 mod encodings;
 mod headers;
 pub(crate) mod json;
-mod look;
 mod text;
 
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray};
 pub use columns::InferredColumn;
 use columns::{FileColumn, Merge};
+pub use detection::{FileDetection, FormatDetection, detect_format_of};
+pub(crate) use detection::{detect_all, detect_file};
 pub(crate) use encodings::is_utf8_beyond_ascii;
 use futures::{StreamExt, TryStreamExt};
-pub use look::{FileDetection, FileLook, look_at};
-pub(crate) use look::{detect_all, detect_file};
 use stevedore_decode::parse::notation::Notation;
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
@@ -36,16 +36,17 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 use text::{FieldTypes, Matching};
 
+pub use crate::compat::in_infer::*;
 use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
 
 /// Files that are looked at at once.
-const FILES_AT_ONCE: usize = 8;
+const FILE_CONCURRENCY: usize = 8;
 /// Records that are decoded at once, at most.
 const BATCH_RECORDS: usize = 1000;
 
 /// The facts of a Parquet file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ParquetFacts {
+pub struct ParquetInfo {
     /// Who wrote it, where it says so.
     pub created_by: Option<String>,
     /// Leaf columns.
@@ -89,7 +90,7 @@ pub async fn infer_columns(
             }
         })
         .collect();
-    let mut found = futures::stream::iter(jobs).buffered(FILES_AT_ONCE);
+    let mut found = futures::stream::iter(jobs).buffered(FILE_CONCURRENCY);
     while let Some((columns, name)) = found.try_next().await? {
         merge.add(&name, columns);
     }
@@ -130,7 +131,7 @@ pub async fn columns_in_order(
     while !files.is_empty() && left > 0 {
         // As many at once as cannot have too many records together: the last ones of a sample one by one.
         let at_once = match format.kind.is_text() {
-            true => (left / sample.records_per_file.max(1)).clamp(1, FILES_AT_ONCE),
+            true => (left / sample.records_per_file.max(1)).clamp(1, FILE_CONCURRENCY),
             false => files.len(),
         };
         let (now, later) = files.split_at(at_once.min(files.len()));
@@ -148,10 +149,10 @@ pub async fn columns_in_order(
                     (found, task.name)
                 }
             })
-            .buffered(FILES_AT_ONCE);
+            .buffered(FILE_CONCURRENCY);
         while let Some((found, name)) = found.next().await {
             match found {
-                Ok(Looked { columns, records }) => {
+                Ok(FileSample { columns, records }) => {
                     left = left.saturating_sub(records);
                     if format.kind.is_delimited() {
                         headers.add(&name, columns.iter().map(|column| column.name.as_str()));
@@ -178,7 +179,7 @@ struct Depth {
 }
 
 /// What was found in one file.
-struct Looked {
+struct FileSample {
     columns: Vec<FileColumn>,
     /// Records looked at, where the format does not say its columns.
     records: usize,
@@ -191,13 +192,13 @@ async fn columns_of(
     case_sensitive: bool,
     depth: Depth,
     resources: &WorkerResources,
-) -> Result<Looked> {
+) -> Result<FileSample> {
     if format.kind.is_text() {
         return text_columns(task, store, format, case_sensitive, depth, resources).await;
     }
     let columns = file_columns(task, store, format, resources).await?;
     let column = |(name, ty, nullable): (String, SqlType, bool)| FileColumn { name, ty: ty.into(), nullable };
-    Ok(Looked { columns: columns.into_iter().map(column).collect(), records: 0 })
+    Ok(FileSample { columns: columns.into_iter().map(column).collect(), records: 0 })
 }
 
 /// The columns that the header of a CSV or TSV file names; none where it holds nothing.
@@ -207,10 +208,10 @@ async fn header_columns(
     format: &FileFormat,
     case_sensitive: bool,
     resources: &WorkerResources,
-) -> Result<Looked> {
+) -> Result<FileSample> {
     let names = header_names(task, store, format, case_sensitive, resources).await?;
     let column = |name: String| FileColumn { name, ty: SqlType::String.into(), nullable: true };
-    Ok(Looked { columns: names.into_iter().map(column).collect(), records: 0 })
+    Ok(FileSample { columns: names.into_iter().map(column).collect(), records: 0 })
 }
 
 /// The names that the header of a CSV or TSV file gives its columns; none where it holds nothing.
@@ -247,14 +248,14 @@ pub async fn inspect_parquet(
     task: &FileTask,
     store: &Store,
     resources: &WorkerResources,
-) -> Result<ParquetFacts> {
+) -> Result<ParquetInfo> {
     let (metadata, serialized_size) =
         parquet_footer(task, store, resources).await.context(|| format!("file '{}'", task.name))?;
     let file = metadata.file_metadata();
     let largest = |size: &dyn Fn(usize) -> i64| {
         (0..metadata.num_row_groups()).map(size).max().unwrap_or_default().unsigned_abs()
     };
-    Ok(ParquetFacts {
+    Ok(ParquetInfo {
         created_by: file.created_by().map(str::to_owned),
         num_columns: file.schema_descr().num_columns() as u64,
         num_rows: file.num_rows().unsigned_abs(),
@@ -277,7 +278,7 @@ pub(crate) async fn first_record_fields(
     spec.raw_records = true;
     spec.batch_rows = 1;
     let spec = Arc::new(spec);
-    for task in files.iter().filter(|task| task.size > 0).take(FILES_AT_ONCE) {
+    for task in files.iter().filter(|task| task.size > 0).take(FILE_CONCURRENCY) {
         // Dropping the batches stops the reading of the file.
         let mut batches = read_file(task.clone(), store.clone(), Arc::clone(&spec), resources.clone());
         while let Some(Ok(batch)) = batches.next().await {
@@ -297,7 +298,7 @@ async fn text_columns(
     case_sensitive: bool,
     Depth { records: max_records, finds_times }: Depth,
     resources: &WorkerResources,
-) -> Result<Looked> {
+) -> Result<FileSample> {
     let is_json = format.kind.is_json();
     let matching = match format.is_positional() {
         true => Matching::ByPlace,
@@ -364,7 +365,7 @@ async fn text_columns(
         Some(reason) if columns.is_empty() => {
             Err(Error::bad_data(format!("no record can be read; {reason}")))
         }
-        _ => Ok(Looked { columns, records: max_records - left }),
+        _ => Ok(FileSample { columns, records: max_records - left }),
     }
 }
 

@@ -12,9 +12,9 @@ use super::column_type::ColumnType;
 use super::columns::FileColumn;
 
 /// The longest text that may be something else than text.
-const LONGEST: usize = 64;
+const MAX_TYPED_LENGTH: usize = 64;
 /// Digits of a whole number, at most.
-const MOST_DIGITS: usize = 18;
+const MAX_DIGITS: usize = 18;
 
 /// The type of the values of a field so far.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl FieldTypes {
 fn type_of(text: &str, nan: &str, notation: Notation) -> Option<ColumnType> {
     let text = text.trim_ascii();
     let bytes = text.as_bytes();
-    if bytes.is_empty() || bytes.len() > LONGEST {
+    if bytes.is_empty() || bytes.len() > MAX_TYPED_LENGTH {
         return None;
     }
     let time = || time_type(bytes, notation).map(ColumnType::from);
@@ -44,7 +44,7 @@ fn type_of(text: &str, nan: &str, notation: Notation) -> Option<ColumnType> {
         // No number begins with 0, and many days do.
         [b'0', b'0'..=b'9', ..] => time(),
         // Numbers of accounts and the like.
-        _ if digits.len() > MOST_DIGITS && digits.iter().all(u8::is_ascii_digit) => None,
+        _ if digits.len() > MAX_DIGITS && digits.iter().all(u8::is_ascii_digit) => None,
         [b'0'..=b'9' | b'.', ..] => {
             Numbers::of_field(bytes, notation.separator).map(ColumnType::from).or_else(time)
         }

@@ -13,7 +13,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind};
 
 use super::scans::stage_scan::MAX_POSITION;
-use crate::condition::unwritable;
+use crate::health::unwritable;
 
 /// Wraps an error of ours so that it survives the way through DataFusion.
 pub fn to_datafusion(error: Error) -> DataFusionError {

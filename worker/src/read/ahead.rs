@@ -30,13 +30,13 @@ fn is_local(store: &Store) -> bool {
     store.root().storage_type() == StorageType::Fs
 }
 
-/// No more files are opened once those under way have this [`weight_of`] together.
-pub(super) fn most_weight(store: &Store, resources: &WorkerResources) -> u64 {
+/// No more files are opened once those under way have this [`estimate_size`] together.
+pub(super) fn max_size(store: &Store, resources: &WorkerResources) -> u64 {
     THREAD_BYTES * resources.cpu.threads() as u64 * if is_local(store) { 1 } else { REMOTE_FILES }
 }
 
 /// However large it is, a file counts as work for two threads; for one, if that has to decompress it.
-pub(super) fn weight_of(task: &FileTask, format: &FileFormat) -> u64 {
+pub(super) fn estimate_size(task: &FileTask, format: &FileFormat) -> u64 {
     let threads = if format.compression.resolve(&task.path) == Compression::None { 2 } else { 1 };
     task.size.min(threads * THREAD_BYTES)
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use stevedore_decode::arrow_ipc::{
-    ArrowFile, BatchHead, BatchMessage, BatchPlace, Dictionaries, FileLayout, StreamCutter, TAIL_BYTES, Tail,
-    read_tail, schema_columns,
+    ArrowFile, BatchHead, BatchLocation, BatchMessage, Dictionaries, FileLayout, StreamSplitter, TAIL_BYTES,
+    Tail, read_tail, schema_columns,
 };
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::{ReadAhead, Store};
@@ -31,7 +31,7 @@ type Chunks = BoxStream<'static, Result<Bytes>>;
 /// Files up to this size are read in one piece.
 const SMALL_FILE: u64 = 1 << 20;
 /// Messages whose metadata is fetched at once.
-const HEADS_AT_ONCE: usize = 64;
+const HEAD_CONCURRENCY: usize = 64;
 /// Bytes that are fetched at once to find the schema of a stream.
 const SCHEMA_BYTES: u64 = 64 << 10;
 
@@ -81,7 +81,7 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
     let spec = Arc::clone(&job.spec);
     let file = Arc::new(ArrowFile::open(layout.schema(), &spec, limit)?);
     let plan = layout.plan(part.clone());
-    let stored: u64 = layout.dictionaries().iter().map(BatchPlace::bytes).sum();
+    let stored: u64 = layout.dictionaries().iter().map(BatchLocation::bytes).sum();
     let _base = memory.reserve_base(TAIL_BYTES.min(size) + stored.saturating_mul(2), &job.turn).await;
     let layout = Arc::new(layout);
     let dictionaries = dictionaries(&layout, &ranges, limit, &cpu).await?;
@@ -126,14 +126,15 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
 fn heads(
     layout: Arc<FileLayout>,
     ranges: Ranges,
-    plan: Vec<BatchPlace>,
-) -> BoxStream<'static, Result<(BatchPlace, BatchHead)>> {
-    let some: Vec<Vec<BatchPlace>> = plan.chunks(HEADS_AT_ONCE).map(<[BatchPlace]>::to_vec).collect();
+    plan: Vec<BatchLocation>,
+) -> BoxStream<'static, Result<(BatchLocation, BatchHead)>> {
+    let some: Vec<Vec<BatchLocation>> =
+        plan.chunks(HEAD_CONCURRENCY).map(<[BatchLocation]>::to_vec).collect();
     stream::iter(some)
         .then(move |places| {
             let (layout, ranges) = (Arc::clone(&layout), ranges.clone());
             async move {
-                let wanted: Vec<Range<u64>> = places.iter().map(BatchPlace::metadata_range).collect();
+                let wanted: Vec<Range<u64>> = places.iter().map(BatchLocation::metadata_range).collect();
                 let read = match ranges.read(&wanted).await {
                     Ok(read) => read,
                     Err(error) => return stream::iter(vec![Err(error)]),
@@ -182,12 +183,12 @@ async fn dictionaries(
 }
 
 /// The numbers of the first rows of some batches, from the first of the file on, and of the one after them.
-async fn first_rows(layout: &FileLayout, ranges: &Ranges, places: &[BatchPlace]) -> Result<Vec<u64>> {
+async fn first_rows(layout: &FileLayout, ranges: &Ranges, places: &[BatchLocation]) -> Result<Vec<u64>> {
     let mut firsts = Vec::with_capacity(places.len() + 1);
     let mut rows = 0u64;
     firsts.push(rows);
-    for some in places.chunks(HEADS_AT_ONCE) {
-        let heads: Vec<Range<u64>> = some.iter().map(BatchPlace::metadata_range).collect();
+    for some in places.chunks(HEAD_CONCURRENCY) {
+        let heads: Vec<Range<u64>> = some.iter().map(BatchLocation::metadata_range).collect();
         for (place, head) in some.iter().zip(ranges.read(&heads).await?) {
             rows = rows.saturating_add(layout.head(place, &head)?.rows);
             firsts.push(rows);
@@ -204,7 +205,7 @@ pub(super) async fn stream_columns(
 ) -> Result<Columns> {
     let file = store.open(&task.path, &version_of(task)).await?;
     let mut chunks = file.chunks(0..task.size, ReadAhead { chunk_bytes: SCHEMA_BYTES, ahead: 1 });
-    let cutter = StreamCutter::new(task.size, resources.memory.bytes());
+    let cutter = StreamSplitter::new(task.size, resources.memory.bytes());
     let (cutter, _) = begin(cutter, &mut chunks, &resources.cpu).await?;
     let schema = cutter.schema().ok_or_else(no_schema)?;
     schema_columns(schema)
@@ -216,10 +217,10 @@ fn no_schema() -> Error {
 
 /// Reads a stream until its schema is known, and the batches that came with it.
 async fn begin(
-    mut cutter: StreamCutter,
+    mut cutter: StreamSplitter,
     chunks: &mut Chunks,
     cpu: &CpuPool,
-) -> Result<(StreamCutter, Vec<Result<BatchMessage>>)> {
+) -> Result<(StreamSplitter, Vec<Result<BatchMessage>>)> {
     loop {
         let chunk = chunks.next().await.transpose()?;
         let (back, found, goes_on) = cut(cutter, chunk, cpu).await?;
@@ -237,10 +238,10 @@ async fn begin(
 
 /// Gives a cutter the next chunk, or the end: the batches found, then the failure; whether it goes on.
 async fn cut(
-    mut cutter: StreamCutter,
+    mut cutter: StreamSplitter,
     chunk: Option<Bytes>,
     cpu: &CpuPool,
-) -> Result<(StreamCutter, Vec<Result<BatchMessage>>, bool)> {
+) -> Result<(StreamSplitter, Vec<Result<BatchMessage>>, bool)> {
     cpu.run(move || {
         let mut found = Vec::new();
         let result = match &chunk {
@@ -265,7 +266,7 @@ pub(super) async fn read_stream(job: &FileJob) -> Result<FileTotals> {
     let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;
     let mut chunks = reading.chunks(open(job).await?, 0..size, size);
     let cpu = job.resources.cpu.clone();
-    let (cutter, first) = begin(StreamCutter::new(size, limit), &mut chunks, &cpu).await?;
+    let (cutter, first) = begin(StreamSplitter::new(size, limit), &mut chunks, &cpu).await?;
     let spec = Arc::clone(&job.spec);
     let file = Arc::new(ArrowFile::open(cutter.schema().ok_or_else(no_schema)?, &spec, limit)?);
     let goes_on = first.iter().all(Result::is_ok);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream, StreamExt};
 use stevedore_decode::avro::{
-    AvroFile, AvroHeader, BlockCutter, BlockGroup, HEADER_BYTES, file_schema, read_header,
+    AvroFile, AvroHeader, BlockGroup, BlockSplitter, HEADER_BYTES, file_schema, read_header,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
@@ -81,7 +81,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let (file, cutter) = cpu
         .run(move || {
             let file = AvroFile::open(&header, &spec)?;
-            Ok((Arc::new(file), BlockCutter::new(&header, &spec)))
+            Ok((Arc::new(file), BlockSplitter::new(&header, &spec)))
         })
         .await?;
     let chunks = stream::iter([Ok(first)]).chain(chunks).boxed();
@@ -102,26 +102,26 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
 pub(super) fn decode_whole(whole: &Bytes, spec: &DecodeSpec) -> Option<Decoder> {
     let header = read_header(whole, true).ok()??;
     let file = Arc::new(AvroFile::open(&header, spec).ok()?);
-    let (mut cutter, mut groups) = (BlockCutter::new(&header, spec), Vec::new());
+    let (mut cutter, mut groups) = (BlockSplitter::new(&header, spec), Vec::new());
     cutter.push(whole, &mut groups).and_then(|()| cutter.finish(&mut groups)).ok()?;
     Some(Box::new(groups.into_iter().flat_map(move |group| file.decode(group))))
 }
 
 /// What the cutting of a file is at.
-struct Cutting {
+struct SplitState {
     /// `None` once the file has ended or failed.
-    cutter: Option<BlockCutter>,
+    cutter: Option<BlockSplitter>,
     chunks: Chunks,
     cpu: CpuPool,
 }
 
 /// The groups of blocks of a file; after those that were found before it, its failure.
 fn groups(
-    cutter: BlockCutter,
+    cutter: BlockSplitter,
     chunks: Chunks,
     cpu: CpuPool,
 ) -> impl futures::Stream<Item = Result<BlockGroup>> + Send {
-    let cutting = Cutting { cutter: Some(cutter), chunks, cpu };
+    let cutting = SplitState { cutter: Some(cutter), chunks, cpu };
     stream::unfold(cutting, |mut cutting| async move {
         let mut cutter = cutting.cutter.take()?;
         let chunk = cutting.chunks.next().await.transpose();

@@ -14,7 +14,8 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use parquet::file::metadata::ParquetMetaData;
 use stevedore_decode::parquet::{
-    BlockingRanges, Footer, ParquetFile, RowGroupTask, StoredTarget, TAIL_BYTES, file_schema, read_footer,
+    BlockingRanges, Footer, ParquetFile, PassthroughTarget, RowGroupTask, TAIL_BYTES, file_schema,
+    read_footer,
 };
 use stevedore_decode::spec::DecodeSpec;
 use stevedore_proto::v1::FileTask;
@@ -26,9 +27,9 @@ use tokio::runtime::Handle;
 
 use super::filtered::Filtering;
 use super::open::{open, part_of, version_of};
+use super::passthrough::{Fetch, encoded_row_group};
 use super::pieces::{Content, Decoder, Piece, batches_of, chained, run_pieces};
 use super::resources::CpuPool;
-use super::stored::{Fetch, stored_group};
 use super::{FileJob, FileTotals, WorkerResources};
 
 /// The largest file that is held in memory because its store cannot pin ranges.
@@ -209,7 +210,8 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
                 };
                 let (file, task) = (file, Arc::new(task));
                 if let Some((plan, target)) = stored {
-                    if let Some(group) = stored_group(&file, &task, bytes.clone(), plan, target, &cpu).await?
+                    if let Some(group) =
+                        encoded_row_group(&file, &task, bytes.clone(), plan, target, &cpu).await?
                     {
                         return Ok(Content::Stored(Box::new(group)));
                     }
@@ -232,7 +234,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
 pub(super) fn decode_whole(
     whole: &Bytes,
     spec: &DecodeSpec,
-    stored: Option<&StoredTarget>,
+    stored: Option<&PassthroughTarget>,
 ) -> Option<Decoder> {
     let Footer::Ready(metadata) = read_footer(whole.len() as u64, whole).ok()? else { return None };
     let (file, whole) = (Arc::new(ParquetFile::open(metadata, spec).ok()?), whole.clone());

@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use stevedore_decode::parquet::{
-    GroupBytes, ParquetFile, PrunedPages, RowFilter, RowGroupTask, StoredPlan, StoredTarget,
+    GroupBytes, ParquetFile, PassthroughTarget, PrunedPages, RowFilter, RowGroupTask, StoredPlan,
 };
 use stevedore_types::{ErrorKind, Result};
 
 use super::columnar::Ranges;
+use super::passthrough::{Fetch, encoded_row_group};
 use super::pieces::Content;
 use super::resources::CpuPool;
-use super::stored::{Fetch, stored_group};
 
 /// Row groups smaller than this are fetched whole: a request for their index costs as much.
 const INDEX_PAYS: u64 = 256 * 1024;
@@ -28,7 +28,7 @@ const INDEXES_IN_VAIN: usize = 4;
 /// How the row groups of a file are filtered.
 pub(super) struct Filtering {
     filter: Arc<dyn RowFilter>,
-    target: Option<Arc<StoredTarget>>,
+    target: Option<Arc<PassthroughTarget>>,
     file_size: u64,
     /// Whether fewer than half of the rows passed, where it was looked.
     selective: AtomicBool,
@@ -37,7 +37,11 @@ pub(super) struct Filtering {
 }
 
 impl Filtering {
-    pub(super) fn new(filter: Arc<dyn RowFilter>, target: Option<Arc<StoredTarget>>, file_size: u64) -> Self {
+    pub(super) fn new(
+        filter: Arc<dyn RowFilter>,
+        target: Option<Arc<PassthroughTarget>>,
+        file_size: u64,
+    ) -> Self {
         Self { filter, target, file_size, selective: AtomicBool::new(true), in_vain: AtomicUsize::new(0) }
     }
 
@@ -154,7 +158,7 @@ impl Filtering {
         group: &Group<'_>,
         (first, looked_at): (RowGroupTask, Vec<Bytes>),
         plan: StoredPlan,
-        target: Arc<StoredTarget>,
+        target: Arc<PassthroughTarget>,
     ) -> Result<Content> {
         let Group { file, task, ranges, cpu } = *group;
         let bytes = match ranges.cached(task) {
@@ -168,7 +172,7 @@ impl Filtering {
             }
         };
         let (file, task) = (Arc::clone(file), Arc::new(task.clone()));
-        match stored_group(&file, &task, bytes.clone(), plan, target, cpu).await? {
+        match encoded_row_group(&file, &task, bytes.clone(), plan, target, cpu).await? {
             Some(group) => Ok(Content::Stored(Box::new(group))),
             None => {
                 cpu.run(move || Ok(Content::Batches(Box::new(file.decode_group(&task, bytes.of(&task)?)?))))

@@ -19,9 +19,9 @@ use super::text::{DECODED_FACTOR, note_of, whole_input};
 use super::{FileJob, FileTotals};
 
 /// Groups of fewer have files that fill batches by themselves.
-const LEAST_FILES: usize = 8;
+const MIN_FILES: usize = 8;
 /// Groups that may be decoded in vain before no other is tried.
-const MOST_FAILED: usize = 2;
+const MAX_FAILED: usize = 2;
 
 type AsRows = dyn Fn(&DecodedBatch) -> Option<RecordBatch> + Send + Sync;
 
@@ -62,9 +62,9 @@ pub(super) async fn decode(
     text: Option<&Arc<dyn BlockDecoder>>,
     room: usize,
 ) -> Option<JoinedFiles> {
-    let first = jobs.first().filter(|_| jobs.len() >= LEAST_FILES)?;
+    let first = jobs.first().filter(|_| jobs.len() >= MIN_FILES)?;
     let joining =
-        first.joining.clone().filter(|joining| joining.failed.load(Ordering::Relaxed) < MOST_FAILED)?;
+        first.joining.clone().filter(|joining| joining.failed.load(Ordering::Relaxed) < MAX_FAILED)?;
     let files: Vec<Bytes> = jobs.iter().map(|job| job.fetched.clone()).collect::<Option<_>>()?;
     let spec = Arc::clone(&first.spec);
     let decode: Box<dyn FnOnce() -> Option<Decoded> + Send> = match spec.format.kind {

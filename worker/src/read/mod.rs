@@ -18,11 +18,11 @@ mod filtered;
 mod joined;
 mod open;
 mod orc;
+mod passthrough;
 mod pieces;
 mod resources;
 mod shared_names;
 mod small;
-mod stored;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -42,10 +42,10 @@ use futures::stream::{BoxStream, StreamExt};
 pub use joined::{JoinedFiles, Joining};
 pub use open::version_of;
 pub(crate) use resources::Reservation;
+use resources::{BatchBudget, BatchPermit, ReadPriority};
 pub use resources::{CpuPool, MemoryBudget, ReadLimits, ReadSettings, WorkerResources};
-use resources::{Turn, Waiting, WaitingRoom};
 use shared_names::Shares;
-use stevedore_decode::parquet::{ColumnDefaults, RowFilter, StoredGroup, StoredTarget};
+use stevedore_decode::parquet::{ColumnDefaults, EncodedRowGroup, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
@@ -54,6 +54,8 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
+
+pub use crate::compat::in_read::*;
 
 /// Batches of a file that may wait for the consumer, and the memory that they may take.
 const BATCHES_READY: usize = 4;
@@ -98,7 +100,7 @@ pub enum FileEvent {
     /// Its next rows.
     Batch(DecodedBatch),
     /// Its next rows, all of them good, as their table stores them. Only where a target was given.
-    Stored(Box<StoredGroup>, Held),
+    Stored(Box<EncodedRowGroup>, MemoryPermit),
     /// All rows and the end of it and of some files after it, which have no other event. Only where that was asked for.
     Joined(JoinedFiles),
     /// It was read to its end.
@@ -109,7 +111,7 @@ pub enum FileEvent {
 
 /// Memory that is in use until this is dropped.
 #[derive(Debug)]
-pub struct Held {
+pub struct MemoryPermit {
     _memory: Arc<Reservation>,
 }
 
@@ -154,23 +156,23 @@ struct FileJob {
     /// All bytes of a small file that its group has read but not decoded. Binary formats do not fetch them again.
     fetched: Option<Bytes>,
     spec: Arc<DecodeSpec>,
-    stored: Option<StoredTarget>,
+    stored: Option<PassthroughTarget>,
     joining: Option<Arc<Joining>>,
     filter: Option<Arc<dyn RowFilter>>,
     resources: WorkerResources,
     /// When it was started, which orders it among other files.
     begun: Instant,
-    turn: Arc<Turn>,
+    turn: Arc<ReadPriority>,
     out: mpsc::Sender<Item>,
-    room: WaitingRoom,
+    room: BatchBudget,
     shares: Shares,
 }
 
 /// What a file's task sends. The memory of a batch is given back when the consumer takes it.
 #[derive(Debug)]
 enum Item {
-    Batch(DecodedBatch, Arc<Reservation>, Waiting),
-    Stored(Box<StoredGroup>, Arc<Reservation>),
+    Batch(DecodedBatch, Arc<Reservation>, BatchPermit),
+    Stored(Box<EncodedRowGroup>, Arc<Reservation>),
     Joined(JoinedFiles, Reservation),
     Finished(FileTotals),
     Failed(Error),
@@ -218,10 +220,10 @@ struct InFlight {
     files: Range<usize>,
     /// What the files give, one after the other.
     items: mpsc::Receiver<Item>,
-    turn: Arc<Turn>,
+    turn: Arc<ReadPriority>,
     /// Whether the consumer was told of the first of them.
     started: bool,
-    /// See [`ahead::weight_of`].
+    /// See [`ahead::estimate_size`].
     weight: u64,
     _task: AbortOnDropHandle<()>,
 }
@@ -234,15 +236,15 @@ struct Reader {
     store: Store,
     spec: Arc<DecodeSpec>,
     resources: WorkerResources,
-    consumer: Consumer,
+    consumer: ReadOptions,
 }
 
 /// Lets the consumer of [`read_files_for`] give up the file that it is at: what was read of it ahead is
 /// thrown away, and the next file follows. Batches that are on their way may still come, or the file's end.
 #[derive(Debug, Clone, Default)]
-pub struct GivenUp(Arc<AtomicUsize>);
+pub struct SkipSignal(Arc<AtomicUsize>);
 
-impl GivenUp {
+impl SkipSignal {
     /// Gives up the file at this place. Those before it have come already.
     pub fn give_up(&self, index: usize) {
         self.0.fetch_max(index + 1, Ordering::SeqCst);
@@ -256,7 +258,7 @@ impl GivenUp {
 impl Reader {
     /// Starts files until as many are ahead as may be.
     fn fill(&mut self) {
-        let most_weight = ahead::most_weight(&self.store, &self.resources);
+        let most_weight = ahead::max_size(&self.store, &self.resources);
         while self.in_flight.len() < self.most_in_flight()
             && self.in_flight.iter().map(|files| files.weight).sum::<u64>() < most_weight
         {
@@ -264,9 +266,9 @@ impl Reader {
             let mut tasks = vec![task];
             self.gather_small(&mut tasks);
             let files = index..index + tasks.len();
-            let weight = tasks.iter().map(|task| ahead::weight_of(task, &self.spec.format)).sum();
+            let weight = tasks.iter().map(|task| ahead::estimate_size(task, &self.spec.format)).sum();
             let (out, items) = mpsc::channel(if tasks.len() > 1 { 3 * tasks.len() } else { BATCHES_READY });
-            let (turn, room) = (Arc::new(Turn::default()), WaitingRoom::new(READY_BYTES));
+            let (turn, room) = (Arc::new(ReadPriority::default()), BatchBudget::new(READY_BYTES));
             let job = |(place, task)| FileJob {
                 task,
                 store: self.store.clone(),
@@ -331,7 +333,7 @@ impl Reader {
             }
             let event = match front.items.recv().await {
                 Some(Item::Batch(batch, _held, _waiting)) => FileEvent::Batch(batch),
-                Some(Item::Stored(group, held)) => FileEvent::Stored(group, Held { _memory: held }),
+                Some(Item::Stored(group, held)) => FileEvent::Stored(group, MemoryPermit { _memory: held }),
                 Some(Item::Joined(files, _held)) => FileEvent::Joined(files),
                 Some(Item::Finished(totals)) => FileEvent::Finished(totals),
                 Some(Item::Failed(e)) => FileEvent::Failed(e),
@@ -374,15 +376,15 @@ pub fn read_files(
     spec: Arc<DecodeSpec>,
     resources: WorkerResources,
 ) -> BoxStream<'static, FileRead> {
-    read_files_for(tasks, store, spec, resources, Consumer::default())
+    read_files_for(tasks, store, spec, resources, ReadOptions::default())
 }
 
 /// What the consumer of files has to say of them.
 #[derive(Debug, Clone, Default)]
-pub struct Consumer {
+pub struct ReadOptions {
     /// How its table stores rows: some may come as [`FileEvent::Stored`] then. These have passed `filter`, which must be
     /// all that it asks of them.
-    pub stored: Option<StoredTarget>,
+    pub stored: Option<PassthroughTarget>,
     /// Small files may come as [`FileEvent::Joined`]; it must give up none then.
     pub joining: Option<Arc<Joining>>,
     /// What rows have for the columns that their file lacks, where that differs from file to file.
@@ -390,12 +392,12 @@ pub struct Consumer {
     /// Which rows it wants; of Parquet files others are left out where that saves work.
     pub filter: Option<Arc<dyn RowFilter>>,
     /// Files that it wants no more of.
-    pub given_up: GivenUp,
+    pub given_up: SkipSignal,
 }
 
-impl Consumer {
+impl ReadOptions {
     /// How its table stores the rows of the file at this place.
-    fn stored_of(&self, place: usize) -> Option<StoredTarget> {
+    fn stored_of(&self, place: usize) -> Option<PassthroughTarget> {
         let mut stored = self.stored.clone()?;
         if let Some(defaults) = self.defaults.as_ref().and_then(|files| files.0.get(place)) {
             stored.defaults = Arc::clone(defaults);
@@ -420,7 +422,7 @@ pub fn read_files_for(
     store: Store,
     spec: Arc<DecodeSpec>,
     resources: WorkerResources,
-    consumer: Consumer,
+    consumer: ReadOptions,
 ) -> BoxStream<'static, FileRead> {
     let mut spec = spec;
     // Whoever asks, the limit is the worker's.

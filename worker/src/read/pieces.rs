@@ -8,19 +8,19 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
-use stevedore_decode::parquet::StoredGroup;
+use stevedore_decode::parquet::EncodedRowGroup;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_types::{Error, Result};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::open::part_of;
-use super::resources::{CpuPool, Reservation, WaitingRoom};
+use super::resources::{BatchBudget, CpuPool, Reservation};
 use super::{FileJob, FileTotals, Item, READY_BYTES};
 
 /// Batches decoded in one go on a thread; fewer where they take this much memory.
-const BATCHES_AT_ONCE: usize = 4;
-const BYTES_AT_ONCE: usize = 8 << 20;
+const BATCHES_PER_TASK: usize = 4;
+const BYTES_PER_TASK: usize = 8 << 20;
 /// Decoded batches of a piece that may wait.
 const BATCHES_AHEAD: u64 = 256;
 
@@ -55,7 +55,7 @@ pub(super) enum Content {
     /// Rows to decode.
     Batches(Decoder),
     /// Good rows as their table stores them.
-    Stored(Box<StoredGroup>),
+    Stored(Box<EncodedRowGroup>),
 }
 
 /// The batches that so many rows make, about.
@@ -64,7 +64,7 @@ pub(super) fn batches_of(rows: u64, spec: &DecodeSpec) -> u64 {
 }
 
 /// A piece under way.
-struct UnderWay {
+struct PendingPiece {
     items: mpsc::Receiver<Result<Item>>,
     _task: AbortOnDropHandle<()>,
 }
@@ -74,7 +74,7 @@ pub(super) async fn run_pieces(
     job: &FileJob,
     pieces: BoxStream<'static, Result<Piece>>,
 ) -> Result<FileTotals> {
-    let (sender, mut under_way) = mpsc::channel::<UnderWay>(job.resources.cpu.threads().max(1));
+    let (sender, mut under_way) = mpsc::channel::<PendingPiece>(job.resources.cpu.threads().max(1));
     let starting = AbortOnDropHandle::new(tokio::spawn(start_pieces(job.clone(), pieces, sender)));
     let mut totals = FileTotals::default();
     while let Some(mut piece) = under_way.recv().await {
@@ -101,7 +101,7 @@ pub(super) async fn run_pieces(
 async fn start_pieces(
     job: FileJob,
     mut pieces: BoxStream<'static, Result<Piece>>,
-    sender: mpsc::Sender<UnderWay>,
+    sender: mpsc::Sender<PendingPiece>,
 ) -> Result<()> {
     while let Some(piece) = pieces.next().await {
         let Piece { memory, batches, content } = piece?;
@@ -109,14 +109,14 @@ async fn start_pieces(
         let (out, items) = mpsc::channel(usize::try_from(batches.min(BATCHES_AHEAD)).unwrap_or(1));
         let cpu = job.resources.cpu.clone();
         // All that was reserved for it may be its batches.
-        let room = WaitingRoom::new(memory.clamp(READY_BYTES, job.resources.memory.bytes().max(READY_BYTES)));
+        let room = BatchBudget::new(memory.clamp(READY_BYTES, job.resources.memory.bytes().max(READY_BYTES)));
         let run = async move {
             if let Err(e) = run_piece(content, &cpu, Arc::new(held), &room, &out).await {
                 let _ = out.send(Err(e)).await;
             }
         };
         let task = AbortOnDropHandle::new(tokio::spawn(run));
-        if sender.send(UnderWay { items, _task: task }).await.is_err() {
+        if sender.send(PendingPiece { items, _task: task }).await.is_err() {
             break;
         }
     }
@@ -127,7 +127,7 @@ async fn run_piece(
     content: BoxFuture<'static, Result<Content>>,
     cpu: &CpuPool,
     held: Arc<Reservation>,
-    room: &WaitingRoom,
+    room: &BatchBudget,
     out: &mpsc::Sender<Result<Item>>,
 ) -> Result<()> {
     let mut decoder = match content.await? {
@@ -141,9 +141,9 @@ async fn run_piece(
     loop {
         let (back, batches, ended) = cpu
             .run(move || {
-                let mut batches = Vec::with_capacity(BATCHES_AT_ONCE);
+                let mut batches = Vec::with_capacity(BATCHES_PER_TASK);
                 let (mut bytes, mut ended) = (0, false);
-                while batches.len() < BATCHES_AT_ONCE && bytes < BYTES_AT_ONCE && !ended {
+                while batches.len() < BATCHES_PER_TASK && bytes < BYTES_PER_TASK && !ended {
                     match decoder.next() {
                         Some(batch) => {
                             bytes += batch.as_ref().map_or(0, DecodedBatch::memory_bytes);

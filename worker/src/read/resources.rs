@@ -240,7 +240,7 @@ impl MemoryBudget {
 
     /// Waits for `bytes` that a file holds until it ends. They do not count as held: a file in front must
     /// not wait for what it will never give back before it goes on.
-    pub(crate) async fn reserve_base(&self, bytes: u64, turn: &Arc<Turn>) -> Reservation {
+    pub(crate) async fn reserve_base(&self, bytes: u64, turn: &Arc<ReadPriority>) -> Reservation {
         let mut reservation = self.reserve(bytes, turn).await;
         if let Some(turn) = reservation.turn.take() {
             turn.give_back();
@@ -250,7 +250,7 @@ impl MemoryBudget {
 
     /// Waits for `bytes` on behalf of a file; what is larger than the budget counts as all of it. A file
     /// must reserve in the order in which it gives its rows.
-    pub(crate) async fn reserve(&self, bytes: u64, turn: &Arc<Turn>) -> Reservation {
+    pub(crate) async fn reserve(&self, bytes: u64, turn: &Arc<ReadPriority>) -> Reservation {
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).clamp(1, self.kib);
         let permit = loop {
             let changed = turn.changed.notified();
@@ -273,13 +273,13 @@ impl MemoryBudget {
 
 /// Whether a file is the one that its consumer waits for, and what it holds.
 #[derive(Debug, Default)]
-pub(crate) struct Turn {
+pub(crate) struct ReadPriority {
     is_first: AtomicBool,
     held: AtomicUsize,
     changed: Notify,
 }
 
-impl Turn {
+impl ReadPriority {
     /// The consumer waits for this file now.
     pub(crate) fn come(&self) {
         self.is_first.store(true, Ordering::SeqCst);
@@ -299,27 +299,27 @@ impl Turn {
 /// Bounds what decoded batches take while they wait for the consumer, whatever was reserved for them: a few bytes of
 /// a file may be rows of any size. A batch that is larger than the room waits alone.
 #[derive(Debug, Clone)]
-pub(super) struct WaitingRoom {
+pub(super) struct BatchBudget {
     free: Arc<Semaphore>,
     kib: u32,
 }
 
 /// A place in a waiting room; free again when dropped.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct BatchPermit {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl WaitingRoom {
+impl BatchBudget {
     pub(super) fn new(bytes: u64) -> Self {
         let kib = u32::try_from((bytes >> 10).max(1)).unwrap_or(u32::MAX);
         Self { free: Arc::new(Semaphore::new(kib as usize)), kib }
     }
 
     /// Waits for room for a batch. They get it in the order in which they come.
-    pub(super) async fn take(&self, batch: &DecodedBatch) -> Waiting {
+    pub(super) async fn take(&self, batch: &DecodedBatch) -> BatchPermit {
         let kib = u32::try_from(batch.memory_bytes() >> 10).unwrap_or(u32::MAX).min(self.kib);
-        Waiting { _permit: Arc::clone(&self.free).acquire_many_owned(kib).await.ok() }
+        BatchPermit { _permit: Arc::clone(&self.free).acquire_many_owned(kib).await.ok() }
     }
 }
 
@@ -327,7 +327,7 @@ impl WaitingRoom {
 #[derive(Debug)]
 pub(crate) struct Reservation {
     _permit: Option<OwnedSemaphorePermit>,
-    turn: Option<Arc<Turn>>,
+    turn: Option<Arc<ReadPriority>>,
 }
 
 impl Drop for Reservation {
@@ -506,7 +506,7 @@ mod tests {
     #[tokio::test]
     async fn the_file_in_front_goes_on_without_budget_and_others_wait() {
         let budget = MemoryBudget::new(1 << 20);
-        let (front, behind) = (Arc::new(Turn::default()), Arc::new(Turn::default()));
+        let (front, behind) = (Arc::new(ReadPriority::default()), Arc::new(ReadPriority::default()));
         let all = budget.reserve(u64::MAX, &behind).await;
         assert_eq!(budget.used(), 1 << 20);
         front.come();
@@ -532,7 +532,7 @@ mod tests {
 
     #[test]
     fn batches_wait_where_there_is_room_and_one_that_is_larger_waits_alone() {
-        let room = WaitingRoom::new(1 << 20);
+        let room = BatchBudget::new(1 << 20);
         let first = room.take(&batch_of(400 << 10)).now_or_never().unwrap();
         let second = room.take(&batch_of(400 << 10)).now_or_never().unwrap();
         assert!(room.take(&batch_of(400 << 10)).now_or_never().is_none());

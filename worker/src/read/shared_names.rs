@@ -19,7 +19,7 @@ use stevedore_types::Result;
 use super::{FileJob, read_file};
 
 /// Names of a file that are kept for the message.
-const MOST_NAMES: usize = 1000;
+const MAX_NAMES: usize = 1000;
 
 /// Whether a file is known to have a field of its table.
 #[derive(Debug, Clone, Default)]
@@ -73,7 +73,7 @@ impl FileJob {
                     if wanted.contains(&key(&name)) {
                         return Ok(());
                     }
-                    if names.len() < MOST_NAMES && seen.insert(name.clone()) {
+                    if names.len() < MAX_NAMES && seen.insert(name.clone()) {
                         names.push(name);
                     }
                 }

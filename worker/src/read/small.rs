@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stevedore_decode::blocks::TextBlock;
-use stevedore_decode::parquet::StoredTarget;
+use stevedore_decode::parquet::PassthroughTarget;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
 use stevedore_decode::text::{BlockDecoder, RowNumbering, text_decoder};
 use stevedore_proto::v1::FileTask;
@@ -19,7 +19,7 @@ use stevedore_types::{Error, Result};
 
 use super::open::{part_of, version_of};
 use super::pieces::Decoder;
-use super::text::{DECODED_FACTOR, Front, note_of};
+use super::text::{DECODED_FACTOR, TextReader, note_of};
 use super::{FileJob, FileTotals, Item, Reservation, avro, columnar, joined, orc};
 
 /// The largest file (as stored) that is small.
@@ -121,7 +121,7 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
     let Some(first) = jobs.first() else { return Vec::new() };
     let spec = Arc::clone(&first.spec);
     let input = |job: &FileJob| {
-        let front = text.as_ref().map(|_| Front::new(job)).transpose().ok()?;
+        let front = text.as_ref().map(|_| TextReader::new(job)).transpose().ok()?;
         Some((front, job.stored.clone(), job.fetched.clone()?))
     };
     let inputs: Vec<_> = jobs.iter().map_while(input).collect();
@@ -141,7 +141,7 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
 /// by itself, the file tells what that is.
 fn decode_binary(
     spec: &DecodeSpec,
-    stored: Option<&StoredTarget>,
+    stored: Option<&PassthroughTarget>,
     bytes: &Bytes,
     room: &mut usize,
 ) -> Option<Decoded> {
@@ -163,7 +163,7 @@ fn decode_binary(
 
 /// Decodes a whole file of text; `None` where it becomes larger than what is left of `room`.
 fn decode_text(
-    mut front: Front,
+    mut front: TextReader,
     bytes: &Bytes,
     decoder: &dyn BlockDecoder,
     room: &mut usize,

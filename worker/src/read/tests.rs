@@ -244,8 +244,8 @@ async fn a_small_file_that_is_given_up_among_others_gives_no_more() {
     for n in 0..20 {
         tasks.push(put(&store, n, &format!("f{n:02}.csv"), numbers(0..1000)).await);
     }
-    let (resources, given_up) = (resources(64 << 20), GivenUp::default());
-    let consumer = Consumer { given_up: given_up.clone(), ..Consumer::default() };
+    let (resources, given_up) = (resources(64 << 20), SkipSignal::default());
+    let consumer = ReadOptions { given_up: given_up.clone(), ..ReadOptions::default() };
     let mut events = read_files_for(tasks, store, spec(FormatKind::Csv), resources.clone(), consumer);
     let mut rows = [0; 20];
     while let Some(FileRead { index, event }) = events.next().await {
@@ -400,14 +400,14 @@ async fn a_file_that_is_given_up_is_not_read_on_and_the_next_one_follows() {
         put(&store, 0, "a.csv", numbers(0..500_000)).await,
         put(&store, 1, "b.csv", numbers(0..7)).await,
     ];
-    let (resources, given_up) = (resources(64 << 20), GivenUp::default());
+    let (resources, given_up) = (resources(64 << 20), SkipSignal::default());
     let spec = spec(FormatKind::Csv);
     let mut events = read_files_for(
         tasks,
         store,
         spec,
         resources.clone(),
-        Consumer { given_up: given_up.clone(), ..Consumer::default() },
+        ReadOptions { given_up: given_up.clone(), ..ReadOptions::default() },
     );
     while !matches!(events.next().await.unwrap().event, FileEvent::Batch(_)) {}
     given_up.give_up(0);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
-use stevedore_decode::blocks::{BlockCutter, TextBlock};
+use stevedore_decode::blocks::{BlockSplitter, TextBlock};
 use stevedore_decode::decompress::tar;
 use stevedore_decode::errors::some_names;
 use stevedore_decode::header::Header;
@@ -33,11 +33,11 @@ const DECODED_BYTES: usize = 8 << 20;
 const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// What stored bytes go through on their way to blocks.
-pub(super) enum Front {
+pub(super) enum TextReader {
     Whole(Box<TextInput>),
     /// A part of an uncompressed UTF-8 file.
     Part {
-        cutter: Box<BlockCutter>,
+        cutter: Box<BlockSplitter>,
         at_start: bool,
     },
 }
@@ -55,7 +55,7 @@ pub(super) fn whole_input(job: &FileJob) -> Result<TextInput> {
     Ok(input.checking_utf8(&job.spec, &job.task.name))
 }
 
-impl Front {
+impl TextReader {
     pub(super) fn new(job: &FileJob) -> Result<Self> {
         let format = &job.spec.format;
         Ok(match part_of(&job.task) {
@@ -64,7 +64,7 @@ impl Front {
                 return Err(Error::internal(format!("'{}' is compressed and was split", job.task.name)));
             }
             Some((start, end)) => Self::Part {
-                cutter: Box::new(BlockCutter::for_range(format, limits_of(job), start, end)?),
+                cutter: Box::new(BlockSplitter::for_range(format, limits_of(job), start, end)?),
                 at_start: start == 0,
             },
         })
@@ -125,7 +125,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let settings = &job.resources.settings;
     // The decoder is made first: a specification that cannot be served needs no file.
     let decoder: Arc<dyn BlockDecoder> = Arc::from(text_decoder(Arc::clone(&job.spec))?);
-    let front = Front::new(job)?;
+    let front = TextReader::new(job)?;
     // A part's last record may go on beyond it; how far is not known, and the cutter says when to stop.
     let end = job.task.size;
     let start = front.read_from().min(end);
@@ -134,7 +134,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let _base = job.resources.memory.reserve_base(base, &job.turn).await;
     let file = open(job).await?;
     // Each part of an archive must fail, not only the one with its header.
-    if matches!(front, Front::Part { .. }) && end.is_multiple_of(tar::BLOCK_BYTES as u64) {
+    if matches!(front, TextReader::Part { .. }) && end.is_multiple_of(tar::BLOCK_BYTES as u64) {
         tar::refuse(&file.read_range(0..tar::BLOCK_BYTES as u64).await?)?;
     }
     let wanted_end = part_of(&job.task).map_or(end, |(_, end)| end);
@@ -176,7 +176,7 @@ enum Feed {
 
 async fn fetched_ahead(
     job: &FileJob,
-    front: Front,
+    front: TextReader,
     decoder: Arc<dyn BlockDecoder>,
     mut chunks: BoxStream<'static, Result<Bytes>>,
 ) -> Result<FileTotals> {
@@ -204,7 +204,7 @@ async fn fetched_ahead(
 /// `chunks` may block: the cutting thread takes them.
 async fn cut_and_decode(
     job: &FileJob,
-    front: Front,
+    front: TextReader,
     decoder: Arc<dyn BlockDecoder>,
     chunks: impl Iterator<Item = Result<Bytes>> + Send + 'static,
 ) -> Result<FileTotals> {
@@ -220,7 +220,7 @@ fn gone() -> Error {
 }
 
 fn cut_blocks(
-    mut front: Front,
+    mut front: TextReader,
     mut chunks: impl Iterator<Item = Result<Bytes>>,
     cut: &mpsc::Sender<TextBlock>,
 ) -> Result<()> {

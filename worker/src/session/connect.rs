@@ -21,10 +21,10 @@ use super::{OUTBOX, message_of};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection is tested this often, and given up without an answer: its coordinator was cut off.
-const TEST_EVERY: Duration = Duration::from_secs(1);
-const TEST_PATIENCE: Duration = Duration::from_secs(2);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+const MAX_PAUSE: Duration = Duration::from_secs(3);
 
 /// An open session.
 pub(super) struct Connection {
@@ -36,7 +36,7 @@ pub(super) struct Connection {
 }
 
 /// What a coordinator said to the registration.
-enum Answer {
+enum RegistrationResponse {
     Registered(Box<Connection>),
     /// With the address of the leader, if it knows it.
     NotLeader(Option<String>),
@@ -71,15 +71,15 @@ impl Coordinators {
         loop {
             sleep(pause(since.elapsed())).await;
             let mut answer = open(&self.dialer, address, register).await;
-            if let Ok(Answer::NotLeader(Some(leader))) = &answer
+            if let Ok(RegistrationResponse::NotLeader(Some(leader))) = &answer
                 && !self.addresses.contains(leader)
             {
                 // One address may stand for all coordinators.
                 answer = open(&self.dialer, leader, register).await;
             }
             match answer {
-                Ok(Answer::Registered(connection)) => return *connection,
-                Ok(Answer::NotLeader(_)) => {}
+                Ok(RegistrationResponse::Registered(connection)) => return *connection,
+                Ok(RegistrationResponse::NotLeader(_)) => {}
                 Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown) => {
                     tracing::debug!(address, %error, "no session with this coordinator yet");
                 }
@@ -99,16 +99,16 @@ impl Coordinators {
 /// How long to wait before the next try: longer the longer there has been no session, with jitter so that the workers
 /// of a cluster do not come back all at once.
 fn pause(without_session: Duration) -> Duration {
-    let longest = (without_session / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+    let longest = (without_session / 8).clamp(SHORTEST_PAUSE, MAX_PAUSE);
     rand::rng().random_range(longest / 2..=longest)
 }
 
-async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<Answer> {
+async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<RegistrationResponse> {
     let endpoint = dialer
         .endpoint(address)?
         .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(TEST_EVERY)
-        .keep_alive_timeout(TEST_PATIENCE)
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
     let channel = dialer.channel(Role::Coordinator, &endpoint);
     let mut client = WorkerServiceClient::new(channel)
@@ -132,16 +132,18 @@ async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<Ans
         .await
         .map_err(|_| Error::unavailable("no answer to the registration"))??;
     match first {
-        Some(FromCoordinator::Registered(registered)) => Ok(Answer::Registered(Box::new(Connection {
-            incoming,
-            outgoing,
-            heartbeat_interval: Duration::from_millis(registered.heartbeat_interval_ms.max(10)),
-            lease: Duration::from_millis(registered.lease_ms.max(100)),
-            flight_token: registered.flight_token,
-        }))),
-        Some(FromCoordinator::NotLeader(hint)) => {
-            Ok(Answer::NotLeader(Some(hint.leader_address).filter(|address| !address.is_empty())))
+        Some(FromCoordinator::Registered(registered)) => {
+            Ok(RegistrationResponse::Registered(Box::new(Connection {
+                incoming,
+                outgoing,
+                heartbeat_interval: Duration::from_millis(registered.heartbeat_interval_ms.max(10)),
+                lease: Duration::from_millis(registered.lease_ms.max(100)),
+                flight_token: registered.flight_token,
+            })))
         }
+        Some(FromCoordinator::NotLeader(hint)) => Ok(RegistrationResponse::NotLeader(
+            Some(hint.leader_address).filter(|address| !address.is_empty()),
+        )),
         _ => Err(Error::unavailable("the coordinator did not answer the registration")),
     }
 }

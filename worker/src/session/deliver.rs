@@ -16,7 +16,7 @@ use super::{message_of, shutting_down};
 use crate::slice::{SliceExecutor, SliceFailure};
 
 /// After this long without an answer a chunk is sent again on the same connection.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Outgoing = mpsc::Sender<WorkerMessage>;
 
@@ -141,7 +141,7 @@ async fn send_chunk(
             tokio::select! {
                 answer = answered => return answer,
                 () = link.lost(number) => {}
-                () = tokio::time::sleep(ANSWER_TIMEOUT) => {}
+                () = tokio::time::sleep(RESPONSE_TIMEOUT) => {}
             }
         }
     };

@@ -33,8 +33,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use crate::condition::Condition;
+pub use crate::compat::in_session::*;
 use crate::flight_token::FlightToken;
+use crate::health::WorkerHealth;
 use crate::slice::SliceExecutor;
 
 /// Between two progress messages.
@@ -60,18 +61,18 @@ pub struct SessionConfig {
     /// After `shutdown` running slices get so long to finish.
     pub stop_grace: Duration,
     /// Where it says how it stands.
-    pub standing: Arc<Standing>,
+    pub standing: Arc<SessionStatus>,
 }
 
 /// How a session stands, for probes and metrics.
 #[derive(Debug, Default)]
-pub struct Standing {
+pub struct SessionStatus {
     has_registered: AtomicBool,
     is_connected: AtomicBool,
     slices: AtomicUsize,
 }
 
-impl Standing {
+impl SessionStatus {
     /// Whether a coordinator has ever taken the registration.
     pub fn has_registered(&self) -> bool {
         self.has_registered.load(Ordering::Relaxed)
@@ -236,7 +237,7 @@ impl Session {
     }
 
     fn heartbeat(&self) -> Heartbeat {
-        let Condition { disk_free, memory_free, trouble } = self.executor.condition();
+        let WorkerHealth { disk_free, memory_free, trouble } = self.executor.condition();
         Heartbeat {
             running: self.running.refs(),
             memory_used: self.executor.memory_used(),

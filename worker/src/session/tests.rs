@@ -170,8 +170,8 @@ impl SliceExecutor for Script {
         7
     }
 
-    fn condition(&self) -> Condition {
-        Condition { disk_free: Some(8), memory_free: None, trouble: Some("full".to_owned()) }
+    fn condition(&self) -> WorkerHealth {
+        WorkerHealth { disk_free: Some(8), memory_free: None, trouble: Some("full".to_owned()) }
     }
 
     fn oldest_read(&self) -> Duration {

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use stevedore_decode::look::{Detection, difference};
+use stevedore_decode::sniff::{Detection, difference};
 use stevedore_decode::spec::RowError;
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::Store;
@@ -25,7 +25,7 @@ fn encoding_advice(error: &RowError) -> Option<String> {
 
 /// Looks at files that fail.
 #[derive(Debug)]
-pub(super) struct Adviser {
+pub(super) struct FormatAdvisor {
     store: Store,
     format: FileFormat,
     resources: WorkerResources,
@@ -33,7 +33,7 @@ pub(super) struct Adviser {
     advised: AtomicU32,
 }
 
-impl Adviser {
+impl FormatAdvisor {
     pub(super) fn new(store: Store, format: FileFormat, resources: WorkerResources) -> Self {
         Self { store, format, resources, advised: AtomicU32::new(u32::MAX) }
     }

@@ -27,8 +27,8 @@ use super::copy::{Input, Prepared, Ready};
 use super::{SliceRunner, missing, parse_target};
 use crate::infer::{InferredColumn, Sample, columns_in_order, infer_columns};
 use crate::query::planning::normalize::{natural_batch, natural_schema};
-use crate::query::scans::folder_columns::add_inferred;
-use crate::read::{Consumer, FileEvent, is_fault_of_file};
+use crate::query::scans::hive_partitions::add_inferred;
+use crate::read::{FileEvent, ReadOptions, is_fault_of_file};
 use crate::transform::{target_columns, zero_text};
 
 /// The rows of a check and their schema.
@@ -68,7 +68,7 @@ static FILE_COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
 });
 
 /// An error of a file, of a row of it or of all of it.
-struct Found {
+struct FileError {
     file: String,
     line: Option<u64>,
     row: Option<u64>,
@@ -121,7 +121,7 @@ impl SliceRunner {
                 match self.prepared(source, target, &table, settings, None).await? {
                     Prepared::Input(input) => errors_of(*input),
                     Prepared::Unreadable(errors) => {
-                        let found: Vec<Found> = errors
+                        let found: Vec<FileError> = errors
                             .into_iter()
                             .map(|(file, error)| unreadable(name(source, file), &error))
                             .collect();
@@ -205,12 +205,12 @@ fn name(source: &CopySource, file: usize) -> &str {
     source.scan.as_ref().and_then(|scan| scan.files.get(file)).map_or("", |file| file.name.as_str())
 }
 
-fn unreadable(file: &str, error: &Error) -> Found {
-    Found { file: file.to_owned(), line: None, row: None, message: error.to_string() }
+fn unreadable(file: &str, error: &Error) -> FileError {
+    FileError { file: file.to_owned(), line: None, row: None, message: error.to_string() }
 }
 
-fn rejected(file: &str, error: RowError, has_lines: bool) -> Found {
-    Found {
+fn rejected(file: &str, error: RowError, has_lines: bool) -> FileError {
+    FileError {
         file: file.to_owned(),
         line: has_lines.then_some(error.line),
         row: Some(error.row + 1),
@@ -220,7 +220,7 @@ fn rejected(file: &str, error: RowError, has_lines: bool) -> Found {
 
 /// The rows that would be rejected, and the files that cannot be read.
 fn errors_of(input: Input) -> BoxStream<'static, Result<RecordBatch>> {
-    let ready = input.read_all(Consumer::default());
+    let ready = input.read_all(ReadOptions::default());
     let has_lines = input.has_lines();
     ready
         .filter_map(move |(index, event)| {
@@ -228,7 +228,7 @@ fn errors_of(input: Input) -> BoxStream<'static, Result<RecordBatch>> {
             let batch = match event {
                 Ok(Ready::Rows(loaded)) if loaded.errors.is_empty() => None,
                 Ok(Ready::Rows(loaded)) => {
-                    let found: Vec<Found> =
+                    let found: Vec<FileError> =
                         loaded.errors.into_iter().map(|error| rejected(file, error, has_lines)).collect();
                     Some(errors_batch(&found))
                 }
@@ -248,7 +248,7 @@ fn errors_of(input: Input) -> BoxStream<'static, Result<RecordBatch>> {
 
 /// The first rows as they would be loaded; the first error among the rows looked at ends them.
 fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, Result<RecordBatch>> {
-    let ready = input.read_all(Consumer::default());
+    let ready = input.read_all(ReadOptions::default());
     let state = Some((ready, input, schema, most));
     stream::unfold(state, |state| async move {
         let (mut ready, input, schema, left) = state?;
@@ -283,8 +283,8 @@ fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, R
     .boxed()
 }
 
-fn errors_batch(found: &[Found]) -> Result<RecordBatch> {
-    let number = |of: &dyn Fn(&Found) -> Option<u64>| -> ArrayRef {
+fn errors_batch(found: &[FileError]) -> Result<RecordBatch> {
+    let number = |of: &dyn Fn(&FileError) -> Option<u64>| -> ArrayRef {
         let numbers = found.iter().map(|error| of(error).and_then(|n| i64::try_from(n).ok()));
         Arc::new(numbers.collect::<Int64Array>())
     };

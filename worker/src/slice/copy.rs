@@ -23,25 +23,26 @@ use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::advice::Adviser;
+use super::advice::FormatAdvisor;
 use super::errors::{ErrorPolicy, FileState, SkipRule};
 use super::{SliceCounters, SliceFailure, SliceRunner, missing, schema_of, whole_files};
 use crate::infer::first_record_fields;
-use crate::query::scans::folder_columns::columns_of;
+use crate::query::scans::hive_partitions::columns_of;
 use crate::query::scans::stage_scan::StageFile;
 use crate::query::session::QueryEngine;
 use crate::read::{
-    Consumer, FileEvent, FileRead, Joining, WorkerResources, file_columns, is_fault_of_file, read_files_for,
+    FileEvent, FileRead, Joining, ReadOptions, WorkerResources, file_columns, is_fault_of_file,
+    read_files_for,
 };
 use crate::storage_access::storage_spec;
-use crate::transform::{Folders, LoadRules, LoadedBatch, Transform, TransformRequest, target_columns};
+use crate::transform::{HivePartitions, LoadRules, LoadedBatch, Transform, TransformRequest, target_columns};
 use crate::write::{BatchSink, foreign_types};
 
 /// Rows that are made ready in one go, about.
-const ROWS_TOGETHER: usize = 4096;
-const BYTES_TOGETHER: usize = 4 << 20;
+const CHUNK_ROWS: usize = 4096;
+const CHUNK_BYTES: usize = 4 << 20;
 /// Files whose columns do not go with a SELECT, after which the SELECT is to blame.
-const MOST_TRIED: usize = 16;
+const MAX_TRIED: usize = 16;
 
 /// An event with its rows made ready for the table.
 pub(super) enum Ready {
@@ -76,7 +77,7 @@ struct Transforms {
     batch_rows: Option<usize>,
     /// See [`Transform::with_foreign_types`].
     foreign_types: Vec<Option<DataType>>,
-    folders: Folders,
+    folders: HivePartitions,
     rules: LoadRules,
     compiled: Mutex<HashMap<Columns, Arc<Transform>>>,
 }
@@ -155,7 +156,7 @@ impl Input {
     }
 
     /// Reads all files, in order.
-    pub(super) fn read_all(&self, consumer: Consumer) -> BoxStream<'static, (usize, Result<Ready>)> {
+    pub(super) fn read_all(&self, consumer: ReadOptions) -> BoxStream<'static, (usize, Result<Ready>)> {
         self.read(0..self.files.len(), consumer)
     }
 
@@ -163,10 +164,10 @@ impl Input {
     pub(super) fn read(
         &self,
         files: Range<usize>,
-        consumer: Consumer,
+        consumer: ReadOptions,
     ) -> BoxStream<'static, (usize, Result<Ready>)> {
         let format = self.transform.spec().format.clone();
-        let adviser = Arc::new(Adviser::new(self.store.clone(), format, self.resources.clone()));
+        let adviser = Arc::new(FormatAdvisor::new(self.store.clone(), format, self.resources.clone()));
         let tasks = Arc::clone(&self.files);
         epoch_units::read(self, files, consumer)
             .then(move |(index, event)| {
@@ -184,7 +185,7 @@ impl Input {
     fn read_by_columns(
         &self,
         files: Range<usize>,
-        consumer: Consumer,
+        consumer: ReadOptions,
     ) -> BoxStream<'static, (usize, Result<Ready>)> {
         let ready = self.read_as(&self.transform, files, consumer);
         if self.transforms.is_none() || self.transform.spec().expected.is_none() {
@@ -212,7 +213,7 @@ impl Input {
             };
             let failed = match transform {
                 Ok(Some(transform)) => {
-                    return input.read_as(&transform, index..index + 1, Consumer::default());
+                    return input.read_as(&transform, index..index + 1, ReadOptions::default());
                 }
                 Ok(None) => failed,
                 Err(error) => error,
@@ -226,7 +227,7 @@ impl Input {
         &self,
         transform: &Arc<Transform>,
         files: Range<usize>,
-        consumer: Consumer,
+        consumer: ReadOptions,
     ) -> BoxStream<'static, (usize, Result<Ready>)> {
         let first = files.start;
         let tasks = self.files.get(files).unwrap_or_default().to_vec();
@@ -234,7 +235,7 @@ impl Input {
         let (cpu, transform, names) = (self.resources.cpu.clone(), Arc::clone(transform), self.names.clone());
         let by_element = spec.format.kind == FormatKind::Json;
         let at_a_time = cpu.threads() + 1;
-        let consumer = Consumer { filter: transform.row_filter().cloned(), ..consumer };
+        let consumer = ReadOptions { filter: transform.row_filter().cloned(), ..consumer };
         let passing = Arc::clone(&transform);
         let pass = move |FileRead { index, event }: FileRead| {
             let rows =
@@ -284,13 +285,13 @@ impl Input {
 async fn ready_together(reads: &mut Fuse<BoxStream<'static, FileRead>>) -> Option<Vec<FileRead>> {
     let size_of = |read: &FileRead| match &read.event {
         FileEvent::Batch(decoded) => (decoded.batch.num_rows(), decoded.memory_bytes()),
-        FileEvent::Joined(_) => (ROWS_TOGETHER, 0),
+        FileEvent::Joined(_) => (CHUNK_ROWS, 0),
         _ => (0, 0),
     };
     let first = reads.next().await?;
     let ((mut rows, mut bytes), mut together) = (size_of(&first), vec![first]);
-    while rows < ROWS_TOGETHER
-        && bytes < BYTES_TOGETHER
+    while rows < CHUNK_ROWS
+        && bytes < CHUNK_BYTES
         && let Some(Some(read)) = reads.next().now_or_never()
     {
         let (more_rows, more_bytes) = size_of(&read);
@@ -434,9 +435,9 @@ impl SliceRunner {
         store: &Store,
         format: &FileFormat,
         targets: Option<&[&Column]>,
-    ) -> Folders {
+    ) -> HivePartitions {
         let names = columns_of(scan).into_iter().map(|(name, _)| name).collect();
-        let mut folders = Folders { names, records_lack_them: false };
+        let mut folders = HivePartitions { names, records_lack_them: false };
         let Some(targets) = targets else { return folders };
         let in_folders =
             targets.iter().filter(|target| folders.of_column(target, scan.case_sensitive).is_some()).count();
@@ -480,7 +481,7 @@ impl SliceRunner {
                 Err(error) => return Err(error.into()),
             }
             tried += 1;
-            if tried == MOST_TRIED {
+            if tried == MAX_TRIED {
                 break;
             }
         }
@@ -525,7 +526,7 @@ async fn load_rows(
     let transform = Some(Arc::clone(&input.transform)).filter(|transform| transform.takes_decoded());
     let joining =
         transform.map(|transform| Joining::new(move |rows| Some(transform.as_decoded(rows)?.batch)));
-    let mut ready = input.read_all(Consumer { stored, joining, defaults, ..Consumer::default() });
+    let mut ready = input.read_all(ReadOptions { stored, joining, defaults, ..ReadOptions::default() });
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;
         match event? {

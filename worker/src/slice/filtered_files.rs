@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::DataFile;
 use parquet::file::metadata::ParquetMetaData;
 use stevedore_decode::parquet::{
-    ColumnDefaults, LEAST_ROWS, ParquetFile, RowFilter, StoredLayout, StoredTarget,
+    ColumnDefaults, MIN_ROWS, ParquetFile, ParquetLayout, PassthroughTarget, RowFilter,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, DecodedBatch, OutputColumn};
 use stevedore_iceberg::table_file::TableFile;
@@ -26,7 +26,7 @@ use super::pass_through::copyable;
 use super::{SliceCounters, SliceRunner};
 use crate::query::planning::normalize::natural_batch;
 use crate::query::scans::plain_scan::{PlainScan, ScanFilter};
-use crate::read::{Consumer, FileEvent, FileRead, WorkerResources, filters_in_memory, read_files_for};
+use crate::read::{FileEvent, FileRead, ReadOptions, WorkerResources, filters_in_memory, read_files_for};
 use crate::write::BatchSink;
 
 /// How the data files of a table are read for the rows of another.
@@ -37,7 +37,7 @@ pub(super) struct FilteredRead {
     /// The source's columns that are decoded: one for each of the target, then the others that the filter looks at.
     columns: Vec<Column>,
     spec: Arc<DecodeSpec>,
-    layout: Arc<StoredLayout>,
+    layout: Arc<ParquetLayout>,
     /// Of the target.
     schema: SchemaRef,
 }
@@ -47,7 +47,7 @@ impl FilteredRead {
         scan: PlainScan,
         filter: ScanFilter,
         store: Store,
-        layout: Arc<StoredLayout>,
+        layout: Arc<ParquetLayout>,
         target: &TableSchema,
     ) -> Self {
         let ScanFilter { rows: filter, columns, .. } = filter;
@@ -127,14 +127,14 @@ impl SliceRunner {
         let left_bytes = left.iter().map(|file| file.entry.file_size_in_bytes()).sum();
         counters.scanned.plan(left_bytes + tasks.iter().map(|task| task.size).sum::<u64>());
 
-        let stored = StoredTarget {
+        let stored = PassthroughTarget {
             layout: read.layout.clone(),
             columns: (0..read.schema.fields().len()).map(Some).collect(),
             defaults: Arc::new(NoDefaults),
-            least_rows: LEAST_ROWS,
+            least_rows: MIN_ROWS,
         };
         let consumer =
-            Consumer { stored: Some(stored), filter: Some(read.filter.clone()), ..Consumer::default() };
+            ReadOptions { stored: Some(stored), filter: Some(read.filter.clone()), ..ReadOptions::default() };
         let reads = read_files_for(
             tasks.clone(),
             read.store.clone(),

@@ -13,7 +13,7 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use stevedore_types::Result;
 
-use crate::condition::on_disk;
+use crate::health::on_disk;
 use crate::messages::owned;
 use crate::read::{MemoryBudget, Reservation};
 

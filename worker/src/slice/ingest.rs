@@ -22,7 +22,7 @@ use crate::messages::{batches, failure, owned};
 use crate::write::BatchSink;
 
 /// Rows that are cast in one go: a client's batch may hold all that it has.
-const ROWS_TOGETHER: usize = 64 << 10;
+const CHUNK_ROWS: usize = 64 << 10;
 
 impl SliceRunner {
     /// Waits for the rows of an attempt and gives them to the sink.
@@ -89,6 +89,6 @@ impl SliceRunner {
 
 fn pieces(batch: RecordBatch) -> impl Iterator<Item = RecordBatch> {
     (0..batch.num_rows())
-        .step_by(ROWS_TOGETHER)
-        .map(move |from| batch.slice(from, ROWS_TOGETHER.min(batch.num_rows() - from)))
+        .step_by(CHUNK_ROWS)
+        .map(move |from| batch.slice(from, CHUNK_ROWS.min(batch.num_rows() - from)))
 }

@@ -78,7 +78,7 @@ impl SliceRunner {
 
 /// How rows that came from elsewhere, as the result of a query, become rows of a table.
 pub(super) struct Insert {
-    columns: Vec<(Column, Source)>,
+    columns: Vec<(Column, ValueSource)>,
     result: SchemaRef,
     schema: SchemaRef,
     cast: CastOptions,
@@ -86,7 +86,7 @@ pub(super) struct Insert {
     rows_of: &'static str,
 }
 
-enum Source {
+enum ValueSource {
     /// This column of the result.
     Result(usize),
     Default(Option<Box<DefaultValue>>),
@@ -124,7 +124,7 @@ impl Insert {
                         check_field(from, &column.ty)
                             .map_err(|e| e.context(format!("column '{}'", column.name)))?;
                     }
-                    Source::Result(position)
+                    ValueSource::Result(position)
                 }
                 None => {
                     let session = match &session {
@@ -132,7 +132,7 @@ impl Insert {
                         None => session.insert(engine.session(settings)?),
                     };
                     let default = DefaultValue::compile(session, column, index + 1, &cast, now)?;
-                    Source::Default(default.map(Box::new))
+                    ValueSource::Default(default.map(Box::new))
                 }
             };
             columns.push((column.clone(), source));
@@ -142,9 +142,9 @@ impl Insert {
 
     /// The column of the result for each of the table, unless one gets its default.
     fn sources(&self) -> Option<Vec<usize>> {
-        let position = |(_, source): &(Column, Source)| match source {
-            Source::Result(position) => Some(*position),
-            Source::Default(_) => None,
+        let position = |(_, source): &(Column, ValueSource)| match source {
+            ValueSource::Result(position) => Some(*position),
+            ValueSource::Default(_) => None,
         };
         self.columns.iter().map(position).collect()
     }
@@ -168,15 +168,17 @@ impl Insert {
         first: u64,
         index: usize,
         column: &Column,
-        source: &Source,
+        source: &ValueSource,
     ) -> Result<ArrayRef> {
         let bad_row = |row: usize, message: String| {
             Error::bad_data(message).context(format!("row {} of {}", first + row as u64 + 1, self.rows_of))
         };
         let (number, values) = match source {
-            Source::Default(None) => (index + 1, new_null_array(&column.ty.to_arrow(), batch.num_rows())),
-            Source::Default(Some(default)) => (index + 1, default.values(batch.num_rows())?),
-            Source::Result(position) => {
+            ValueSource::Default(None) => {
+                (index + 1, new_null_array(&column.ty.to_arrow(), batch.num_rows()))
+            }
+            ValueSource::Default(Some(default)) => (index + 1, default.values(batch.num_rows())?),
+            ValueSource::Result(position) => {
                 let context = CastContext { column_number: position + 1, column_name: column.name.clone() };
                 let values = batch.column(*position);
                 let cast = kernel::cast_column(

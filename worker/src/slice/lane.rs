@@ -31,13 +31,13 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use prost::Message;
-use stevedore_decode::parquet::{StoredGroup, StoredLayout};
+use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_proto::MAX_MESSAGE_BYTES;
 use stevedore_proto::v1::{
     CopySource, FileReport, FileTask, Portion, PortionEnd, QuerySpec, SliceSpec, StageScan, TableTarget,
 };
 use stevedore_server::tls::Role;
-use stevedore_status::{ShownToken, error_of_status, status_of};
+use stevedore_status::{BearerToken, error_of_status, status_of};
 use stevedore_types::schema::TableSchema;
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
@@ -157,19 +157,19 @@ fn portions_of(tasks: &[FileTask], portion_bytes: u64) -> Vec<Range<usize>> {
 }
 
 /// Rows on their way to the writer of a lane.
-enum Rows {
+enum LaneRows {
     Batch(RecordBatch),
-    Stored(Box<StoredGroup>),
+    Stored(Box<EncodedRowGroup>),
 }
 
 /// The end of a lane that the reader of a portion writes to.
 struct LaneEnd {
-    rows: mpsc::Sender<Rows>,
-    layout: Option<Arc<StoredLayout>>,
+    rows: mpsc::Sender<LaneRows>,
+    layout: Option<Arc<ParquetLayout>>,
 }
 
 impl LaneEnd {
-    async fn send(&self, rows: Rows) -> Result<()> {
+    async fn send(&self, rows: LaneRows) -> Result<()> {
         self.rows.send(rows).await.map_err(|_| Error::cancelled("nobody takes these rows any more"))
     }
 }
@@ -177,15 +177,15 @@ impl LaneEnd {
 #[async_trait]
 impl BatchSink for LaneEnd {
     async fn write(&mut self, batch: RecordBatch) -> Result<()> {
-        self.send(Rows::Batch(batch)).await
+        self.send(LaneRows::Batch(batch)).await
     }
 
-    fn stored_layout(&self) -> Option<Arc<StoredLayout>> {
+    fn stored_layout(&self) -> Option<Arc<ParquetLayout>> {
         self.layout.clone()
     }
 
-    async fn write_stored(&mut self, group: StoredGroup) -> Result<()> {
-        self.send(Rows::Stored(Box::new(group))).await
+    async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<()> {
+        self.send(LaneRows::Stored(Box::new(group))).await
     }
 
     /// The files are the writer's.
@@ -230,8 +230,8 @@ impl SliceRunner {
         let write = async {
             while let Some(rows) = coming.recv().await {
                 match rows {
-                    Rows::Batch(batch) => sink.write(batch).await?,
-                    Rows::Stored(group) => sink.write_stored(*group).await?,
+                    LaneRows::Batch(batch) => sink.write(batch).await?,
+                    LaneRows::Stored(group) => sink.write_stored(*group).await?,
                 }
             }
             Ok::<_, SliceFailure>(())
@@ -282,8 +282,8 @@ impl SliceRunner {
         });
         let read = AbortOnDropHandle::new(read);
         let batches = ReceiverStream::new(coming).map(|rows| match rows {
-            Rows::Batch(batch) => Ok(batch),
-            Rows::Stored(_) => Err(FlightError::from_external_error(Box::new(Error::internal(
+            LaneRows::Batch(batch) => Ok(batch),
+            LaneRows::Stored(_) => Err(FlightError::from_external_error(Box::new(Error::internal(
                 "a portion of a lane has no layout to store rows by",
             )))),
         });
@@ -344,7 +344,7 @@ impl Lane<'_> {
         &self,
         helper: &str,
         token: Option<&str>,
-        rows: mpsc::Sender<Rows>,
+        rows: mpsc::Sender<LaneRows>,
     ) -> Result<(), SliceFailure> {
         let mut client = match self.client(helper, token) {
             Ok(client) => client,
@@ -366,7 +366,7 @@ impl Lane<'_> {
             while let Some(batch) = held.next().await? {
                 SliceCounters::add(&self.counters.rows, batch.num_rows() as u64);
                 // The writer failed, and says so itself.
-                if rows.send(Rows::Batch(batch)).await.is_err() {
+                if rows.send(LaneRows::Batch(batch)).await.is_err() {
                     return Ok(());
                 }
             }
@@ -381,7 +381,7 @@ impl Lane<'_> {
     /// All rows of a portion, from a helper.
     async fn fetch(
         &self,
-        client: &mut FlightServiceClient<InterceptedService<Channel, ShownToken>>,
+        client: &mut FlightServiceClient<InterceptedService<Channel, BearerToken>>,
         portion: usize,
     ) -> Result<(HeldRows, PortionEnd)> {
         let target = TableTarget { warehouse: None, ..self.target.clone() };
@@ -422,7 +422,7 @@ impl Lane<'_> {
         &self,
         helper: &str,
         token: Option<&str>,
-    ) -> Result<FlightServiceClient<InterceptedService<Channel, ShownToken>>> {
+    ) -> Result<FlightServiceClient<InterceptedService<Channel, BearerToken>>> {
         // A helper that stands still must not hold the slice up for longer than it would on its own.
         let silence = Duration::from_millis((self.spec.lease_ms / 2).max(500));
         let endpoint = self
@@ -435,7 +435,7 @@ impl Lane<'_> {
             .keep_alive_while_idle(true);
         let channel = self.runner.dialer.channel(Role::Worker, &endpoint);
         let token = match token {
-            Some(token) => ShownToken::new(&Secret::new(token.to_owned()))?,
+            Some(token) => BearerToken::new(&Secret::new(token.to_owned()))?,
             None => self.runner.token.shown()?,
         };
         Ok(FlightServiceClient::with_interceptor(channel, token)

@@ -50,8 +50,8 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio_util::sync::CancellationToken;
 
-use crate::condition::{Condition, WorkFolder};
 use crate::flight_token::FlightToken;
+use crate::health::{WorkFolder, WorkerHealth};
 use crate::inbox::Inbox;
 use crate::query::scans::stage_scan::StageReader;
 use crate::query::{QueryEngine, ScanProgress};
@@ -127,7 +127,7 @@ pub trait SliceExecutor: Send + Sync + 'static {
     fn memory_used(&self) -> u64;
 
     /// How its disk and memory are, for the heartbeat.
-    fn condition(&self) -> Condition;
+    fn condition(&self) -> WorkerHealth;
 
     /// For how long the oldest query has been reading tables, for the heartbeat.
     fn oldest_read(&self) -> Duration;
@@ -164,7 +164,7 @@ impl std::fmt::Debug for SliceRunner {
 }
 
 /// A target as the runner uses it.
-struct Target {
+struct TargetTable {
     table: TableSchema,
     schema: Schema,
     spec: PartitionSpec,
@@ -291,7 +291,7 @@ impl SliceRunner {
         Ok(SliceReport { files: Vec::new(), data_files, removed_files: Vec::new(), totals })
     }
 
-    fn sink(&self, spec: &SliceSpec, target: &TableTarget, parsed: &Target) -> Result<TableWriter> {
+    fn sink(&self, spec: &SliceSpec, target: &TableTarget, parsed: &TargetTable) -> Result<TableWriter> {
         let access = target.warehouse.as_ref().ok_or_else(|| missing("the warehouse"))?;
         let store = self.stores.get(&storage_spec(access)?)?;
         let path = store.path_of_uri(&target.data_location)?;
@@ -353,7 +353,7 @@ impl SliceExecutor for SliceRunner {
         self.resources.memory.used() + self.engine.memory_used() + self.encoders.memory_used()
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self) -> WorkerHealth {
         self.folder.condition()
     }
 
@@ -388,13 +388,13 @@ fn schema_of(target: &TableTarget) -> Result<Schema> {
         .map_err(|e| Error::internal(format!("the schema of table '{}' is not readable: {e}", target.name)))
 }
 
-fn parse_target(target: &TableTarget) -> Result<Target> {
+fn parse_target(target: &TableTarget) -> Result<TargetTable> {
     let schema = schema_of(target)?;
     let spec: PartitionSpec = serde_json::from_str(&target.partition_spec).map_err(|e| {
         Error::internal(format!("the partitioning of table '{}' is not readable: {e}", target.name))
     })?;
     let table = TableSchema::from_iceberg(&schema, &target.properties)?;
-    Ok(Target { table, schema, spec })
+    Ok(TargetTable { table, schema, spec })
 }
 
 fn missing(what: &str) -> Error {

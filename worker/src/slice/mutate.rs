@@ -30,7 +30,7 @@ use super::{SliceCounters, SliceFailure, SliceRunner, missing, sort_order};
 use crate::query::from_datafusion;
 use crate::query::scans::numbered_scan::Number;
 use crate::query::scans::row_set::RowSet;
-use crate::query::scans::table_scan::DataFileFacts;
+use crate::query::scans::table_scan::DataFileInfo;
 use crate::write::BatchSink;
 
 /// Columns before those of the new row: file, row, action; then which row it was.
@@ -49,7 +49,7 @@ pub(super) struct Mutated {
 
 /// Which rows of which files change, and how many.
 struct Changes {
-    files: Vec<DataFileFacts>,
+    files: Vec<DataFileInfo>,
     marks: BTreeMap<u32, RowSet>,
     /// What these take.
     bytes: u64,
@@ -58,7 +58,7 @@ struct Changes {
 }
 
 impl Changes {
-    fn new(files: Vec<DataFileFacts>, memory: MemoryReservation) -> Self {
+    fn new(files: Vec<DataFileInfo>, memory: MemoryReservation) -> Self {
         Self { files, marks: BTreeMap::new(), bytes: 0, memory, done: Mutated::default() }
     }
 
@@ -302,7 +302,7 @@ mod tests {
 
     fn changes(rows: &[u64]) -> Changes {
         let facts =
-            |rows: &u64| DataFileFacts { location: format!("f{rows}"), rows: *rows, has_deletes: false };
+            |rows: &u64| DataFileInfo { location: format!("f{rows}"), rows: *rows, has_deletes: false };
         Changes::new(rows.iter().map(facts).collect(), memory(usize::MAX))
     }
 

@@ -12,7 +12,7 @@ use iceberg::spec::DataFile;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
 use stevedore_decode::parquet::{
-    GroupBytes, LEAST_ROWS, StoredChunk, StoredColumn, StoredGroup, StoredLayout,
+    EncodedRowGroup, GroupBytes, MIN_ROWS, ParquetLayout, RowGroupColumn, SourceChunk,
 };
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_proto::v1::{QuerySpec, Relation, relation};
@@ -31,7 +31,7 @@ use crate::write::{BatchSink, is_written_by_worker};
 /// Row groups that are read at a time; one more is being written.
 const GROUPS_AHEAD: usize = 2;
 /// A row group of so many bytes is worth keeping, however few its rows are.
-const LEAST_BYTES: u64 = 2 << 20;
+const MIN_BYTES: u64 = 2 << 20;
 
 /// A row group to copy: for each column of the target its chunk in the source.
 struct Group {
@@ -106,7 +106,7 @@ impl SliceRunner {
     async fn copy_chunks(
         &self,
         scan: &PlainScan,
-        layout: &StoredLayout,
+        layout: &ParquetLayout,
         files: Vec<TableFile>,
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
@@ -141,13 +141,13 @@ pub(super) async fn copyable(
     scan: &PlainScan,
     file: &DataFile,
     columns: &[Column],
-    layout: &StoredLayout,
+    layout: &ParquetLayout,
 ) -> Result<Option<Copyable>> {
     // A manifest counts the NaNs of a file, whose row groups may go to several.
     let has_nans = |column: &Column| {
         column.ty.to_arrow().is_floating() && file.nan_value_counts().get(&column.id) != Some(&0)
     };
-    let large_groups = (file.record_count() / LEAST_ROWS).max(file.file_size_in_bytes() / LEAST_BYTES);
+    let large_groups = (file.record_count() / MIN_ROWS).max(file.file_size_in_bytes() / MIN_BYTES);
     if large_groups == 0 || !is_written_by_worker(file.file_path()) || columns.iter().any(has_nans) {
         return Ok(None);
     }
@@ -162,19 +162,19 @@ pub(super) async fn copyable(
     Ok(groups.map(|groups| Copyable { footer, groups }))
 }
 
-async fn read(scan: &PlainScan, file: &DataFile, group: Group) -> Result<StoredGroup> {
+async fn read(scan: &PlainScan, file: &DataFile, group: Group) -> Result<EncodedRowGroup> {
     let ranges = group.chunks.iter().map(ColumnChunkMetaData::byte_range);
     let ranges: Vec<Range<u64>> = ranges.map(|(start, length)| start..start + length).collect();
     let fetched = scan.table.open_file(file)?.get_byte_ranges(ranges.clone()).await.map_err(not_read)?;
     let input_bytes = group.bytes();
     let columns = group.chunks.into_iter().zip(ranges.into_iter().zip(fetched)).map(|(metadata, fetched)| {
-        StoredColumn::Copied(vec![StoredChunk {
+        RowGroupColumn::Copied(vec![SourceChunk {
             metadata,
             nans: 0,
             bytes: GroupBytes::fetched(vec![fetched]),
         }])
     });
-    Ok(StoredGroup { rows: group.rows, columns: columns.collect(), input_bytes })
+    Ok(EncodedRowGroup { rows: group.rows, columns: columns.collect(), input_bytes })
 }
 
 fn not_read(error: parquet::errors::ParquetError) -> Error {

@@ -21,12 +21,14 @@ use stevedore_types::{Error, Result};
 
 use crate::infer::json::Objects;
 use crate::infer::{
-    FileDetection, FileLook, InferredColumn, ParquetFacts, Sample, columns_in_order, detect_all,
+    FileDetection, FormatDetection, InferredColumn, ParquetInfo, Sample, columns_in_order, detect_all,
     first_record_fields, header_names, infer_columns, inspect_parquet, is_utf8_beyond_ascii,
 };
-use crate::query::scans::folder_columns::add_inferred;
+use crate::query::scans::hive_partitions::add_inferred;
 use crate::query::scans::stage_scan::{StageBatch, StageFile, StageReader, file_format};
-use crate::read::{Consumer, FileEvent, FileRead, WorkerResources, file_columns, read_file, read_files_for};
+use crate::read::{
+    FileEvent, FileRead, ReadOptions, WorkerResources, file_columns, read_file, read_files_for,
+};
 use crate::storage_access::storage_spec;
 
 /// JSON records that are looked at, of a file and of all.
@@ -232,8 +234,8 @@ impl StageReader for StageFiles {
         Ok(columns)
     }
 
-    async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FileLook>> {
-        Ok(self.detect(scan, files).await?.into_iter().map(FileLook::from).collect())
+    async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FormatDetection>> {
+        Ok(self.detect(scan, files).await?.into_iter().map(FormatDetection::from).collect())
     }
 
     async fn detect(&self, scan: &StageScan, files: usize) -> Result<Vec<FileDetection>> {
@@ -249,7 +251,7 @@ impl StageReader for StageFiles {
         Ok(found)
     }
 
-    async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetFacts>> {
+    async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetInfo>> {
         let store = self.store(scan)?;
         let mut facts = Vec::with_capacity(scan.files.len());
         for task in &scan.files {
@@ -270,7 +272,7 @@ impl StageReader for StageFiles {
         };
         let files: Vec<Arc<StageFile>> =
             scan.files.iter().map(|task| Arc::new(StageFile::new(&scan, task))).collect();
-        let consumer = Consumer { filter, ..Consumer::default() };
+        let consumer = ReadOptions { filter, ..ReadOptions::default() };
         read_files_for(scan.files, store, Arc::new(spec), self.resources.clone(), consumer)
             .filter_map(move |FileRead { index, event }| {
                 let file = files.get(index).cloned();

@@ -17,7 +17,7 @@ use stevedore_types::Error;
 use super::copy::{Input, Ready, state_of, try_again};
 use super::errors::{FileState, SkipRule};
 use super::{SliceCounters, SliceFailure};
-use crate::read::{Consumer, FileEvent, GivenUp, Reservation, WorkerResources, is_fault_of_file};
+use crate::read::{FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, is_fault_of_file};
 use crate::write::BatchSink;
 
 /// What a slice may hold whatever the budget says, so that small files are not read twice because other
@@ -32,9 +32,9 @@ pub(super) async fn load(
     sink: &mut dyn BatchSink,
     counters: &SliceCounters,
 ) -> Result<(), SliceFailure> {
-    let given_up = GivenUp::default();
+    let given_up = SkipSignal::default();
     let mut ready =
-        input.read(0..states.len(), Consumer { given_up: given_up.clone(), ..Consumer::default() });
+        input.read(0..states.len(), ReadOptions { given_up: given_up.clone(), ..ReadOptions::default() });
     let mut held = Held::default();
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;
@@ -116,7 +116,7 @@ pub(super) async fn load_again(
         )
         .hint("the file changed meanwhile, or the transform has an expression that is random")
     };
-    let mut ready = input.read(index..index + 1, Consumer::default());
+    let mut ready = input.read(index..index + 1, ReadOptions::default());
     while let Some((_, event)) = ready.next().await {
         match event? {
             Ready::Rows(loaded) => {

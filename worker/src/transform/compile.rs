@@ -34,7 +34,7 @@ use stevedore_types::{Error, Result};
 
 use super::defaults::DefaultValue;
 use super::rules::{LoadRules, with_epochs};
-use super::{Output, OutputSource, StandIn, Transform, TransformRequest};
+use super::{Output, OutputSource, PathFallback, Transform, TransformRequest};
 use crate::query::from_datafusion;
 use crate::query::functions::{self, CAST};
 use crate::query::planning::names::{RelationColumns, Relations};
@@ -43,7 +43,7 @@ use crate::query::planning::spelling::planned_names;
 use crate::query::planning::text_coercion::of_text_file;
 use crate::query::planning::{names, parse, with_tables};
 use crate::query::scans::file_columns::{FileColumn, Metadata};
-use crate::query::scans::folder_columns::{FolderColumn, is_same_name};
+use crate::query::scans::hive_partitions::{HivePartitionColumn, is_same_name};
 use crate::query::scans::row_filter::{exact_row_filter, row_filter};
 use crate::query::scans::stage_scan::{WHOLE_ROW, position};
 use crate::query::session::{QueryEngine, simplified};
@@ -158,7 +158,7 @@ fn decoded_columns(outputs: &[Output], spec: &DecodeSpec) -> Option<Vec<Option<u
 struct Compiled {
     spec: DecodeSpec,
     file_columns: Vec<FileColumn>,
-    stand_ins: Vec<StandIn>,
+    stand_ins: Vec<PathFallback>,
     input: SchemaRef,
     filter: Option<Arc<dyn PhysicalExpr>>,
     /// One for each target column.
@@ -200,11 +200,12 @@ fn by_match(
     let (mut file_columns, mut stand_ins) = (Vec::new(), Vec::new());
     let (mut decoded, mut of_file) = (Vec::new(), Vec::new());
     for (index, column) in targets.iter().enumerate() {
-        let folder = request.folders.of_column(column, request.case_sensitive).map(|folder| FolderColumn {
-            folder: folder.to_owned(),
-            ty: column.ty.clone(),
-            context: CastContext { column_number: index + 1, column_name: column.name.clone() },
-        });
+        let folder =
+            request.folders.of_column(column, request.case_sensitive).map(|folder| HivePartitionColumn {
+                folder: folder.to_owned(),
+                ty: column.ty.clone(),
+                context: CastContext { column_number: index + 1, column_name: column.name.clone() },
+            });
         if let Some(folder) = folder {
             if positional && request.folders.records_lack_them {
                 file_columns.push(FileColumn::Folder(folder));
@@ -213,7 +214,7 @@ fn by_match(
             }
             // Where records have a field for each column, they have these too.
             if !positional {
-                stand_ins.push(StandIn { column: columns.len(), folder });
+                stand_ins.push(PathFallback { column: columns.len(), folder });
             }
         }
         columns.push(OutputColumn {
@@ -263,7 +264,7 @@ fn by_match(
 }
 
 /// Has a decoder mark the rows that lack a column for which a folder stands in.
-fn stand_in(spec: &mut DecodeSpec, stand_ins: &[StandIn]) {
+fn stand_in(spec: &mut DecodeSpec, stand_ins: &[PathFallback]) {
     for stand_in in stand_ins {
         if let Some(column) = spec.columns.get_mut(stand_in.column) {
             column.has_default = true;
@@ -404,8 +405,9 @@ async fn by_select(
                     decoded_for.push(numbers.get(name).map(|number| number - 1));
                     if let Some(folder) = sources.stand_ins.get(name) {
                         let context = CastContext { column_number, column_name: column.name.clone() };
-                        let folder = FolderColumn { folder: folder.clone(), ty: source.sql_type(), context };
-                        stand_ins.push(StandIn { column: columns.len() - 1, folder });
+                        let folder =
+                            HivePartitionColumn { folder: folder.clone(), ty: source.sql_type(), context };
+                        stand_ins.push(PathFallback { column: columns.len() - 1, folder });
                     }
                     kept.push((name.clone(), source.sql_type()));
                 }
@@ -538,7 +540,7 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
             if !in_star {
                 sources.lacking.insert(planned.clone());
             }
-            let column = FolderColumn::new(folder, SqlType::Variant);
+            let column = HivePartitionColumn::new(folder, SqlType::Variant);
             sources.columns.push((planned, SourceColumn::File(FileColumn::Folder(column))));
         }
     }

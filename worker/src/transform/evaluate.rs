@@ -24,7 +24,7 @@ use super::{LoadedBatch, Output, OutputSource, Transform};
 use crate::query::from_datafusion;
 use crate::query::functions::kernel;
 use crate::query::scans::file_columns::FileColumn;
-use crate::query::scans::folder_columns::{FolderColumn, FolderValues};
+use crate::query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues};
 use crate::query::scans::stage_scan::StageFile;
 use crate::write::to_storage;
 
@@ -97,10 +97,10 @@ fn input_batch(
     for column in &transform.file_columns {
         let values = column.values(file, row_numbers, transform.scan_start_us, &transform.cast)?;
         columns.push(match values {
-            FolderValues::Said(values) => values,
+            HivePartitionValues::Said(values) => values,
             other => {
                 let why = match (other, column) {
-                    (FolderValues::Unfit(why), _) => Some(why),
+                    (HivePartitionValues::Unfit(why), _) => Some(why),
                     (_, FileColumn::Folder(column)) if is_required(transform) => Some(not_there(column)),
                     _ => None,
                 };
@@ -123,7 +123,7 @@ fn input_batch(
 /// what MISSING_FIELD_AS says.
 fn fill_from_folder(
     transform: &Transform,
-    folder: &FolderColumn,
+    folder: &HivePartitionColumn,
     values: &mut ArrayRef,
     marked: &mut Option<BooleanArray>,
     file: &StageFile,
@@ -132,13 +132,15 @@ fn fill_from_folder(
     let Some(mask) = marked.take_if(|mask| mask.true_count() > 0) else { return Ok(()) };
     let lacking = || (0..mask.len()).filter(|row| mask.is_valid(*row) && mask.value(*row));
     match folder.values(file, mask.len(), &transform.cast)? {
-        FolderValues::Said(said) if mask.true_count() == mask.len() => *values = said,
-        FolderValues::Said(said) => *values = zip(&mask, &said, &*values)?,
-        FolderValues::Unfit(why) => reject_all(lacking(), &why, rejects),
-        FolderValues::Absent if is_required(transform) => reject_all(lacking(), &not_there(folder), rejects),
+        HivePartitionValues::Said(said) if mask.true_count() == mask.len() => *values = said,
+        HivePartitionValues::Said(said) => *values = zip(&mask, &said, &*values)?,
+        HivePartitionValues::Unfit(why) => reject_all(lacking(), &why, rejects),
+        HivePartitionValues::Absent if is_required(transform) => {
+            reject_all(lacking(), &not_there(folder), rejects)
+        }
         // NULL, as it is.
-        FolderValues::Absent if transform.spec.format.missing_field_as == MissingFieldAs::Null => {}
-        FolderValues::Absent => *marked = Some(mask),
+        HivePartitionValues::Absent if transform.spec.format.missing_field_as == MissingFieldAs::Null => {}
+        HivePartitionValues::Absent => *marked = Some(mask),
     }
     Ok(())
 }
@@ -147,7 +149,7 @@ fn is_required(transform: &Transform) -> bool {
     !transform.spec.evolves && transform.spec.format.missing_field_as == MissingFieldAs::Error
 }
 
-fn not_there(column: &FolderColumn) -> String {
+fn not_there(column: &HivePartitionColumn) -> String {
     format!(
         "column '{}' is neither in the file nor in a folder '{}=…' of its path",
         column.context.column_name, column.folder
@@ -246,17 +248,17 @@ fn evaluate(
     place: &dyn Fn(&str) -> String,
 ) -> Result<ArrayRef> {
     let ty = expr.data_type(&batch.schema()).map_err(|e| from_datafusion(&e))?;
-    Rows { expr, ty, place }.evaluate(batch, 0, rejects)
+    FallibleExpr { expr, ty, place }.evaluate(batch, 0, rejects)
 }
 
 /// An expression whose rows may fail.
-struct Rows<'a> {
+struct FallibleExpr<'a> {
     expr: &'a Arc<dyn PhysicalExpr>,
     ty: DataType,
     place: &'a dyn Fn(&str) -> String,
 }
 
-impl Rows<'_> {
+impl FallibleExpr<'_> {
     fn evaluate(&self, batch: &RecordBatch, first: usize, rejects: &mut Rejects) -> Result<ArrayRef> {
         let rows = batch.num_rows();
         let error = match self.values(batch) {

@@ -22,15 +22,16 @@ use datafusion::physical_expr::PhysicalExpr;
 pub use defaults::DefaultValue;
 pub(crate) use defaults::zero_text;
 pub(crate) use rules::LoadRules;
-use stevedore_decode::parquet::{ColumnDefaults, LEAST_ROWS, RowFilter, StoredLayout, StoredTarget};
+use stevedore_decode::parquet::{ColumnDefaults, MIN_ROWS, ParquetLayout, PassthroughTarget, RowFilter};
 use stevedore_decode::spec::{CastOptions, DecodeSpec, DecodedBatch, RowError};
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
+pub use crate::compat::in_transform::*;
 use crate::query::scans::file_columns::{FileColumn, wanted_files};
-use crate::query::scans::folder_columns::{FolderColumn, FolderValues, is_same_name};
+use crate::query::scans::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
 use crate::query::scans::stage_scan::StageFile;
 use crate::read::FileDefaults;
 
@@ -61,19 +62,19 @@ pub struct TransformRequest<'a> {
     /// The table takes new columns, and has those that are known of.
     pub evolves: bool,
     /// Columns that the folders of the files' paths say.
-    pub folders: &'a Folders,
+    pub folders: &'a HivePartitions,
 }
 
 /// The folder columns of some files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Folders {
+pub struct HivePartitions {
     /// Their names.
     pub names: Vec<String>,
     /// CSV and TSV: records have a field for each column of the target but these.
     pub records_lack_them: bool,
 }
 
-impl Folders {
+impl HivePartitions {
     /// The folder that says a column of the table.
     pub(crate) fn of_column(&self, column: &Column, case_sensitive: bool) -> Option<&str> {
         let same = |name: &&String| match case_sensitive {
@@ -86,10 +87,10 @@ impl Folders {
 
 /// A decoded column for which a folder stands in where a file lacks it.
 #[derive(Debug)]
-struct StandIn {
+struct PathFallback {
     /// Its place among the decoded columns.
     column: usize,
-    folder: FolderColumn,
+    folder: HivePartitionColumn,
 }
 
 /// A compiled transform. Cheap to share between the batches of a slice.
@@ -98,7 +99,7 @@ pub struct Transform {
     spec: DecodeSpec,
     /// Appended to the decoded columns, in order.
     file_columns: Vec<FileColumn>,
-    stand_ins: Vec<StandIn>,
+    stand_ins: Vec<PathFallback>,
     /// The schema of the decoded columns and those of the file, as expressions see it.
     input: SchemaRef,
     filter: Option<Arc<dyn PhysicalExpr>>,
@@ -188,13 +189,13 @@ impl Transform {
 
     /// Where each column of the table is a decoded column of its type or a default, and only the decoder drops rows:
     /// which is which, so that row groups may be taken column by column.
-    pub fn stored_target(transform: &Arc<Self>, layout: Arc<StoredLayout>) -> Option<StoredTarget> {
+    pub fn stored_target(transform: &Arc<Self>, layout: Arc<ParquetLayout>) -> Option<PassthroughTarget> {
         if transform.filter.is_some() && !transform.is_filtered_by_decoder {
             return None;
         }
         let columns = transform.decoded_columns.clone()?;
         let defaults = Arc::clone(transform) as Arc<dyn ColumnDefaults>;
-        Some(StoredTarget { layout, columns, defaults, least_rows: LEAST_ROWS })
+        Some(PassthroughTarget { layout, columns, defaults, least_rows: MIN_ROWS })
     }
 
     /// Whether [`Transform::as_decoded`] takes good rows.
@@ -244,7 +245,7 @@ impl Transform {
         output.ok_or_else(|| Error::internal(format!("the table has no column {column}")))
     }
 
-    fn stand_in(&self, output: &Output) -> Option<&FolderColumn> {
+    fn stand_in(&self, output: &Output) -> Option<&HivePartitionColumn> {
         let OutputSource::Expression { direct: Some(column), .. } = output.source else { return None };
         self.stand_ins.iter().find(|stand_in| stand_in.column == column).map(|stand_in| &stand_in.folder)
     }
@@ -274,7 +275,9 @@ impl ColumnDefaults for OfFile {
             return evaluate::default_values(output, rows);
         };
         match folder.values(&self.file, rows, &self.transform.cast)? {
-            FolderValues::Said(values) if output.column.nullable || values.null_count() == 0 => Ok(values),
+            HivePartitionValues::Said(values) if output.column.nullable || values.null_count() == 0 => {
+                Ok(values)
+            }
             _ => Err(Error::bad_data(format!("no folder says column '{}'", output.column.name))),
         }
     }

@@ -10,7 +10,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::sql_type::SqlType;
 
-use super::{Folders, LoadedBatch, Transform, TransformRequest};
+use super::{HivePartitions, LoadedBatch, Transform, TransformRequest};
 use crate::query::scans::stage_scan::StageFile;
 use crate::query::test_support::{Fixture, column, text_rows};
 
@@ -27,7 +27,7 @@ async fn compile(
     table: &TableSchema,
     field_ids: &[i32],
 ) -> stevedore_types::Result<Transform> {
-    compile_with(fixture, kind, sql, table, field_ids, &Folders::default()).await
+    compile_with(fixture, kind, sql, table, field_ids, &HivePartitions::default()).await
 }
 
 async fn compile_with(
@@ -36,7 +36,7 @@ async fn compile_with(
     sql: &str,
     table: &TableSchema,
     field_ids: &[i32],
-    folders: &Folders,
+    folders: &HivePartitions,
 ) -> stevedore_types::Result<Transform> {
     let format = FileFormat::defaults(kind);
     let settings = HashMap::new();
@@ -90,7 +90,7 @@ fn apply_of(transform: &Transform, batch: DecodedBatch, path: &str) -> (Vec<Stri
     let file = StageFile {
         name: path.into(),
         last_modified_ms: 1_600_000_000_000,
-        folders: stevedore_types::location::folders::folder_values(path),
+        folders: stevedore_types::location::hive_partitions::folder_values(path),
     };
     let LoadedBatch { batch, errors, .. } = transform.apply(batch, &file).unwrap();
     assert_eq!(&batch.schema(), transform.schema());
@@ -273,8 +273,8 @@ async fn what_a_transform_may_not_hold_is_refused_by_name() {
     }
 }
 
-fn folders(names: &[&str], records_lack_them: bool) -> Folders {
-    Folders { names: names.iter().map(|name| (*name).to_owned()).collect(), records_lack_them }
+fn folders(names: &[&str], records_lack_them: bool) -> HivePartitions {
+    HivePartitions { names: names.iter().map(|name| (*name).to_owned()).collect(), records_lack_them }
 }
 
 #[tokio::test]
@@ -328,7 +328,7 @@ async fn a_select_reads_folders_and_its_where_says_which_files_are_wanted() {
     assert_eq!(apply_of(&transform, rows(), "month=01/f"), (vec!["1|01|2".to_owned()], vec![]));
     assert_eq!(apply_of(&transform, rows(), "month=02/f"), (vec![], vec![]));
     let file = |path: &str| {
-        let folders = stevedore_types::location::folders::folder_values(path);
+        let folders = stevedore_types::location::hive_partitions::folder_values(path);
         Arc::new(StageFile { name: path.into(), last_modified_ms: 0, folders })
     };
     let files = ["month=1/f", "month=02/f", "month=01/f", "f"].map(file);

@@ -10,7 +10,7 @@ use stevedore_types::{Error, Result};
 
 use super::parquet::ParquetEncoder;
 use super::text::TextEncoder;
-use super::{Target, UnloadedFile};
+use super::{UnloadTarget, UnloadedFile};
 
 /// Encoded bytes are handed to the store in pieces of at least this size.
 const PIECE_BYTES: usize = 256 << 10;
@@ -22,7 +22,7 @@ enum Encoder {
 }
 
 impl Encoder {
-    fn new(target: &Target) -> Result<Self> {
+    fn new(target: &UnloadTarget) -> Result<Self> {
         Ok(match target.format.kind {
             FormatKind::Parquet => Self::Parquet(Box::new(ParquetEncoder::new(target)?)),
             FormatKind::Csv | FormatKind::Tsv | FormatKind::Ndjson => {
@@ -78,7 +78,7 @@ impl Encoder {
 
 /// A file on its way. Dropping it leaves nothing that anybody sees.
 pub(super) struct OpenFile {
-    target: Arc<Target>,
+    target: Arc<UnloadTarget>,
     writer: StoreWriter,
     encoder: Option<Encoder>,
     hidden: String,
@@ -89,7 +89,7 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
-    pub(super) async fn create(target: &Arc<Target>, hidden: String, name: String) -> Result<Self> {
+    pub(super) async fn create(target: &Arc<UnloadTarget>, hidden: String, name: String) -> Result<Self> {
         let writer = target.store.writer(&format!("{}{hidden}", target.folder)).await?;
         let encoder = Some(Encoder::new(target)?);
         Ok(Self { target: target.clone(), writer, encoder, hidden, name, rows: 0, written: 0, pending: 0 })

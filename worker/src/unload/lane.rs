@@ -8,14 +8,14 @@ use stevedore_types::Result;
 use tokio::sync::mpsc;
 
 use super::file::OpenFile;
-use super::{Target, UnloadedFile, partition, weight};
+use super::{UnloadTarget, UnloadedFile, partition, weight};
 
 /// Partitions whose files are open at a time; the largest gives way to another.
-const MOST_OPEN: usize = 16;
+const MAX_OPEN: usize = 16;
 
 /// Runs until its rows end.
 pub(super) async fn run(
-    target: Arc<Target>,
+    target: Arc<UnloadTarget>,
     lane: usize,
     mut batches: mpsc::Receiver<RecordBatch>,
 ) -> Result<Vec<UnloadedFile>> {
@@ -28,7 +28,7 @@ pub(super) async fn run(
                 let mut file = match open.remove(&path) {
                     Some(file) => file,
                     None => {
-                        if open.len() >= MOST_OPEN
+                        if open.len() >= MAX_OPEN
                             && let Some(largest) = largest(&open)
                             && let Some(file) = open.remove(&largest)
                         {
@@ -59,7 +59,7 @@ fn largest(open: &HashMap<String, OpenFile>) -> Option<String> {
 }
 
 /// A batch in parts of about a quarter of a file at most, so that files do not outgrow MAX_FILE_SIZE by much.
-fn pieces(target: &Target, batch: &RecordBatch) -> Vec<RecordBatch> {
+fn pieces(target: &UnloadTarget, batch: &RecordBatch) -> Vec<RecordBatch> {
     let rows = batch.num_rows();
     if target.single || rows == 0 {
         return vec![batch.clone()];

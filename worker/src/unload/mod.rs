@@ -39,7 +39,7 @@ use crate::storage_access::storage_spec;
 /// A further lane begins for each so many bytes of rows.
 const LANE_BYTES: u64 = 32 << 20;
 /// The most lanes.
-const MOST_LANES: usize = 8;
+const MAX_LANES: usize = 8;
 /// Batches that wait for a lane.
 const WAITING_BATCHES: usize = 2;
 
@@ -54,7 +54,7 @@ pub(crate) struct Unloaded {
 
 /// What all lanes of an unload share.
 #[derive(Debug)]
-struct Target {
+struct UnloadTarget {
     store: Store,
     folder: String,
     hidden_prefix: String,
@@ -72,7 +72,7 @@ struct Target {
     resources: WorkerResources,
 }
 
-impl Target {
+impl UnloadTarget {
     /// The name of the n-th file of a lane.
     fn name(&self, partition: &str, lane: usize, n: u32) -> String {
         if !self.raw_name.is_empty() {
@@ -121,7 +121,7 @@ pub(crate) async fn run(
         .map_err(|e| Error::internal(format!("the file format of an unload is not readable: {e}")))?;
     let planned = engine.plan(query).await?.counted_in(scanned);
     let columns = planned.schema().fields().len() - usize::from(source.partitioned);
-    let target = Arc::new(Target {
+    let target = Arc::new(UnloadTarget {
         store,
         folder: source.folder.clone(),
         hidden_prefix: format!(
@@ -136,7 +136,7 @@ pub(crate) async fn run(
         max_file_bytes: source.max_file_bytes.max(1),
         query_id: source.query_id.clone(),
         raw_name: source.raw_name.clone(),
-        first_lane: attempt.slice.slice.0 as usize * MOST_LANES,
+        first_lane: attempt.slice.slice.0 as usize * MAX_LANES,
         resources: resources.clone(),
     });
     let rows = engine.execute(planned).await?;
@@ -160,11 +160,11 @@ fn schema_of_files(schema: &Schema, columns: usize, kind: FormatKind) -> SchemaR
 }
 
 async fn deal(
-    target: &Arc<Target>,
+    target: &Arc<UnloadTarget>,
     mut rows: impl futures::Stream<Item = Result<RecordBatch>> + Unpin,
     progress: impl Fn(u64, u64),
 ) -> Result<Unloaded> {
-    let most = if target.single { 1 } else { target.resources.cpu.threads().clamp(1, MOST_LANES) };
+    let most = if target.single { 1 } else { target.resources.cpu.threads().clamp(1, MAX_LANES) };
     let mut lanes: Vec<mpsc::Sender<RecordBatch>> = Vec::new();
     let mut running: JoinSet<Result<Vec<UnloadedFile>>> = JoinSet::new();
     let mut unloaded = Unloaded::default();

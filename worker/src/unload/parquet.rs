@@ -13,7 +13,7 @@ use stevedore_encode::{ColumnWriter, FileLayout, PageOptions};
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};
 
-use super::Target;
+use super::UnloadTarget;
 
 /// A row group ends at so many bytes, encoded: what an open file holds in memory.
 const ROW_GROUP_BYTES: usize = 32 << 20;
@@ -53,7 +53,7 @@ fn failed(error: ParquetError) -> Error {
 }
 
 impl ParquetEncoder {
-    pub(super) fn new(target: &Target) -> Result<Self> {
+    pub(super) fn new(target: &UnloadTarget) -> Result<Self> {
         let properties = WriterProperties::builder()
             .set_created_by(format!("stevedore {}", env!("CARGO_PKG_VERSION")))
             .build();

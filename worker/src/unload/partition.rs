@@ -8,7 +8,7 @@ use stevedore_storage::UNFINISHED;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::Target;
+use super::UnloadTarget;
 use crate::query::functions::kernel;
 
 /// The path of rows whose partition is NULL.
@@ -16,7 +16,7 @@ const NULL_PATH: &str = "_NULL_";
 
 /// The rows of a batch, without the column of the partition, by its path; one group with an empty path where
 /// there are no partitions.
-pub(super) fn split(target: &Target, batch: &RecordBatch) -> Result<Vec<(String, RecordBatch)>> {
+pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(String, RecordBatch)>> {
     let width = target.schema.fields().len();
     let columns: Vec<ArrayRef> = batch
         .columns()

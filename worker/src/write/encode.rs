@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::{ArrayRef, RecordBatch};
 use parking_lot::Mutex;
-use stevedore_decode::parquet::{ColumnEncoder, StoredColumn};
+use stevedore_decode::parquet::{ColumnEncoder, RowGroupColumn};
 use stevedore_encode::FileLayout;
 use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
@@ -50,7 +50,7 @@ impl Encoders {
     }
 
     /// What one writer may hold, whatever others do: with a writer for each thread, half of all.
-    pub(super) fn least_share(&self) -> u64 {
+    pub(super) fn min_share(&self) -> u64 {
         self.memory.bytes() / (2 * self.cpu.threads() as u64)
     }
 
@@ -89,11 +89,11 @@ struct Column {
     held: usize,
 }
 
-type Turn = (Option<Box<TableColumn>>, Arc<Chunk>);
+type ColumnTask = (Option<Box<TableColumn>>, Arc<Chunk>);
 
 impl Column {
     /// The next chunk to encode, unless there is none or another thread encodes.
-    fn begin(&mut self) -> Option<Turn> {
+    fn begin(&mut self) -> Option<ColumnTask> {
         if self.is_taken {
             return None;
         }
@@ -192,7 +192,7 @@ impl RowGroup {
     }
 
     /// Ends all columns, whose chunks are all encoded.
-    pub(super) async fn close(self) -> Result<Vec<StoredColumn>> {
+    pub(super) async fn close(self) -> Result<Vec<RowGroupColumn>> {
         let Columns { cpu, each, .. } = &*self.columns;
         let columns: Option<Vec<_>> = each.iter().map(|column| column.lock().encoder.take()).collect();
         let columns = columns.ok_or_else(|| Error::internal("a column was closed before its last rows"))?;
@@ -209,14 +209,14 @@ impl RowGroup {
         let mut closed: Vec<_> =
             futures::future::try_join_all(closing).await?.into_iter().flatten().collect();
         closed.sort_unstable_by_key(|(index, _)| *index);
-        Ok(closed.into_iter().map(|(_, column)| StoredColumn::Encoded(column)).collect())
+        Ok(closed.into_iter().map(|(_, column)| RowGroupColumn::Encoded(column)).collect())
     }
 }
 
 /// All columns of a small row group, on this thread.
-pub(super) fn encode_at_once(batches: &[RecordBatch], layout: &FileLayout) -> Result<Vec<StoredColumn>> {
+pub(super) fn encode_inline(batches: &[RecordBatch], layout: &FileLayout) -> Result<Vec<RowGroupColumn>> {
     let column = |index| encode_column(None, batches, index, layout)?.finish();
-    (0..layout.schema().fields().len()).map(|index| column(index).map(StoredColumn::Encoded)).collect()
+    (0..layout.schema().fields().len()).map(|index| column(index).map(RowGroupColumn::Encoded)).collect()
 }
 
 /// Encodes a column of some batches; these are the first of their row group if it has no encoder yet.

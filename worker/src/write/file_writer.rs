@@ -15,12 +15,12 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
-use stevedore_decode::parquet::{StoredColumn, StoredGroup};
+use stevedore_decode::parquet::{EncodedRowGroup, RowGroupColumn};
 use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::WrittenFile;
-use super::encode::{Encoders, Encoding, RowGroup, encode_at_once};
+use super::encode::{Encoders, Encoding, RowGroup, encode_inline};
 use super::memory::{Account, bytes_of};
 use super::stats::{Finished, NanCounts, data_file_json};
 use super::table_writer::{ChunkSize, WriteContext};
@@ -31,7 +31,7 @@ const FEW_ROWS: usize = 32;
 /// The rows of a file of no more bytes in memory are encoded by one thread: handing columns out would cost more.
 const SMALL_BYTES: usize = 1 << 20;
 /// A row group that has reached this part of its size ends where memory is short.
-const LEAST_PART: usize = 16;
+const MIN_PART: usize = 16;
 /// Memory for what the footer will say of a column chunk. It matters where a writer has many files.
 const FOOTER_BYTES: usize = 1 << 10;
 
@@ -175,7 +175,7 @@ impl FileWriter {
         let (encoded, _) = open.group.as_ref().map_or((0, 0), RowGroup::bytes);
         let file_full = open.bytes() + encoded >= context.target_file_bytes;
         let too_much =
-            context.encoders.memory().is_exceeded() && encoded >= context.row_group_bytes / LEAST_PART;
+            context.encoders.memory().is_exceeded() && encoded >= context.row_group_bytes / MIN_PART;
         if !file_full && (rows >= context.row_group_rows || encoded >= context.row_group_bytes || too_much) {
             open.end_row_group().await?;
         }
@@ -188,7 +188,7 @@ impl FileWriter {
 
     /// Takes a row group whose columns are ready: the rows before it become a row group of their own. Says whether
     /// the file has reached its target size.
-    pub(super) async fn write_stored(&mut self, group: StoredGroup) -> Result<bool> {
+    pub(super) async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<bool> {
         self.encode_chunk().await?;
         self.rows += group.rows;
         let context = self.context.clone();
@@ -233,7 +233,7 @@ impl FileWriter {
         let mut only_group = None;
         if self.open.is_none() && !self.chunk.is_empty() && self.chunk_bytes <= SMALL_BYTES {
             let (chunk, layout) = (std::mem::take(&mut self.chunk), context.file_layout.clone());
-            only_group = Some(context.encoders.run(move || encode_at_once(&chunk, &layout)).await?);
+            only_group = Some(context.encoders.run(move || encode_inline(&chunk, &layout)).await?);
             self.open = Some(self.start()?);
         }
         self.encode_chunk().await?;
@@ -359,11 +359,11 @@ impl OpenFile {
     }
 
     /// Lets a row group whose columns are ready leave, once the one before it has.
-    async fn append(&mut self, stored: StoredGroup) -> Result<()> {
+    async fn append(&mut self, stored: EncodedRowGroup) -> Result<()> {
         let writer = self.idle_writer().await?;
         self.ended_groups += 1;
         // Its memory is the reader's until it is dropped.
-        self.leaving_bytes = stored.columns.iter().map(StoredColumn::bytes).sum::<u64>() as usize;
+        self.leaving_bytes = stored.columns.iter().map(RowGroupColumn::bytes).sum::<u64>() as usize;
         let task = write_row_group(writer, stored.columns, stored.rows);
         self.writer = Writer::Writing(AbortOnDropHandle::new(tokio::spawn(task)));
         Ok(())
@@ -373,7 +373,7 @@ impl OpenFile {
 /// Writes one row group out. Not on one of the encoders' threads: it mostly waits for the upload.
 async fn write_row_group(
     mut writer: ParquetFile,
-    columns: Vec<StoredColumn>,
+    columns: Vec<RowGroupColumn>,
     rows: u64,
 ) -> Result<(ParquetFile, NanCounts), NotWritten> {
     let nans = nans_of(&columns);
@@ -383,20 +383,20 @@ async fn write_row_group(
         .map_err(NotWritten::File)
 }
 
-fn nans_of(columns: &[StoredColumn]) -> NanCounts {
+fn nans_of(columns: &[RowGroupColumn]) -> NanCounts {
     let mut nans = NanCounts::default();
     for column in columns {
         match column {
-            StoredColumn::Copied(chunks) => {
+            RowGroupColumn::Copied(chunks) => {
                 chunks.iter().for_each(|chunk| nans.add_chunk(chunk.metadata.column_descr(), chunk.nans));
             }
-            StoredColumn::Encoded(column) => nans.add_counts(&column.nans),
+            RowGroupColumn::Encoded(column) => nans.add_counts(&column.nans),
         }
     }
     nans
 }
 
-fn append_row_group(parquet: &mut ParquetFile, columns: Vec<StoredColumn>, rows: u64) -> Result<()> {
+fn append_row_group(parquet: &mut ParquetFile, columns: Vec<RowGroupColumn>, rows: u64) -> Result<()> {
     let appended = parquet.next_row_group().and_then(|mut group| {
         columns.into_iter().try_for_each(|column| column.append_to(&mut group, rows))?;
         group.close()

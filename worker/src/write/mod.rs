@@ -35,7 +35,7 @@ pub use encode::Encoders;
 pub use file_names::FileNames;
 pub(crate) use file_names::is_written_by_worker;
 pub(crate) use partition_values::TransformedField;
-use stevedore_decode::parquet::{StoredGroup, StoredLayout};
+use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_types::{Error, Result};
 pub(crate) use storage_arrays::{foreign_types, to_storage};
 pub use table_writer::{TableWriter, WriteTarget};
@@ -63,7 +63,7 @@ pub trait BatchSink: Send {
     async fn write(&mut self, batch: RecordBatch) -> Result<()>;
 
     /// How the sink stores rows, where it can take row groups column by column.
-    fn stored_layout(&self) -> Option<Arc<StoredLayout>> {
+    fn stored_layout(&self) -> Option<Arc<ParquetLayout>> {
         None
     }
 
@@ -71,7 +71,7 @@ pub trait BatchSink: Send {
     ///
     /// # Errors
     /// As [`BatchSink::write`]; internal where the sink has no layout.
-    async fn write_stored(&mut self, _group: StoredGroup) -> Result<()> {
+    async fn write_stored(&mut self, _group: EncodedRowGroup) -> Result<()> {
         Err(Error::internal("this sink takes no stored row groups"))
     }
 

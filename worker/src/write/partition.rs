@@ -19,7 +19,7 @@ use super::file_writer::FileWriter;
 use super::memory::Account;
 use super::partition_key::PartitionKey;
 use super::spill::{Drained, Spill};
-use super::split::{FEW_BYTES, Rows, Splitter};
+use super::split::{FEW_BYTES, PartitionRows, Splitter};
 use super::table_writer::WriteContext;
 use super::{FileNames, WrittenFile};
 
@@ -51,7 +51,7 @@ pub(super) struct PartitionedFiles {
 
 /// Rows that are being divided by partition.
 struct Split {
-    parts: AbortOnDropHandle<Result<Vec<(PartitionKey, Rows)>>>,
+    parts: AbortOnDropHandle<Result<Vec<(PartitionKey, PartitionRows)>>>,
     account: Account,
 }
 
@@ -89,7 +89,7 @@ impl PartitionedFiles {
 
     /// How many bytes of rows are split together.
     fn split_bytes(&self) -> u64 {
-        let (leaves, most) = (self.context.leaves(), self.context.encoders.least_share());
+        let (leaves, most) = (self.context.leaves(), self.context.encoders.min_share());
         // Where no split is large enough for all partitions, most of them get their rows packed.
         let are_packed = (self.partitions() * leaves * FEW_BYTES) as u64 > most;
         let partitions = if are_packed { self.partitions().min(BEGUN_FILES) } else { self.partitions() };
@@ -129,8 +129,8 @@ impl PartitionedFiles {
             for (partition, rows) in parts {
                 let has_begun = self.open.get(&partition).is_some_and(|file| file.begun_at().is_some());
                 let rows = match rows {
-                    Rows::Batch(rows) if !self.spill.has(&partition) => rows,
-                    Rows::Packed(rows) if has_begun => {
+                    PartitionRows::Batch(rows) if !self.spill.has(&partition) => rows,
+                    PartitionRows::Packed(rows) if has_begun => {
                         let packer = self.splitter.packer.clone();
                         self.context.encoders.run(move || packer.unpack(&rows)).await?
                     }
@@ -149,7 +149,7 @@ impl PartitionedFiles {
     /// Gives up the file of a partition, if it has one, which must not have begun.
     fn move_to_spill(&mut self, partition: &PartitionKey) {
         for rows in self.open.remove(partition).into_iter().flat_map(|file| file.into_rows()) {
-            self.spill.push(partition.clone(), Rows::Batch(rows));
+            self.spill.push(partition.clone(), PartitionRows::Batch(rows));
         }
     }
 
@@ -189,7 +189,7 @@ impl PartitionedFiles {
         holders.push((to_spill, None));
         holders.sort_unstable_by_key(|(held, _)| *held);
         let mut held: u64 = holders.iter().map(|(held, _)| held).sum();
-        while held > encoders.least_share()
+        while held > encoders.min_share()
             && encoders.memory().is_exceeded()
             && let Some((largest, holder)) = holders.pop()
         {

@@ -26,14 +26,14 @@ use tokio::runtime::Handle;
 
 use super::memory::{Account, bytes_of};
 use super::partition_key::PartitionKey;
-use super::split::Rows;
+use super::split::PartitionRows;
 use super::table_writer::WriteContext;
-use crate::condition::on_disk;
+use crate::health::on_disk;
 use crate::messages::owned;
 
 /// Rows of about so many bytes are written or read together, so that reading them back takes little memory.
 const RUN_BYTES: usize = 1 << 20;
-const RUNS_AT_ONCE: usize = 4;
+const MAX_MERGED_RUNS: usize = 4;
 
 pub(super) struct Spill {
     context: Arc<WriteContext>,
@@ -56,7 +56,7 @@ enum Piece {
         range: Range<u64>,
         is_packed: bool,
     },
-    InMemory(Rows),
+    InMemory(PartitionRows),
 }
 
 /// The next rows of a partition.
@@ -84,7 +84,7 @@ impl Spill {
     }
 
     /// Takes the next rows of a partition. They stay in memory until [`Spill::write_out`].
-    pub(super) fn push(&mut self, partition: PartitionKey, rows: Rows) {
+    pub(super) fn push(&mut self, partition: PartitionKey, rows: PartitionRows) {
         let new = || Partition { pieces: Vec::new(), account: self.context.encoders.memory().account() };
         let partition = self.partitions.entry(partition).or_insert_with(new);
         partition.account.add(rows.memory_bytes());
@@ -106,7 +106,7 @@ impl Spill {
         };
         let waiting = self.partitions.values_mut().filter(|partition| partition.account.held() > 0);
         let writes: Vec<_> = waiting.map(|partition| partition.write_out(file.clone(), folder)).collect();
-        stream::iter(writes).buffer_unordered(RUNS_AT_ONCE).try_collect().await
+        stream::iter(writes).buffer_unordered(MAX_MERGED_RUNS).try_collect().await
     }
 
     /// Gives all rows back and is empty afterwards. The file goes when the stream is dropped.
@@ -125,7 +125,7 @@ impl Spill {
                 }
             })
         });
-        stream::iter(reads).buffered(RUNS_AT_ONCE).boxed()
+        stream::iter(reads).buffered(MAX_MERGED_RUNS).boxed()
     }
 
     /// Drops all rows.
@@ -157,7 +157,7 @@ impl Piece {
     }
 
     fn is_packed(&self) -> bool {
-        matches!(self, Self::OnDisk { is_packed: true, .. } | Self::InMemory(Rows::Packed(_)))
+        matches!(self, Self::OnDisk { is_packed: true, .. } | Self::InMemory(PartitionRows::Packed(_)))
     }
 }
 
@@ -177,8 +177,8 @@ fn gather(run: &[Piece]) -> Result<(Vec<u8>, Vec<RecordBatch>), ArrowError> {
     let (mut packed, mut batches) = (Vec::new(), Vec::new());
     for piece in run {
         match piece {
-            Piece::InMemory(Rows::Packed(rows)) => packed.extend_from_slice(rows),
-            Piece::InMemory(Rows::Batch(batch)) => batches.push(batch.clone()),
+            Piece::InMemory(PartitionRows::Packed(rows)) => packed.extend_from_slice(rows),
+            Piece::InMemory(PartitionRows::Batch(batch)) => batches.push(batch.clone()),
             Piece::OnDisk { file, range, is_packed: true } => packed.append(&mut file.read(range)?),
             Piece::OnDisk { file, range, is_packed: false } => {
                 for batch in StreamReader::try_new(file.read(range)?.as_slice(), None)? {

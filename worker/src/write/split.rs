@@ -20,12 +20,12 @@ pub(super) const FEW_BYTES: usize = 512;
 
 /// Some rows of one partition.
 #[derive(Clone)]
-pub(super) enum Rows {
+pub(super) enum PartitionRows {
     Batch(RecordBatch),
     Packed(Arc<Vec<u8>>),
 }
 
-impl Rows {
+impl PartitionRows {
     pub(super) fn memory_bytes(&self) -> usize {
         match self {
             Self::Batch(batch) => bytes_of(batch),
@@ -57,18 +57,25 @@ impl Splitter {
     ///
     /// # Errors
     /// Bad data, for a value that cannot be stored or has no partition.
-    pub(super) fn split(&self, batches: &[RecordBatch], many: usize) -> Result<Vec<(PartitionKey, Rows)>> {
+    pub(super) fn split(
+        &self,
+        batches: &[RecordBatch],
+        many: usize,
+    ) -> Result<Vec<(PartitionKey, PartitionRows)>> {
         let batches = batches.iter().map(|batch| self.as_stored(batch)).collect::<Result<Vec<_>>>()?;
         let (partitions, part_of) = self.values.of(&batches)?;
         let partitions: Vec<_> = partitions.into_iter().map(PartitionKey).collect();
         if let [partition] = partitions.as_slice() {
-            return Ok(batches.into_iter().map(|batch| (partition.clone(), Rows::Batch(batch))).collect());
+            return Ok(batches
+                .into_iter()
+                .map(|batch| (partition.clone(), PartitionRows::Batch(batch)))
+                .collect());
         }
         let gets_few = self.gets_few(&batches, &part_of, partitions.len());
         let rows = if gets_few.iter().filter(|few| **few).count() > many {
             self.pack_few(&batches, &part_of, &gets_few)?
         } else {
-            scatter(&batches, &part_of, partitions.len())?.into_iter().map(Rows::Batch).collect()
+            scatter(&batches, &part_of, partitions.len())?.into_iter().map(PartitionRows::Batch).collect()
         };
         Ok(partitions.into_iter().zip(rows).collect())
     }
@@ -87,8 +94,8 @@ impl Splitter {
         batches: &[RecordBatch],
         part_of: &[Vec<u32>],
         gets_few: &[bool],
-    ) -> Result<Vec<Rows>> {
-        let packed = |bytes| Rows::Packed(Arc::new(bytes));
+    ) -> Result<Vec<PartitionRows>> {
+        let packed = |bytes| PartitionRows::Packed(Arc::new(bytes));
         let large: Vec<usize> = (0..gets_few.len()).filter(|part| !gets_few[*part]).collect();
         if large.is_empty() {
             return Ok(self.packer.deal(batches, part_of, gets_few.len())?.into_iter().map(packed).collect());
@@ -101,9 +108,9 @@ impl Splitter {
             scatter(batches, &part_of.iter().map(place_of).collect::<Vec<_>>(), large.len() + 1)?;
         let others = scattered.split_off(large.len());
         let part_of = part_of.iter().flatten().copied().filter(|part| gets_few[*part as usize]).collect();
-        let mut rows: Vec<Rows> =
+        let mut rows: Vec<PartitionRows> =
             self.packer.deal(&others, &[part_of], gets_few.len())?.into_iter().map(packed).collect();
-        large.into_iter().zip(scattered).for_each(|(part, batch)| rows[part] = Rows::Batch(batch));
+        large.into_iter().zip(scattered).for_each(|(part, batch)| rows[part] = PartitionRows::Batch(batch));
         Ok(rows)
     }
 

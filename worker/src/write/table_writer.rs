@@ -9,7 +9,7 @@ use iceberg::arrow::schema_to_arrow_schema;
 use iceberg::spec::{PartitionSpec, PartitionSpecRef, Schema, SchemaRef, Struct, StructType};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use stevedore_decode::parquet::{StoredGroup, StoredLayout};
+use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_encode::{FileLayout, PageOptions};
 use stevedore_storage::buffers::BufferPool;
 use stevedore_types::ids::AttemptKey;
@@ -76,7 +76,7 @@ pub(super) struct WriteContext {
     pub(super) partition_type: StructType,
     pub(super) file_layout: Arc<FileLayout>,
     /// Where row groups can be taken as they are stored.
-    pub(super) layout: Option<Arc<StoredLayout>>,
+    pub(super) layout: Option<Arc<ParquetLayout>>,
     pub(super) data_location: String,
     pub(super) store: Arc<dyn ObjectStore>,
     /// The store is this machine's file system.
@@ -110,7 +110,7 @@ impl WriteContext {
                 recompress: target.recompress,
                 compatible_encodings: target.compatible_encodings,
             };
-            Arc::new(StoredLayout::new(file_layout.parquet_schema(), Arc::new(encoders)))
+            Arc::new(ParquetLayout::new(file_layout.parquet_schema(), Arc::new(encoders)))
         });
         let divided_by = if partitions { PARTITIONED } else { 1 };
         let local = target.data_location.starts_with("file:");
@@ -242,11 +242,11 @@ impl BatchSink for TableWriter {
         }
     }
 
-    fn stored_layout(&self) -> Option<Arc<StoredLayout>> {
+    fn stored_layout(&self) -> Option<Arc<ParquetLayout>> {
         self.context.layout.clone()
     }
 
-    async fn write_stored(&mut self, group: StoredGroup) -> Result<()> {
+    async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<()> {
         match &mut self.files {
             Files::One(file) => {
                 if file.open(&self.context, &mut self.names).write_stored(group).await? {

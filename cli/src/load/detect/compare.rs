@@ -220,9 +220,9 @@ pub(super) fn check_json(files: &[FileReport], accepts_other_text: bool) -> Resu
         (
             format!(
                 "has the keys {} and shares none with '{}' ({})",
-                file.shown_record(),
+                file.display_record(),
                 reference.name,
-                reference.shown_record()
+                reference.display_record()
             ),
             format!("{SELECT_FILES}; to load all into one table, create it first"),
         )
@@ -244,9 +244,9 @@ fn check_headers(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet
     refuse(&unrelated(files, reference, table), |file| {
         let finding = format!(
             "has {} where '{}' has the header {}",
-            file.shown_record(),
+            file.display_record(),
             reference.name,
-            reference.shown_record()
+            reference.display_record()
         );
         let remedy = if file.field_count != reference.field_count {
             format!("the files share no columns, or differ in title lines or delimiter: {SELECT_FILES}")
@@ -287,7 +287,7 @@ fn check_rows(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<St
     if !matches!(expected.header, HeaderChoice::Stated(_)) {
         refuse(&having(files, |file| has_certain_header(file, table)), |file| {
             (
-                format!("has the header {}, the first files have none", file.shown_record()),
+                format!("has the header {}, the first files have none", file.display_record()),
                 "load it separately, or use --header=no if that line is a row".to_owned(),
             )
         })?;

@@ -17,7 +17,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::files::Files;
 use super::format::FormatOptions;
 use super::scratch::Scratch;
-use super::{Header, Load, rows_of, tell};
+use super::{Header, Load, print_message, rows_of};
 use crate::client::Client;
 
 /// Files that the format is chosen from.
@@ -27,7 +27,7 @@ const MAX_FILES: usize = 100_000;
 /// Files that are checked where COPY INTO itself refuses a file that does not fit. Loading a large folder again must
 /// not read every file.
 const MAX_FILES_WITH_TABLE: usize = 1_000;
-const QUERIES_AT_ONCE: usize = 4;
+const QUERY_CONCURRENCY: usize = 4;
 
 /// Finds the format of some files.
 pub(super) struct Detector<'a> {
@@ -196,7 +196,9 @@ impl Detector<'_> {
     async fn all_files(&self, format: &FormatOptions, max_files: usize) -> Result<Vec<FileReport>> {
         let files = self.infer(&self.files.groups(), Some(format), max_files).await?;
         if files.len() >= MAX_FILES {
-            tell(&format!("note: only the first {MAX_FILES} files were checked for the same format"));
+            print_message(&format!(
+                "note: only the first {MAX_FILES} files were checked for the same format"
+            ));
         }
         Ok(files)
     }
@@ -209,7 +211,7 @@ impl Detector<'_> {
         max_files: usize,
     ) -> Result<Vec<FileReport>> {
         let queries: Vec<_> = groups.iter().map(|files| self.rows(files, asked, max_files)).collect();
-        let rows: Vec<_> = futures::stream::iter(queries).buffered(QUERIES_AT_ONCE).try_concat().await?;
+        let rows: Vec<_> = futures::stream::iter(queries).buffered(QUERY_CONCURRENCY).try_concat().await?;
         rows.into_iter().map(FileReport::parse).collect()
     }
 

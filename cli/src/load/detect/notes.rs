@@ -8,7 +8,7 @@ use stevedore_types::Error;
 use super::compare::HeaderChoice;
 use super::report::FileReport;
 use crate::load::format::FormatOptions;
-use crate::load::tell;
+use crate::load::print_message;
 
 /// An option that overrides a guess, with its value.
 static OPTION: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -44,7 +44,7 @@ pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option
         notes.push(format!(
             "the first line ({}) names no column of the table and is loaded as a row, which is a guess; \
              SKIP_HEADER = {} skips it",
-            file.shown_record(),
+            file.display_record(),
             format.skipped_lines().parse::<u64>().unwrap_or_default() + 1
         ));
     }
@@ -59,8 +59,8 @@ pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option
             notes.push(note.clone());
         }
     }
-    notes.iter().for_each(|note| tell(&format!("note: {}", with_flags(note))));
-    tell(&format!("format: {}", format.shown()));
+    notes.iter().for_each(|note| print_message(&format!("note: {}", with_flags(note))));
+    print_message(&format!("format: {}", format.shown()));
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ impl FileReport {
     }
 
     /// The first record as a message shows it.
-    pub(super) fn shown_record(&self) -> String {
+    pub(super) fn display_record(&self) -> String {
         const MAX_CHARS: usize = 60;
         let text = self.first_record.join(", ");
         let shown: String =

@@ -14,12 +14,12 @@ const MODE: u32 = 0o666;
 /// A file that takes the place of an older one when it is complete.
 #[derive(Debug)]
 pub struct OutputFile {
-    target: Target,
+    target: OutputTarget,
     path: PathBuf,
 }
 
 #[derive(Debug)]
-enum Target {
+enum OutputTarget {
     /// A file beside the one that it will replace.
     New(BufWriter<NamedTempFile>),
     /// A pipe or a device, which is no file to replace.
@@ -36,7 +36,7 @@ impl OutputFile {
         let about = |error: std::io::Error| Error::from(error).context(format!("file '{}'", path.display()));
         let is_special = std::fs::metadata(&path).is_ok_and(|metadata| !metadata.is_file());
         let target = if is_special {
-            Target::Special(File::options().write(true).open(&path).map_err(about)?)
+            OutputTarget::Special(File::options().write(true).open(&path).map_err(about)?)
         } else {
             let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
             let permissions = match std::fs::metadata(&path) {
@@ -47,7 +47,7 @@ impl OutputFile {
                 .permissions(permissions)
                 .tempfile_in(folder.unwrap_or(Path::new(".")))
                 .map_err(about)?;
-            Target::New(BufWriter::new(file))
+            OutputTarget::New(BufWriter::new(file))
         };
         Ok(Self { target, path })
     }
@@ -57,7 +57,7 @@ impl OutputFile {
     /// # Errors
     /// Those of the file system, with the path.
     pub fn finish(self) -> Result<()> {
-        let Target::New(file) = self.target else { return Ok(()) };
+        let OutputTarget::New(file) = self.target else { return Ok(()) };
         let placed = file
             .into_inner()
             .map_err(std::io::IntoInnerError::into_error)
@@ -71,15 +71,15 @@ impl OutputFile {
 impl Write for OutputFile {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         match &mut self.target {
-            Target::New(file) => file.write(bytes),
-            Target::Special(file) => file.write(bytes),
+            OutputTarget::New(file) => file.write(bytes),
+            OutputTarget::Special(file) => file.write(bytes),
         }
     }
 
     fn flush(&mut self) -> std::io::Result<()> {
         match &mut self.target {
-            Target::New(file) => file.flush(),
-            Target::Special(file) => file.flush(),
+            OutputTarget::New(file) => file.flush(),
+            OutputTarget::Special(file) => file.flush(),
         }
     }
 }

@@ -44,7 +44,7 @@ impl Grid {
     }
 
     /// Whether the only row fits as it is, its line breaks included.
-    pub(super) fn has_room(&self, page: &[RecordBatch]) -> Result<bool> {
+    pub(super) fn has_capacity(&self, page: &[RecordBatch]) -> Result<bool> {
         let Some(room) = self.room else { return Ok(true) };
         let mut width = 1;
         for batch in page {

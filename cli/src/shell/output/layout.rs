@@ -3,7 +3,7 @@
 /// What stands around a cell: its padding and a border.
 pub(super) const FRAME: usize = 3;
 /// A column that has more is not made narrower than this.
-const LEAST: usize = 10;
+const MIN_WIDTH: usize = 10;
 
 /// What a column would take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -22,8 +22,8 @@ impl Wanted {
     }
 
     fn least(&self) -> usize {
-        let values = if self.whole { self.values } else { self.values.min(LEAST) };
-        values.max(self.name.min(LEAST))
+        let values = if self.whole { self.values } else { self.values.min(MIN_WIDTH) };
+        values.max(self.name.min(MIN_WIDTH))
     }
 }
 

@@ -18,7 +18,7 @@ use super::table::TableText;
 
 /// Rows that are laid out together.
 const PAGE: usize = 200;
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 const COUNTING: Duration = Duration::from_secs(2);
 
 /// What there is room for.
@@ -57,7 +57,7 @@ pub(in crate::shell) async fn show(
     screen: &Screen,
     out: &mut (dyn Write + Send),
 ) -> Result<Seen> {
-    let mut pages = Pages { batches, rest: None, ended: false, patience: PATIENCE, counting: COUNTING };
+    let mut pages = Pages { batches, rest: None, ended: false, patience: TIMEOUT, counting: COUNTING };
     let limit = screen.rows.unwrap_or(usize::MAX);
     let mut shown = 0;
     let mut grid = Grid::new(schema, screen.width);
@@ -67,7 +67,7 @@ pub(in crate::shell) async fn show(
         let rows: usize = page.iter().map(RecordBatch::num_rows).sum();
         if rows == 1 && shown == 0 && pages.ended && !expanded {
             // One row alone is shown in full: SHOW CREATE TABLE, a single value.
-            if grid.has_room(&page)? {
+            if grid.has_capacity(&page)? {
                 let mut table = TableText::new(schema.clone(), 1);
                 page.iter().try_for_each(|batch| table.add(batch))?;
                 table.write(1, out)?;

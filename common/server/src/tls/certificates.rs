@@ -18,14 +18,14 @@ use super::revoked::Revoked;
 use crate::telemetry::install_crypto_provider;
 
 /// How often the files are looked at. Metrics that nobody has set for longer are left out.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A certificate with its key, always the newest that can be used.
 #[derive(Debug)]
 pub struct Certificates {
     files: CertificateFiles,
     current: RwLock<Arc<Pair>>,
-    looked_at: Mutex<LookedAt>,
+    looked_at: Mutex<LastCheck>,
     pub(super) revoked: Arc<Revoked>,
     /// The list of revoked keys could not be read at the last look.
     is_list_refused: AtomicBool,
@@ -33,7 +33,7 @@ pub struct Certificates {
 
 /// What was found when the files were last looked at.
 #[derive(Debug)]
-struct LookedAt {
+struct LastCheck {
     /// `None`: they could not be read.
     digest: Option<[u8; 32]>,
     is_usable: bool,
@@ -48,7 +48,7 @@ impl Certificates {
         install_crypto_provider();
         let contents = files.read()?;
         let pair = files.check(&contents, UnixTime::now())?;
-        let looked_at = LookedAt { digest: Some(contents.digest()), is_usable: true };
+        let looked_at = LastCheck { digest: Some(contents.digest()), is_usable: true };
         let revoked = Revoked::beside(files.authorities.as_deref())?;
         Ok(Arc::new(Self {
             files,
@@ -86,8 +86,8 @@ impl Certificates {
             return;
         }
         let pair = contents.and_then(|contents| self.files.check(&contents, UnixTime::now()));
-        let pair = pair.and_then(|pair| pair.takes_place_of(&self.current.read()));
-        *looked_at = LookedAt { digest, is_usable: pair.is_ok() };
+        let pair = pair.and_then(|pair| pair.replaces(&self.current.read()));
+        *looked_at = LastCheck { digest, is_usable: pair.is_ok() };
         match pair {
             Ok(pair) => {
                 *self.current.write() = Arc::new(pair);
@@ -118,7 +118,7 @@ impl Certificates {
                 }
             };
             tokio::select! {
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
                 _ = signalled => {}
             }
             let looking = self.clone();

@@ -127,7 +127,7 @@ impl CertificateFiles {
 
 impl Pair {
     /// A process stays what it is.
-    pub(super) fn takes_place_of(self, before: &Self) -> Result<Self> {
+    pub(super) fn replaces(self, before: &Self) -> Result<Self> {
         match before.memberships.iter().find(|membership| !self.memberships.contains(membership)) {
             Some((cluster, role)) => Err(Error::invalid(format!(
                 "the new certificate is not for {}, as the one before",

@@ -16,7 +16,7 @@ use crate::list::UNFINISHED;
 
 const MAX_DEPTH: usize = 128;
 /// Files of a listing that are handed over at a time: each time may wake a thread.
-const LISTED_AT_ONCE: usize = 64;
+const LIST_BATCH_SIZE: usize = 64;
 
 pub(super) fn list(backend: FsBackend, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
     let (sender, receiver) = mpsc::channel(16);
@@ -124,7 +124,7 @@ impl Walk<'_> {
                     }
                 }
             }
-            if files.len() == LISTED_AT_ONCE && !self.hand_over(&mut files) {
+            if files.len() == LIST_BATCH_SIZE && !self.hand_over(&mut files) {
                 return Ok(false);
             }
         }

@@ -31,7 +31,7 @@ use super::web::{ImmutableFile, WebClient, WebRequest, content_length, header};
 const GATEWAY: &str = "https://ipfs.io";
 /// Blocks are at most 2 MiB where they are exchanged.
 const MAX_BLOCK: usize = 4 << 20;
-const BLOCKS_AT_ONCE: usize = 16;
+const BLOCK_CONCURRENCY: usize = 16;
 
 #[derive(Debug, Clone)]
 pub(crate) struct IpfsBackend {
@@ -42,7 +42,7 @@ pub(crate) struct IpfsBackend {
 
 /// A file or folder, by name.
 #[derive(Debug, Clone)]
-struct Found {
+struct IpfsEntry {
     path: String,
     cid: Cid,
     node: Node,
@@ -107,7 +107,7 @@ impl IpfsBackend {
     }
 
     /// What a folder holds, in order of the names; the parts of a sharded one are put together.
-    async fn children(&self, folder: &Found) -> Result<Vec<Found>> {
+    async fn children(&self, folder: &IpfsEntry) -> Result<Vec<IpfsEntry>> {
         let mut children = Vec::new();
         let mut parts = vec![folder.node.clone()];
         while let Some(part) = parts.pop() {
@@ -117,13 +117,13 @@ impl IpfsBackend {
                 let node = self.node(&link.cid, Some(link.size), &path).await?;
                 Ok::<_, Error>((link, path, node))
             }))
-            .buffered(BLOCKS_AT_ONCE);
+            .buffered(BLOCK_CONCURRENCY);
             let nodes: Vec<_> = nodes.try_collect().await?;
             for (link, path, node) in nodes {
                 if shard_prefix > 0 && link.name.len() == shard_prefix {
                     parts.push(node);
                 } else if !link.name.get(shard_prefix..).unwrap_or_default().contains('/') {
-                    children.push(Found { path, cid: link.cid, node });
+                    children.push(IpfsEntry { path, cid: link.cid, node });
                 }
             }
         }
@@ -136,17 +136,17 @@ impl IpfsBackend {
         Ok(children)
     }
 
-    async fn top(&self) -> Result<Found> {
+    async fn top(&self) -> Result<IpfsEntry> {
         let node = self.node(&self.root, None, "").await?;
         if !matches!(node, Node::Folder { .. }) {
             return Err(Error::invalid(format!("{} is a file, not a folder", self.web.label().place))
                 .hint("use the CID of the folder that holds it"));
         }
-        Ok(Found { path: String::new(), cid: self.root, node })
+        Ok(IpfsEntry { path: String::new(), cid: self.root, node })
     }
 
     /// The folder of a path (empty, or with a slash at its end).
-    async fn folder(&self, path: &str) -> Result<Option<Found>> {
+    async fn folder(&self, path: &str) -> Result<Option<IpfsEntry>> {
         let mut at = self.top().await?;
         for (end, _) in path.match_indices('/') {
             let wanted = &path[..=end];
@@ -159,7 +159,7 @@ impl IpfsBackend {
     }
 }
 
-fn file(found: &Found) -> Option<FileEntry> {
+fn file(found: &IpfsEntry) -> Option<FileEntry> {
     let Node::File { size } = found.node else { return None };
     Some(FileEntry {
         path: found.path.clone(),
@@ -181,7 +181,7 @@ impl Backend for IpfsBackend {
         let this = self.clone();
         let listed = futures::stream::once(async move {
             let start = this.folder(folder_of(&prefix)).await?;
-            let stack: Vec<Found> = start.into_iter().collect();
+            let stack: Vec<IpfsEntry> = start.into_iter().collect();
             let walk = futures::stream::try_unfold(stack, move |mut stack| {
                 let (this, prefix) = (this.clone(), prefix.clone());
                 async move {

@@ -27,7 +27,7 @@ use super::super::failure::{Explained, xml_text};
 use super::super::retry::{Attempts, Failure};
 
 /// Asked for again when less than this is left: a request may be tried again for a while.
-const LEAST_LEFT: Duration = Duration::from_secs(300);
+const MIN_LEFT: Duration = Duration::from_secs(300);
 
 /// The role that a connection names.
 #[derive(Debug, Clone)]
@@ -206,7 +206,7 @@ impl CredentialProvider for AssumedRole {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let (credential, _) = self.lasting(LEAST_LEFT).await.map_err(Explained::wrap)?;
+        let (credential, _) = self.lasting(MIN_LEFT).await.map_err(Explained::wrap)?;
         Ok(credential)
     }
 }

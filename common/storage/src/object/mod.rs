@@ -43,7 +43,7 @@ use super::failure::{StoreLabel, changed, status_of};
 use super::pinned::{PinnedFile, ReadAhead};
 
 /// How long a copy that the store makes later is waited for.
-const COPY_PATIENCE: Duration = Duration::from_secs(15 * 60);
+const COPY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// A store of `object_store`, its listing by raw prefix, and what signs URLs of it.
 #[derive(Clone)]
@@ -313,11 +313,11 @@ impl ObjectBackend {
         let size = Backend::head(self, from).await?.version.size;
         let (began, mut attempt) = (Instant::now(), 1);
         while Backend::head(self, to).await?.version.size != size {
-            if began.elapsed() > COPY_PATIENCE {
+            if began.elapsed() > COPY_TIMEOUT {
                 return Err(Error::unavailable(format!(
                     "{} has not copied '{from}' to '{to}' within {} minutes",
                     self.label.place,
-                    COPY_PATIENCE.as_secs() / 60
+                    COPY_TIMEOUT.as_secs() / 60
                 )));
             }
             tokio::time::sleep(backoff(attempt)).await;

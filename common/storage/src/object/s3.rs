@@ -94,7 +94,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
         name: bucket,
         region,
         endpoint: endpoint.as_ref(),
-        place: if in_host { BucketPlace::Host } else { BucketPlace::Path },
+        place: if in_host { BucketAddressing::Host } else { BucketAddressing::Path },
         policy: spec.policy.egress(),
     };
     let mut store = bucket.store(credentials, label, None)?;
@@ -137,7 +137,7 @@ pub(crate) fn oss(spec: &StorageSpec) -> Result<ObjectBackend> {
         text.map(|text| endpoint_url(option, &text)).transpose()
     };
     let presign = url("PRESIGN_ENDPOINT_URL")?.map(Address::of_service);
-    let own = url("CUSTOM_DOMAIN")?.map(|url| Address { url, place: BucketPlace::Nowhere });
+    let own = url("CUSTOM_DOMAIN")?.map(|url| Address { url, place: BucketAddressing::Nowhere });
     // `oss-cn-hangzhou-internal.aliyuncs.com`, `s3.oss-cn-hangzhou.aliyuncs.com`.
     let region = endpoint
         .host_str()
@@ -227,7 +227,7 @@ fn compatible(
 
 /// Where requests name their bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum BucketPlace {
+enum BucketAddressing {
     Path,
     Host,
     /// The domain is that of one bucket.
@@ -237,14 +237,14 @@ enum BucketPlace {
 /// An endpoint of OSS or COS.
 struct Address {
     url: Url,
-    place: BucketPlace,
+    place: BucketAddressing,
 }
 
 impl Address {
     /// The services want the bucket in the host's name; an IP address or a plain name cannot have it.
     fn of_service(url: Url) -> Self {
         let is_domain = matches!(url.host(), Some(Host::Domain(host)) if host.contains('.'));
-        Self { url, place: if is_domain { BucketPlace::Host } else { BucketPlace::Path } }
+        Self { url, place: if is_domain { BucketAddressing::Host } else { BucketAddressing::Path } }
     }
 }
 
@@ -254,7 +254,7 @@ struct Bucket<'a> {
     name: &'a str,
     region: &'a str,
     endpoint: Option<&'a Url>,
-    place: BucketPlace,
+    place: BucketAddressing,
     policy: EgressPolicy,
 }
 
@@ -263,14 +263,14 @@ impl Bucket<'_> {
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(self.name)
             .with_region(self.region)
-            .with_virtual_hosted_style_request(self.place != BucketPlace::Path)
+            .with_virtual_hosted_style_request(self.place != BucketAddressing::Path)
             .with_http_connector(PolicyConnector::new(self.policy))
             .with_retry(retries());
         if let Some(endpoint) = self.endpoint {
             let text = endpoint.as_str().trim_end_matches('/').to_owned();
             // For virtual hosts the library wants the bucket inside the endpoint's host.
             let text = match (self.place, endpoint.host_str()) {
-                (BucketPlace::Host, Some(host)) if !host.starts_with(&format!("{}.", self.name)) => {
+                (BucketAddressing::Host, Some(host)) if !host.starts_with(&format!("{}.", self.name)) => {
                     text.replacen(host, &format!("{}.{host}", self.name), 1)
                 }
                 _ => text,

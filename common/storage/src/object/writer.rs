@@ -20,7 +20,7 @@ const PART_BYTES: usize = 8 << 20;
 /// Parts of one size; the next ones are twice as large, so that 8 TB are reached.
 const PARTS_OF_A_SIZE: usize = 1000;
 /// Bytes on their way together, if a part is not larger.
-const BYTES_AT_ONCE: usize = 4 * PART_BYTES;
+const BYTES_IN_FLIGHT: usize = 4 * PART_BYTES;
 
 fn part_bytes(part: usize) -> usize {
     PART_BYTES << (part / PARTS_OF_A_SIZE).min(9)
@@ -67,7 +67,7 @@ impl ObjectWriter {
     }
 
     async fn send_part(&mut self) -> Result<()> {
-        self.wait((BYTES_AT_ONCE / self.held.content_length().max(1)).max(1) - 1).await?;
+        self.wait((BYTES_IN_FLIGHT / self.held.content_length().max(1)).max(1) - 1).await?;
         let upload = match &mut self.upload {
             Some(upload) => upload,
             None => {

@@ -20,9 +20,9 @@ use uuid::Uuid;
 
 use crate::config::{NodeConfig, Start};
 use crate::identity::Identity;
+use crate::liveness::Liveness;
 use crate::log_store::{LogStart, LogStore, MemoryLogStore, SledLogStore};
 use crate::proposals::{Proposal, Proposals, ProposeError, Proposed};
-use crate::pulse::Pulse;
 use crate::reads::{ReadReply, Reads};
 use crate::snapshot_files::{SnapshotFolder, SnapshotManifest, SnapshotPieces};
 use crate::state_machine::StateMachine;
@@ -88,7 +88,7 @@ pub struct NodeCore<M> {
     forgotten_peers: Vec<u64>,
     events: broadcast::Sender<Event>,
     status: watch::Sender<Status>,
-    pulse: Arc<Pulse>,
+    pulse: Arc<Liveness>,
 }
 
 impl<M: StateMachine> NodeCore<M> {
@@ -167,7 +167,7 @@ impl<M: StateMachine> NodeCore<M> {
         self.status.subscribe()
     }
 
-    pub(crate) fn pulse(&self) -> &Arc<Pulse> {
+    pub(crate) fn liveness(&self) -> &Arc<Liveness> {
         &self.pulse
     }
 

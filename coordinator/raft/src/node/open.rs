@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 
 /// Enough to read a record.
-const LEAST_CACHE: u64 = 1 << 20;
+const MIN_CACHE: u64 = 1 << 20;
 
 /// What a node keeps, and where.
 pub struct Stores {
@@ -52,7 +52,7 @@ pub fn stored_identity(folder: &Path) -> Result<Option<Identity>> {
     if !log.exists() {
         return Ok(None);
     }
-    SledLogStore::open(&log, LEAST_CACHE)?.identity()
+    SledLogStore::open(&log, MIN_CACHE)?.identity()
 }
 
 fn place(config: &NodeConfig) -> String {

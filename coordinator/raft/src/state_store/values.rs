@@ -89,7 +89,7 @@ pub(super) fn get(kv: &dyn KeyValue, generation: u64, key: &[u8]) -> Result<Opti
 
 /// What a scan found: keys with values, which fail one by one, since a large value that is being
 /// overwritten may be caught in between (the caller then has its earlier value).
-pub(super) type Found = Vec<(Bytes, Result<Bytes>)>;
+pub(super) type ScannedEntries = Vec<(Bytes, Result<Bytes>)>;
 
 pub(super) fn scan(
     kv: &dyn KeyValue,
@@ -97,7 +97,7 @@ pub(super) fn scan(
     prefix: &[u8],
     after: Option<&[u8]>,
     limit: usize,
-) -> Result<Found> {
+) -> Result<ScannedEntries> {
     let high = prefix_end(&data_key(generation, prefix));
     let after = after.filter(|after| *after >= prefix).map(|after| data_key(generation, after));
     let start = data_key(generation, prefix);

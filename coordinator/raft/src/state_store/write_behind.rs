@@ -19,7 +19,7 @@ use super::backend::{KeyValue, Writes};
 
 const WAIT: Duration = Duration::from_secs(1);
 /// The weight at which the writer takes what waits to the store itself; at half of it the thread is woken.
-const MOST_WEIGHT: usize = 8 << 20;
+const MAX_COST: usize = 8 << 20;
 /// What a key weighs beside its value: the store's time goes by keys rather than by bytes.
 const KEY_WEIGHT: usize = 1 << 10;
 
@@ -136,11 +136,11 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
         }
         let weight = waiting.weight;
         drop(waiting);
-        if let Some((wake, _)) = self.thread.as_ref().filter(|_| weight > MOST_WEIGHT / 2) {
+        if let Some((wake, _)) = self.thread.as_ref().filter(|_| weight > MAX_COST / 2) {
             // It may have been woken already.
             let _ = wake.try_send(());
         }
-        if weight > MOST_WEIGHT { self.shared.hand_over(MOST_WEIGHT) } else { Ok(()) }
+        if weight > MAX_COST { self.shared.hand_over(MAX_COST) } else { Ok(()) }
     }
 
     fn sync(&self) -> Result<()> {
@@ -210,7 +210,7 @@ mod tests {
     fn what_waits_is_bounded() {
         let store = WriteBehind::start(MemoryKeyValue::default()).unwrap();
         for key in 0..40 {
-            store.apply(vec![(vec![key], Some(vec![0; MOST_WEIGHT / 8]))]).unwrap();
+            store.apply(vec![(vec![key], Some(vec![0; MAX_COST / 8]))]).unwrap();
             assert!(store.shared.waiting.read().values.len() < 8);
         }
     }

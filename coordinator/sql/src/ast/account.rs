@@ -118,7 +118,7 @@ pub struct Grant {
 
 /// Which grants SHOW GRANTS lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum GrantsShown {
+pub enum GrantsFilter {
     /// Those of whoever asks.
     Own,
     /// FOR.

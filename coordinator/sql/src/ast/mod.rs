@@ -20,7 +20,7 @@ mod view;
 use std::fmt;
 
 pub use account::{
-    AlterUser, CreateToken, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsShown, Identified,
+    AlterUser, CreateToken, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
 };
 pub use copy::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError, SchemaSample, ValidationMode};
 pub use location::{ConnectionRef, ConnectionSpec, FileFormatRef, LocationRef};
@@ -44,6 +44,7 @@ pub use task::{
 pub use unload::Unload;
 pub use view::CreateView;
 
+pub use crate::compat::in_ast::*;
 use crate::connection::ConnectionOptions;
 
 /// The name of a table or another object of a database: `[database.]name`, normalised.
@@ -599,7 +600,7 @@ pub enum Statement {
     /// SHOW GRANTS.
     ShowGrants {
         /// Which.
-        shown: Box<GrantsShown>,
+        shown: Box<GrantsFilter>,
         /// LIKE.
         like: Option<String>,
     },

@@ -92,7 +92,7 @@ pub fn expected(text: &str, place: usize) -> Expected {
     let whole = split(&all).into_iter().map(|(piece, _)| piece);
     let whole = whole.filter(|piece| piece.first().is_some_and(|first| first.start >= from)).take(1);
     let tables = whole.flat_map(named_tables).collect();
-    Expected { start, ..Place { tables }.after(begun) }
+    Expected { start, ..CursorContext { tables }.after(begun) }
 }
 
 /// A table that a statement names, and what else it is called there.
@@ -167,11 +167,11 @@ fn outermost(tokens: &[Token]) -> Vec<&Token> {
     kept
 }
 
-struct Place {
+struct CursorContext {
     tables: Vec<Named>,
 }
 
-impl Place {
+impl CursorContext {
     fn columns(&self) -> Expected {
         let tables = self.tables.iter().map(|named| named.table.clone()).collect();
         Expected::names(Names::Columns(tables, true))

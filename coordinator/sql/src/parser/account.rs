@@ -5,7 +5,7 @@ use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
 use crate::ast::{
-    AlterUser, CreateMode, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsShown, Identified,
+    AlterUser, CreateMode, CreateUser, Grant, Granted, GrantedOn, Grantee, GrantsFilter, Identified,
     ObjectRef, Statement, check_catalog,
 };
 use crate::lexer::Tok;
@@ -307,17 +307,17 @@ impl Parser<'_> {
     }
 
     /// `[FOR [ROLE | USER] name | ON object | OF ROLE name]`, after SHOW GRANTS.
-    pub(super) fn grants_shown(&mut self) -> Result<GrantsShown> {
+    pub(super) fn grants_filter(&mut self) -> Result<GrantsFilter> {
         if self.eat_kw("FOR") {
-            return self.grantee().map(GrantsShown::Of);
+            return self.grantee().map(GrantsFilter::Of);
         }
         if self.eat_kw("ON") {
-            return self.granted_on().map(GrantsShown::On);
+            return self.granted_on().map(GrantsFilter::On);
         }
         if self.eat_kw("OF") {
             self.expect_kw("ROLE")?;
-            return self.account_name("the name of a role").map(GrantsShown::Holders);
+            return self.account_name("the name of a role").map(GrantsFilter::Holders);
         }
-        Ok(GrantsShown::Own)
+        Ok(GrantsFilter::Own)
     }
 }

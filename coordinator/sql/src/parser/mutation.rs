@@ -12,21 +12,21 @@ use crate::query::{Item, Pieces, TARGET, analyze_mutation};
 use crate::syntax::Parser;
 
 /// The table that a statement changes.
-struct Target {
+struct MutationTarget {
     table: ObjectRef,
     /// As written, or the table's own name.
     alias: String,
 }
 
 /// The SELECT in the making.
-struct Made {
+struct GeneratedSelect {
     tokens: Vec<Token>,
     items: Vec<Item>,
     /// Where tokens stand that nobody wrote.
     at: Token,
 }
 
-impl Made {
+impl GeneratedSelect {
     fn push(&mut self, tok: Tok) {
         self.tokens.push(Token { tok, ..self.at.clone() });
     }
@@ -36,7 +36,7 @@ impl Made {
     }
 
     /// `"__target" AS "alias"`.
-    fn target(&mut self, target: &Target) {
+    fn target(&mut self, target: &MutationTarget) {
         self.push(Tok::Quoted(TARGET.to_owned()));
         self.word("AS");
         self.push(Tok::Quoted(target.alias.clone()));
@@ -73,17 +73,17 @@ enum Action<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn made(&self) -> Made {
+    fn made(&self) -> GeneratedSelect {
         // An empty range tells that nobody wrote the token.
         let at = self.tokens.first().map(|first| Token { end: first.start, ..first.clone() });
         let at = at.unwrap_or(Token { tok: Tok::Param, start: 0, end: 0, line: 1, column: 1 });
-        let mut made = Made { tokens: Vec::new(), items: Vec::new(), at };
+        let mut made = GeneratedSelect { tokens: Vec::new(), items: Vec::new(), at };
         made.word("SELECT");
         made
     }
 
     /// `[db.]t [[AS] alias]`, before one of the words.
-    fn target(&mut self, statement: &str, before: &[&str]) -> Result<Target> {
+    fn target(&mut self, statement: &str, before: &[&str]) -> Result<MutationTarget> {
         let token = self.peek();
         if token.is_some_and(|token| matches!(token.tok, Tok::At(_) | Tok::Uri(_) | Tok::Str(_))) {
             return Err(self.expected("the name of a table"));
@@ -96,7 +96,7 @@ impl<'a> Parser<'a> {
         }
         let named = self.eat_kw("AS") || (!self.at_end() && !before.iter().any(|word| self.is_kw(word)));
         let alias = if named { self.name("an alias")?.text } else { table.name.clone() };
-        Ok(Target { table, alias })
+        Ok(MutationTarget { table, alias })
     }
 
     /// The tokens until one of the words, or a comma where `commas` end them, outside of parentheses and CASE.
@@ -147,7 +147,7 @@ impl<'a> Parser<'a> {
     }
 
     /// `a = 1, t.b = 2`, before one of the words.
-    fn assignments(&mut self, target: &Target, words: &[&str]) -> Result<Vec<(String, Written<'a>)>> {
+    fn assignments(&mut self, target: &MutationTarget, words: &[&str]) -> Result<Vec<(String, Written<'a>)>> {
         let mut set: Vec<(String, Written<'a>)> = Vec::new();
         loop {
             let token = self.peek();
@@ -176,9 +176,9 @@ impl<'a> Parser<'a> {
 
     fn analyzed(
         &mut self,
-        made: &Made,
+        made: &GeneratedSelect,
         statement: &str,
-        target: &Target,
+        target: &MutationTarget,
         change: impl FnOnce(&mut Pieces) -> Result<Change>,
     ) -> Result<Statement> {
         let alias = format!("\"{}\"", target.alias.to_lowercase().replace('"', "\"\""));
@@ -216,7 +216,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn given_filter(&mut self, made: &mut Made) -> Result<()> {
+    fn given_filter(&mut self, made: &mut GeneratedSelect) -> Result<()> {
         if self.eat_kw("WHERE") {
             made.word("WHERE");
             let condition = self.condition(&[])?;
@@ -345,7 +345,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn merge_action(&mut self, target: &Target, inserts: bool) -> Result<Action<'a>> {
+    fn merge_action(&mut self, target: &MutationTarget, inserts: bool) -> Result<Action<'a>> {
         if inserts {
             self.expect_kw("INSERT")?;
             if self.eat_sym("*") {

@@ -84,7 +84,7 @@ impl Parser<'_> {
             "USERS" => Statement::ShowUsers { like: self.like()? },
             "ROLES" => Statement::ShowRoles { like: self.like()? },
             "TOKENS" => Statement::ShowTokens { like: self.like()? },
-            "GRANTS" => Statement::ShowGrants { shown: Box::new(self.grants_shown()?), like: self.like()? },
+            "GRANTS" => Statement::ShowGrants { shown: Box::new(self.grants_filter()?), like: self.like()? },
             "NOTIFICATIONS" => Statement::ShowNotifications { like: self.like()? },
             "NOTIFICATION" => {
                 self.expect_kw("INTEGRATIONS")?;

@@ -13,7 +13,7 @@ const STAGE_OPTIONS: &str = "URL, CONNECTION, FILE_FORMAT, COPY_OPTIONS, COMMENT
 
 /// EXPIRE of PRESIGN where the statement does not say, and at most, seconds.
 const DEFAULT_PRESIGN: u32 = 3600;
-const LONGEST_PRESIGN: u32 = 7 * 24 * 3600;
+const MAX_PRESIGN: u32 = 7 * 24 * 3600;
 
 impl<'a> Parser<'a> {
     /// A folder's URL: bucket and `fs` URLs need the trailing slash.
@@ -278,9 +278,9 @@ impl<'a> Parser<'a> {
                 "EXPIRE" => {
                     let at = parser.peek();
                     let seconds: u32 = parser.number("a number of seconds")?;
-                    if !(1..=LONGEST_PRESIGN).contains(&seconds) {
+                    if !(1..=MAX_PRESIGN).contains(&seconds) {
                         let error = Error::invalid(format!("EXPIRE is {seconds}"))
-                            .hint(format!("allowed: 1 to {LONGEST_PRESIGN} seconds (a week)"));
+                            .hint(format!("allowed: 1 to {MAX_PRESIGN} seconds (a week)"));
                         return Err(parser.at_token(error, at));
                     }
                     parser.once(&mut expire, seconds, "EXPIRE", token)?;

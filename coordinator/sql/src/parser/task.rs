@@ -16,7 +16,7 @@ use crate::syntax::Parser;
 /// The longest text of a task's statements: it is kept with each of its runs.
 const MAX_BODY_BYTES: usize = 16 * 1024;
 const MAX_CONDITION_BYTES: usize = 4 * 1024;
-const LONGEST_INTERVAL_MS: u64 = 366 * 24 * 3600 * 1000;
+const MAX_INTERVAL_MS: u64 = 366 * 24 * 3600 * 1000;
 const TASK_OPTIONS: &str = "WAREHOUSE, SCHEDULE, AFTER, WHEN, SUSPEND_TASK_AFTER_NUM_FAILURES, \
                             ERROR_INTEGRATION, COMMENT, settings, and AS";
 const NAMED_OPTIONS: &[&str] =
@@ -196,7 +196,7 @@ impl Parser<'_> {
             }
             _ => return Err(self.expected_at("MINUTE, SECOND or MILLISECOND", at_unit)),
         };
-        if ms == 0 || ms > LONGEST_INTERVAL_MS {
+        if ms == 0 || ms > MAX_INTERVAL_MS {
             let error = Error::invalid(format!("SCHEDULE is {count} {unit}"))
                 .hint("allowed: 500 MILLISECOND to 366 days");
             return Err(self.at_token(error, token));

@@ -13,7 +13,7 @@ const OPTIONS: &str = "FILE_FORMAT, PARTITION BY, SINGLE, MAX_FILE_SIZE, OVERWRI
 const DEFAULT_FILE_SIZE: u64 = 64 << 20;
 
 /// The rows as they stand in the statement.
-enum Rows<'a> {
+enum UnloadSource<'a> {
     Table(String),
     Query(&'a [Token]),
 }
@@ -40,12 +40,12 @@ impl Parser<'_> {
         let rows = if self.is_sym("(") {
             let start = self.pos;
             self.skip_parentheses()?;
-            Rows::Query(self.tokens.get(start + 1..self.pos.saturating_sub(1)).unwrap_or(&[]))
+            UnloadSource::Query(self.tokens.get(start + 1..self.pos.saturating_sub(1)).unwrap_or(&[]))
         } else {
             let table = self.object_ref("the name of a table, or (SELECT …)")?;
             let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
             let database = table.database.iter().map(|database| format!("{}.", quoted(database)));
-            Rows::Table(format!("{}{}", database.collect::<String>(), quoted(&table.name)))
+            UnloadSource::Table(format!("{}{}", database.collect::<String>(), quoted(&table.name)))
         };
         let (mut file_format, mut partition) = (None, None);
         let (mut single, mut max_file_size, mut overwrite) = (None, None, None);
@@ -163,13 +163,13 @@ impl Parser<'_> {
 
     fn unloaded_query(
         &self,
-        rows: &Rows<'_>,
+        rows: &UnloadSource<'_>,
         partition: Option<&str>,
         from: Option<&Token>,
     ) -> Result<AnalyzedQuery> {
         let source = match rows {
-            Rows::Table(name) => name.clone(),
-            Rows::Query(tokens) => {
+            UnloadSource::Table(name) => name.clone(),
+            UnloadSource::Query(tokens) => {
                 // The user's own text first: what is wrong with it is told at its place.
                 let query =
                     query::analyze_statement(self.text, tokens).map_err(|e| self.at_token(e, from))?;

@@ -8,7 +8,7 @@ use stevedore_types::{Error, Result};
 use super::rewrite::{call, string};
 
 /// What a DECIMAL has at most.
-const MOST_DIGITS: usize = 38;
+const MAX_DIGITS: usize = 38;
 /// Any number of so many digits is what its DOUBLE is shown as.
 const SURE_DIGITS: usize = 15;
 
@@ -75,7 +75,7 @@ impl<'a> Literal<'a> {
 /// The DECIMAL that stands for a literal, if it has to be one and can.
 pub(super) fn exact(expr: &Expr) -> Option<Expr> {
     let literal = Literal::of(expr)?;
-    let digits = literal.digits().filter(|digits| digits.whole + digits.fraction <= MOST_DIGITS)?;
+    let digits = literal.digits().filter(|digits| digits.whole + digits.fraction <= MAX_DIGITS)?;
     (!literal.is_kept()).then(|| literal.decimal(digits))
 }
 
@@ -92,10 +92,10 @@ pub(super) fn make_exact(values: &mut Values) -> Result<()> {
             most =
                 Digits { whole: most.whole.max(digits.whole), fraction: most.fraction.max(digits.fraction) };
         }
-        if most.whole + most.fraction > MOST_DIGITS {
+        if most.whole + most.fraction > MAX_DIGITS {
             return Err(Error::invalid(format!(
                 "column {} of VALUES has numbers with {} digits before the point and {} behind it; a DECIMAL has \
-                 {MOST_DIGITS} in all",
+                 {MAX_DIGITS} in all",
                 column + 1,
                 most.whole,
                 most.fraction,

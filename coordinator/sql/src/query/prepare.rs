@@ -18,7 +18,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::mutation::TARGET;
-use super::suffix::{self, Found, Suffix};
+use super::suffix::{self, FoundSuffix, Suffix};
 use crate::ast::StageSource;
 use crate::lexer::{Tok, Token, at_of_string};
 use crate::syntax;
@@ -43,7 +43,7 @@ pub(super) struct Prepared {
     /// JSON arrays.
     pub(super) paths: Vec<String>,
     pub(super) stages: Vec<StageSource>,
-    pub(super) suffixes: Vec<Found>,
+    pub(super) suffixes: Vec<FoundSuffix>,
     pub(super) parameters: usize,
     /// The tokens are the query of a view.
     pub(super) is_view: bool,
@@ -421,7 +421,7 @@ impl<'a> Walk<'a> {
             return Err(place(error, Some(token)));
         };
         let after = (*line, *column);
-        self.out.suffixes.push(Found { after, place: (token.line, token.column), suffix });
+        self.out.suffixes.push(FoundSuffix { after, place: (token.line, token.column), suffix });
         self.pos += length;
         self.frame.expecting = false;
         self.operand = false;

@@ -8,7 +8,7 @@ use crate::lexer::{Tok, Token};
 
 /// A suffix, where it was found.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct FoundSuffix {
     /// Where the last token before it stands: line, column.
     pub(super) after: (u64, u64),
     /// Where it stands itself.

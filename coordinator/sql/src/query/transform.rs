@@ -150,11 +150,11 @@ pub(super) fn is_aggregate(function: &Function) -> bool {
         if function.over.is_none() && AGGREGATES.contains(&name.value.to_lowercase().as_str()))
 }
 
-struct Refusals {
+struct TransformChecks {
     found: Option<Error>,
 }
 
-impl Visitor for Refusals {
+impl Visitor for TransformChecks {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
@@ -248,7 +248,7 @@ fn check_select(select: &Select) -> Result<()> {
         TableFactor::UNNEST { .. } => return Err(refuse("the set-returning function unnest")),
         _ => return Err(refuse("this kind of source")),
     }
-    let mut refusals = Refusals { found: None };
+    let mut refusals = TransformChecks { found: None };
     let _ = walk(&select.projection, &mut refusals);
     let _ = walk(&select.selection, &mut refusals);
     refusals.found.map_or(Ok(()), Err)

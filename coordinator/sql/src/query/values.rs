@@ -16,7 +16,7 @@ use stevedore_walk::walk;
 use super::names::quoted;
 
 /// Each is a level that planning descends.
-const MOST_PARTS: usize = 200;
+const MAX_PARTS: usize = 200;
 
 /// The union, where there is a subquery in the values.
 pub(super) fn union_of(values: &mut Values) -> Result<Option<SetExpr>> {
@@ -31,8 +31,8 @@ pub(super) fn union_of(values: &mut Values) -> Result<Option<SetExpr>> {
             _ => parts.push(SetExpr::Values(Values { rows: vec![row], ..values.clone() })),
         }
     }
-    if parts.len() > MOST_PARTS {
-        return Err(Error::exhausted(format!("VALUES has subqueries in more than {MOST_PARTS} places"))
+    if parts.len() > MAX_PARTS {
+        return Err(Error::exhausted(format!("VALUES has subqueries in more than {MAX_PARTS} places"))
             .hint("write several statements, or a SELECT with a join"));
     }
     Ok(parts.into_iter().reduce(|left, right| SetExpr::SetOperation {

@@ -15,7 +15,7 @@ use stevedore_types::{Error, Result};
 /// The folder of the user's stage in which drivers put a file for one load.
 pub(super) const LOAD_FOLDER: &str = "client/load/";
 /// Of lists within a parameter.
-const MOST_DEPTH: usize = 16;
+const MAX_DEPTH: usize = 16;
 
 /// A file in a stage that holds the rows of an INSERT.
 #[derive(Deserialize)]
@@ -108,8 +108,8 @@ fn literal(json: &str, depth: usize) -> Result<String> {
     Ok(match json.as_bytes().first() {
         Some(b'"') => text_literal(&read::<String>(json)?),
         Some(b'{') => format!("parse_json({})", text_literal(json)),
-        Some(b'[') if depth == MOST_DEPTH => {
-            return Err(Error::invalid(format!("a parameter nests more than {MOST_DEPTH} lists")));
+        Some(b'[') if depth == MAX_DEPTH => {
+            return Err(Error::invalid(format!("a parameter nests more than {MAX_DEPTH} lists")));
         }
         Some(b'[') => {
             let items = read::<Vec<&RawValue>>(json)?.into_iter().map(|item| literal(item.get(), depth + 1));

@@ -23,10 +23,10 @@ use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::Door;
+use super::AppState;
 use super::binding::{LOAD_FOLDER, with_sent_file};
-use super::entrance::Call;
-use super::messages::{Answer, Refusal, discard, json_answer, next_piece, task_failed};
+use super::messages::{ApiError, ApiResult, discard, json_response, next_piece, task_failed};
+use super::middleware::Call;
 use super::session::{SentSession, Session};
 use super::statement::Statement;
 use crate::tables::stores::ResolvedSource;
@@ -34,7 +34,7 @@ use crate::tables::stores::ResolvedSource;
 /// Has the session of a streaming load, in both directions.
 const QUERY_CONTEXT: &str = "x-databend-query-context";
 /// The parser holds what belongs to no file in memory; it may be so many bytes in a row.
-const MOST_BETWEEN_FILES: usize = 4 << 20;
+const MAX_BETWEEN_FILES: usize = 4 << 20;
 /// The first boundary stands within so many bytes.
 const HEAD_BYTES: usize = 4 << 10;
 
@@ -86,9 +86,9 @@ impl<'a> Form<'a> {
             async move {
                 // The parser reads on for as long as pieces are ready.
                 tokio::task::yield_now().await;
-                match before > MOST_BETWEEN_FILES {
+                match before > MAX_BETWEEN_FILES {
                     true => {
-                        Err(Error::invalid(format!("more than {MOST_BETWEEN_FILES} bytes belong to no file")))
+                        Err(Error::invalid(format!("more than {MAX_BETWEEN_FILES} bytes belong to no file")))
                     }
                     false => Ok(piece),
                 }
@@ -106,7 +106,7 @@ impl<'a> Form<'a> {
     }
 }
 
-impl Door {
+impl AppState {
     /// Answers the size of the file.
     async fn write(
         &self,
@@ -158,7 +158,7 @@ impl Door {
         entry.end(put)
     }
 
-    async fn put_all(&self, call: &Call, body: &mut BodyDataStream) -> Answer {
+    async fn put_all(&self, call: &Call, body: &mut BodyDataStream) -> ApiResult {
         // The second names are those of old drivers.
         let stage = call.header("x-databend-stage-name").or(call.header("stage_name"));
         let folder =
@@ -175,11 +175,11 @@ impl Door {
         if files.is_empty() {
             return Err(no_file().into());
         }
-        Ok(json_answer(&json!({"id": id, "stage_name": stage, "state": "SUCCESS", "files": files})))
+        Ok(json_response(&json!({"id": id, "stage_name": stage, "state": "SUCCESS", "files": files})))
     }
 
     /// Keeps the file in the user's stage for as long as the statement runs.
-    async fn load(&self, call: &Call, body: &mut BodyDataStream) -> Answer {
+    async fn load(&self, call: &Call, body: &mut BodyDataStream) -> ApiResult {
         let id = call.query_id()?;
         let sql = call.header("x-databend-sql").ok_or_else(|| missing("X-DATABEND-SQL"))?;
         let sent = call.header(QUERY_CONTEXT).map(sent_session).transpose()?;
@@ -206,8 +206,8 @@ impl Door {
         let session = statement.session_to_send(loaded.is_ok()).await;
         let header = session.map(|session| [(QUERY_CONTEXT, URL_SAFE.encode(session.to_string()))]);
         let answer =
-            loaded.map(|rows| json_answer(&json!({"id": id, "stats": {"rows": rows, "bytes": bytes}})));
-        Ok((header, answer.map_err(Refusal::from)).into_response())
+            loaded.map(|rows| json_response(&json!({"id": id, "stats": {"rows": rows, "bytes": bytes}})));
+        Ok((header, answer.map_err(ApiError::from)).into_response())
     }
 }
 
@@ -222,49 +222,49 @@ fn sent_session(header: &str) -> Result<SentSession> {
 }
 
 pub(super) async fn upload_to_stage(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     body: Body,
-) -> Answer {
+) -> ApiResult {
     let mut body = body.into_data_stream();
-    let answer = door.put_all(&call, &mut body).await;
+    let answer = app.put_all(&call, &mut body).await;
     discard(&mut body).await;
     answer
 }
 
 pub(super) async fn streaming_load(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     body: Body,
-) -> Answer {
+) -> ApiResult {
     // As a task it removes its file even if the client goes away.
     let loading = call.clone().spawn(async move {
         let mut body = body.into_data_stream();
-        let answer = door.load(&call, &mut body).await;
+        let answer = app.load(&call, &mut body).await;
         discard(&mut body).await;
         answer
     });
     loading.await.map_err(task_failed)?
 }
 
-pub(super) async fn upload_by_link(State(door): State<Arc<Door>>, uri: Uri, body: Body) -> Answer {
+pub(super) async fn upload_by_link(State(app): State<Arc<AppState>>, uri: Uri, body: Body) -> ApiResult {
     let mut body = body.into_data_stream();
-    let written = match door.engine.follow_link(uri.query().unwrap_or_default(), true).await {
-        Ok((target, entry)) => entry.end(door.write(None, &target, pieces_of(&mut body)).await),
+    let written = match app.engine.follow_link(uri.query().unwrap_or_default(), true).await {
+        Ok((target, entry)) => entry.end(app.write(None, &target, pieces_of(&mut body)).await),
         Err(error) => Err(error),
     };
     discard(&mut body).await;
-    Ok(json_answer(&json!({"bytes": written?})))
+    Ok(json_response(&json!({"bytes": written?})))
 }
 
-pub(super) async fn download_by_link(State(door): State<Arc<Door>>, uri: Uri) -> Answer {
-    let (source, entry) = door.engine.follow_link(uri.query().unwrap_or_default(), false).await?;
+pub(super) async fn download_by_link(State(app): State<Arc<AppState>>, uri: Uri) -> ApiResult {
+    let (source, entry) = app.engine.follow_link(uri.query().unwrap_or_default(), false).await?;
     let opened = async {
         let found = source.store.head(source.file()?).await?;
         Ok((source.store.open(&found.path, &found.version).await?, found.version.size))
     };
     let (file, size) = entry.end(opened.await)?;
-    let transfer = door.transfers.begin(None).await;
+    let transfer = app.transfers.begin(None).await;
     let pieces = file.chunks(0..size, ReadAhead::default()).inspect(move |_| {
         let _held_until_the_end = &transfer;
     });

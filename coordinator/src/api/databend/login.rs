@@ -13,9 +13,9 @@ use stevedore_state::accounts::Rights;
 use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
-use super::Door;
-use super::entrance::Call;
-use super::messages::{Answer, Refusal, json_answer, read_json};
+use super::AppState;
+use super::messages::{ApiError, ApiResult, json_response, read_json};
+use super::middleware::Call;
 use super::session::{DEFAULT, SESSION_COOKIE, Session};
 use crate::api::sessions::own_session_id;
 use crate::engine::{DATABEND_VERSION, Engine, WAREHOUSE};
@@ -25,16 +25,16 @@ use crate::security::sign_in::{Caller, SESSION_LIFE_MS, SessionToken};
 const TOKEN_LIFE_SECONDS: i64 = 3_600;
 
 pub(super) async fn login(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     uri: Uri,
     body: Body,
-) -> Answer {
-    let sent = read_json(body, door.request_bytes).await?;
+) -> ApiResult {
+    let sent = read_json(body, app.request_bytes).await?;
     let mut session = Session::of(&call, sent, &Uuid::new_v4().simple().to_string())?;
-    check(&door.engine, &mut session).await.map_err(|error| match error.kind() {
+    check(&app.engine, &mut session).await.map_err(|error| match error.kind() {
         // Drivers take 404 for a server without this route, and go on.
-        ErrorKind::NotFound => Refusal::from(error).with_status(StatusCode::BAD_REQUEST),
+        ErrorKind::NotFound => ApiError::from(error).with_status(StatusCode::BAD_REQUEST),
         _ => error.into(),
     })?;
     let mut answer = json!({"version": DATABEND_VERSION, "session_id": session.id});
@@ -43,12 +43,12 @@ pub(super) async fn login(
     if wants_tokens && let Caller::User { name, session, credential } = call.caller {
         let session = match session {
             Some(session) => session,
-            None => door.porter.sign_in.new_session(&name, credential).await?,
+            None => app.authenticator.sign_in.new_session(&name, credential).await?,
         };
-        answer["tokens"] = tokens(&door, &session)?;
+        answer["tokens"] = tokens(&app, &session)?;
     }
     let headers = [("set-cookie", session.cookie()), ("x-databend-session-id", session.id)];
-    Ok((headers, json_answer(&answer)).into_response())
+    Ok((headers, json_response(&answer)).into_response())
 }
 
 /// Finds a mistake in the DSN now, before a statement runs with another role than was meant.
@@ -67,8 +67,8 @@ async fn check(engine: &Engine, session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-fn tokens(door: &Door, session: &SessionToken) -> Result<Value> {
-    let sign_in = &door.porter.sign_in;
+fn tokens(app: &AppState, session: &SessionToken) -> Result<Value> {
+    let sign_in = &app.authenticator.sign_in;
     Ok(json!({
         "session_token": sign_in.token_lasting(session, TOKEN_LIFE_SECONDS * 1_000)?,
         "refresh_token": sign_in.token_lasting(session, SESSION_LIFE_MS)?,
@@ -76,30 +76,30 @@ fn tokens(door: &Door, session: &SessionToken) -> Result<Value> {
     }))
 }
 
-pub(super) async fn refresh(State(door): State<Arc<Door>>, Extension(call): Extension<Call>) -> Answer {
+pub(super) async fn refresh(State(app): State<Arc<AppState>>, Extension(call): Extension<Call>) -> ApiResult {
     let Caller::User { session: Some(session), .. } = &call.caller else {
         return Err(Error::unauthenticated("the request shows no refresh token")
             .hint("log in for one")
             .into());
     };
     // Some drivers look for them at the top, others in `tokens`.
-    let mut answer = tokens(&door, session)?;
+    let mut answer = tokens(&app, session)?;
     answer["tokens"] = answer.clone();
-    Ok(json_answer(&answer))
+    Ok(json_response(&answer))
 }
 
-pub(super) async fn logout(State(door): State<Arc<Door>>, Extension(call): Extension<Call>) -> Answer {
+pub(super) async fn logout(State(app): State<Arc<AppState>>, Extension(call): Extension<Call>) -> ApiResult {
     if let Some(id) = call.cookie(SESSION_COOKIE) {
-        door.engine.close_session(&own_session_id(&call.user, id)).await?;
+        app.engine.close_session(&own_session_id(&call.user, id)).await?;
     }
     if let Caller::User { session: Some(session), .. } = &call.caller {
-        door.porter.sign_in.close(session).await?;
+        app.authenticator.sign_in.close(session).await?;
     }
-    Ok(json_answer(&json!({"error": null})))
+    Ok(json_response(&json!({"error": null})))
 }
 
-pub(super) async fn verify(State(door): State<Arc<Door>>, Extension(call): Extension<Call>) -> Answer {
-    let rights = Rights::of(door.engine.replica().read().await?, &call.caller.who())?;
+pub(super) async fn verify(State(app): State<Arc<AppState>>, Extension(call): Extension<Call>) -> ApiResult {
+    let rights = Rights::of(app.engine.replica().read().await?, &call.caller.who())?;
     let roles = Vec::from_iter(rights.current_role());
-    Ok(json_answer(&json!({"tenant": door.cluster_id, "user": call.user, "roles": roles})))
+    Ok(json_response(&json!({"tenant": app.cluster_id, "user": call.user, "roles": roles})))
 }

@@ -18,20 +18,20 @@ pub(super) const JSON: &str = "application/json";
 pub(super) const SESSION_TOKEN_ENDED: u16 = 5101;
 pub(super) const REFRESH_TOKEN_ENDED: u16 = 5102;
 /// A client that sends nothing of its body for so long is cut off.
-const LONGEST_SILENCE: Duration = Duration::from_secs(60);
+const MAX_SILENCE: Duration = Duration::from_secs(60);
 const DISCARD_FOR: Duration = Duration::from_secs(10);
 
 /// What a route answers.
-pub(super) type Answer = Result<Response, Refusal>;
+pub(super) type ApiResult = Result<Response, ApiError>;
 
 /// A request that fails. A statement that fails is no refusal: its page has the error, under status 200.
-pub(super) struct Refusal {
+pub(super) struct ApiError {
     status: StatusCode,
     code: u16,
     error: Error,
 }
 
-impl Refusal {
+impl ApiError {
     pub(super) fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
@@ -46,7 +46,7 @@ impl Refusal {
     }
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         let object = error.message().split(' ').next().unwrap_or_default();
         let (status, code) = match (error.kind(), object) {
@@ -77,13 +77,13 @@ impl From<Error> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        (self.status, json_answer(&json!({"error": self.field()}))).into_response()
+        (self.status, json_response(&json!({"error": self.field()}))).into_response()
     }
 }
 
-pub(super) fn json_answer(value: &Value) -> Response {
+pub(super) fn json_response(value: &Value) -> Response {
     ([("content-type", JSON)], value.to_string()).into_response()
 }
 
@@ -92,8 +92,8 @@ pub(super) fn task_failed(error: JoinError) -> Error {
 }
 
 pub(super) async fn next_piece(body: &mut BodyDataStream) -> Result<Option<Bytes>> {
-    let piece = timeout(LONGEST_SILENCE, body.next()).await.map_err(|_| {
-        Error::invalid(format!("nothing of the request's body came for {} s", LONGEST_SILENCE.as_secs()))
+    let piece = timeout(MAX_SILENCE, body.next()).await.map_err(|_| {
+        Error::invalid(format!("nothing of the request's body came for {} s", MAX_SILENCE.as_secs()))
     })?;
     piece.transpose().map_err(|e| Error::invalid(format!("the request's body did not come whole: {e}")))
 }
@@ -107,7 +107,7 @@ pub(super) async fn discard(body: &mut BodyDataStream) {
 pub(super) async fn read_json<T: DeserializeOwned + Send + 'static>(
     body: Body,
     most_bytes: usize,
-) -> Result<T, Refusal> {
+) -> Result<T, ApiError> {
     let (mut body, mut bytes) = (body.into_data_stream(), Vec::new());
     while let Some(piece) = next_piece(&mut body).await? {
         if bytes.len() + piece.len() > most_bytes {
@@ -115,7 +115,7 @@ pub(super) async fn read_json<T: DeserializeOwned + Send + 'static>(
             discard(&mut body).await;
             let error = Error::exhausted(format!("the request is larger than {most_bytes} bytes"))
                 .hint("send many rows as a file: stream_load, load_file or COPY INTO");
-            return Err(Refusal::from(error).with_status(StatusCode::PAYLOAD_TOO_LARGE));
+            return Err(ApiError::from(error).with_status(StatusCode::PAYLOAD_TOO_LARGE));
         }
         bytes.extend_from_slice(&piece);
     }

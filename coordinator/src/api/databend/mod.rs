@@ -6,10 +6,10 @@
 
 mod arrow_body;
 mod binding;
-mod entrance;
 mod files;
 mod login;
 mod messages;
+mod middleware;
 mod open_queries;
 mod pages;
 mod queries;
@@ -27,18 +27,18 @@ use http::{StatusCode, Uri};
 use stevedore_types::Error;
 use tokio_util::sync::CancellationToken;
 
-use self::entrance::Reach;
-use self::messages::Refusal;
+use self::messages::ApiError;
 use self::open_queries::OpenQueries;
-use super::doors::Porter;
+use super::auth::Authenticator;
 use super::transfers::Transfers;
+use crate::api::databend::middleware::Reach;
 use crate::config::CoordinatorConfig;
 use crate::engine::Engine;
 
 /// What all routes share.
-struct Door {
+struct AppState {
     engine: Arc<Engine>,
-    porter: Porter,
+    authenticator: Authenticator,
     queries: Arc<OpenQueries>,
     transfers: Transfers,
     cluster_id: String,
@@ -51,23 +51,23 @@ struct Door {
 /// The routes. Results that nobody fetches expire, until `closing`.
 pub fn routes(
     engine: Arc<Engine>,
-    porter: Porter,
+    authenticator: Authenticator,
     config: &CoordinatorConfig,
     closing: CancellationToken,
 ) -> Router {
-    let door = Arc::new(Door {
+    let app = Arc::new(AppState {
         engine,
-        porter,
+        authenticator,
         queries: Arc::default(),
         transfers: Transfers::default(),
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id.to_string(),
         request_bytes: config.limits.message_bytes,
     });
-    tokio::spawn(closing.run_until_cancelled_owned(door.queries.clone().keep_trimmed()));
+    tokio::spawn(closing.run_until_cancelled_owned(app.queries.clone().keep_trimmed()));
     Router::new()
-        .route(entrance::LOGIN, post(login::login))
-        .route(entrance::REFRESH, post(login::refresh))
+        .route(middleware::LOGIN, post(login::login))
+        .route(middleware::REFRESH, post(login::refresh))
         .route("/v1/session/logout", post(login::logout))
         .route("/v1/session/heartbeat", post(queries::heartbeat))
         .route("/v1/verify", get(login::verify).post(login::verify))
@@ -80,14 +80,14 @@ pub fn routes(
         .route("/v1/upload_to_stage", put(files::upload_to_stage))
         .route("/v1/streaming_load", put(files::streaming_load))
         .route("/v1/{*other}", any(unknown_route))
-        .route_layer(from_fn_with_state(door.clone(), entrance::sign_in))
+        .route_layer(from_fn_with_state(app.clone(), middleware::sign_in))
         // A link is its own permission.
-        .route(entrance::FILES, get(files::download_by_link).put(files::upload_by_link))
-        .route_layer(from_fn_with_state(Reach::of(config.http_listen, config.http_sql), entrance::guard))
-        .with_state(door)
+        .route(middleware::FILES, get(files::download_by_link).put(files::upload_by_link))
+        .route_layer(from_fn_with_state(Reach::of(config.http_listen, config.http_sql), middleware::guard))
+        .with_state(app)
 }
 
-async fn unknown_route(uri: Uri) -> Refusal {
-    Refusal::from(Error::not_supported(format!("the route {}", uri.path())))
+async fn unknown_route(uri: Uri) -> ApiError {
+    ApiError::from(Error::not_supported(format!("the route {}", uri.path())))
         .with_status(StatusCode::NOT_FOUND)
 }

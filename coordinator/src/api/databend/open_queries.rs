@@ -14,11 +14,11 @@ use uuid::Uuid;
 use super::pages::Query;
 
 /// Results that are not read to their end: of all users, and of one.
-const MOST_OPEN: usize = 256;
-const MOST_OPEN_OF_USER: usize = 128;
+const MAX_OPEN: usize = 256;
+const MAX_OPEN_OF_USER: usize = 128;
 /// Results that keep their final page for a retry, and the bytes of these pages.
-const MOST_ENDED: usize = 1_024;
-const MOST_ENDED_BYTES: usize = 64 << 20;
+const MAX_ENDED: usize = 1_024;
+const MAX_ENDED_BYTES: usize = 64 << 20;
 const TRIM_EVERY: Duration = Duration::from_millis(500);
 
 struct Kept {
@@ -58,11 +58,11 @@ impl OpenQueries {
         }
         let open = all.iter().filter(|(_, kept)| kept.query.final_page_bytes().is_none());
         let owners: Vec<&str> = open.map(|((owner, _), _)| owner.as_str()).collect();
-        if owners.len() >= MOST_OPEN
-            || owners.iter().filter(|owner| **owner == user).count() >= MOST_OPEN_OF_USER
+        if owners.len() >= MAX_OPEN
+            || owners.iter().filter(|owner| **owner == user).count() >= MAX_OPEN_OF_USER
         {
             return Err(Error::exhausted(format!(
-                "too many results are open: a coordinator holds {MOST_OPEN}, and {MOST_OPEN_OF_USER} for one user"
+                "too many results are open: a coordinator holds {MAX_OPEN}, and {MAX_OPEN_OF_USER} for one user"
             ))
             .hint("read results to their end, or close them"));
         }
@@ -110,7 +110,7 @@ impl OpenQueries {
         let mut bytes = 0;
         for (newer, (_, page_bytes, key)) in ended.iter().rev().enumerate() {
             bytes += page_bytes;
-            if newer >= MOST_ENDED || bytes > MOST_ENDED_BYTES {
+            if newer >= MAX_ENDED || bytes > MAX_ENDED_BYTES {
                 all.remove(key);
             }
         }

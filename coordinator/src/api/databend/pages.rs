@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::arrow_body::{self, ARROW, ARROW_RESULT_VERSION};
-use super::entrance::Call;
-use super::messages::{JSON, Refusal, task_failed};
+use super::messages::{ApiError, JSON, task_failed};
+use super::middleware::Call;
 use super::statement::Statement;
 use super::texts::TextStyle;
 use super::types::{sent_field, type_name};
@@ -73,18 +73,18 @@ struct Progress {
 }
 
 struct Reader {
-    source: Source,
+    source: PageSource,
     next_number: u64,
     last_page: Option<Page>,
 }
 
-enum Source {
+enum PageSource {
     Starting(JoinHandle<(Statement, Result<Execution>)>),
-    Reading(Box<Rows>),
+    Reading(Box<PageRows>),
     Ended,
 }
 
-struct Rows {
+struct PageRows {
     statement: Statement,
     batches: BoxStream<'static, Result<RecordBatch>>,
     /// What did not fit into the last page, and the mean bytes of its rows.
@@ -101,7 +101,7 @@ struct Content {
     warnings: Vec<String>,
 }
 
-impl Rows {
+impl PageRows {
     /// Adds rows until the page is full or the time is up. True: there are no more.
     async fn fill(&mut self, content: &mut Content, most_rows: usize, deadline: Instant) -> Result<bool> {
         while content.rows < most_rows && content.bytes < PAGE_BYTES {
@@ -160,7 +160,7 @@ impl Query {
             abandoned: abandoned.clone(),
             progress: parking_lot::Mutex::default(),
             reader: tokio::sync::Mutex::new(Reader {
-                source: Source::Starting(call.spawn(async move {
+                source: PageSource::Starting(call.spawn(async move {
                     let execution = statement.run(&killed, &abandoned).await;
                     (statement, execution)
                 })),
@@ -190,7 +190,7 @@ impl Query {
         if let Some(page) = reader.last_page.as_ref().filter(|_| reader.next_number - 1 == number) {
             return Ok(page.clone());
         }
-        if number != reader.next_number || matches!(reader.source, Source::Ended) {
+        if number != reader.next_number || matches!(reader.source, PageSource::Ended) {
             return Err(Error::not_found(format!("page {number} of query {} is not kept", self.id))
                 .hint("follow next_uri; only the latest page can be fetched again"));
         }
@@ -217,15 +217,15 @@ impl Query {
         let mut progress = self.progress.lock();
         if progress.end.is_some() {
             progress.final_page_bytes = Some(page.body.len());
-            reader.source = Source::Ended;
+            reader.source = PageSource::Ended;
         }
         Ok(page)
     }
 
     /// True: the result has ended.
-    async fn read(&self, source: &mut Source, content: &mut Content) -> Result<bool> {
+    async fn read(&self, source: &mut PageSource, content: &mut Content) -> Result<bool> {
         let deadline = Instant::now() + self.paging.wait;
-        if let Source::Starting(task) = source {
+        if let PageSource::Starting(task) = source {
             let sent = |schema: &SchemaRef| {
                 schema.fields().iter().map(|field| sent_field(field)).collect::<Fields>()
             };
@@ -250,9 +250,9 @@ impl Query {
                 );
             }
             progress.affected = affected;
-            *source = Source::Reading(Box::new(Rows { statement, batches, rest: None }));
+            *source = PageSource::Reading(Box::new(PageRows { statement, batches, rest: None }));
         }
-        let Source::Reading(rows) = source else { return Ok(true) };
+        let PageSource::Reading(rows) = source else { return Ok(true) };
         let filled = rows.fill(content, self.paging.rows, deadline).await;
         if filled.is_err() && rows.statement.handle.transaction.is_some() {
             content.session = rows.statement.session_to_send(false).await;
@@ -285,7 +285,7 @@ impl Query {
         let (state, error) = match &progress.end {
             None => ("Running", None),
             Some(Ok(())) => ("Succeeded", None),
-            Some(Err(error)) => ("Failed", Some(Refusal::from(error.clone()).field())),
+            Some(Err(error)) => ("Failed", Some(ApiError::from(error.clone()).field())),
         };
         let schema =
             progress.columns.iter().map(|field| json!({"name": field.name(), "type": type_name(field)}));
@@ -325,7 +325,7 @@ impl Query {
             return Ok(());
         }
         // The worker is let go only once the engine's error is read.
-        if let Source::Reading(rows) = &mut self.reader.lock().await.source {
+        if let PageSource::Reading(rows) = &mut self.reader.lock().await.source {
             let error = rows.batches.next().await.and_then(Result::err);
             let error = error.unwrap_or_else(|| Error::cancelled("the query was cancelled"));
             rows.batches = futures::stream::iter([Err(error)]).boxed();

@@ -15,17 +15,17 @@ use serde_json::value::RawValue;
 use stevedore_types::Error;
 use tokio::task::spawn_blocking;
 
-use super::Door;
+use super::AppState;
 use super::arrow_body::{ARROW, ARROW_RESULT_VERSION};
 use super::binding::{Attachment, bound};
-use super::entrance::Call;
-use super::messages::{Answer, JSON, Refusal, json_answer, read_json, task_failed};
+use super::messages::{ApiError, ApiResult, JSON, json_response, read_json, task_failed};
+use super::middleware::Call;
 use super::pages::{Paging, Query};
 use super::session::{SentSession, Session};
 use super::statement::Statement;
 
 const USUAL_WAIT_SECONDS: u64 = 10;
-const LONGEST_WAIT_SECONDS: u64 = 600;
+const MAX_WAIT_SECONDS: u64 = 600;
 const USUAL_PAGE_ROWS: usize = 10_000;
 
 #[derive(Deserialize)]
@@ -50,7 +50,7 @@ impl Pagination {
         let limit = |rows: Option<usize>, usual| rows.filter(|rows| *rows > 0).unwrap_or(usual);
         Paging {
             wait: Duration::from_secs(
-                self.wait_time_secs.unwrap_or(USUAL_WAIT_SECONDS).min(LONGEST_WAIT_SECONDS),
+                self.wait_time_secs.unwrap_or(USUAL_WAIT_SECONDS).min(MAX_WAIT_SECONDS),
             ),
             // The page is the only buffer.
             rows: limit(self.max_rows_per_page, USUAL_PAGE_ROWS)
@@ -61,16 +61,16 @@ impl Pagination {
 }
 
 pub(super) async fn start(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     body: Body,
-) -> Answer {
+) -> ApiResult {
     let QueryRequest { sql, session, pagination, stage_attachment, params, arrow_result_version_max } =
-        read_json(body, door.request_bytes).await?;
+        read_json(body, app.request_bytes).await?;
     // No form of a web page can send this type.
     if !call.header("content-type").is_some_and(|given| given.starts_with(JSON)) {
         let error = Error::invalid(format!("the request needs the header Content-Type: {JSON}"));
-        return Err(Refusal::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
+        return Err(ApiError::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
     let id = call.query_id()?;
     // Named after the query, a new session is the same one when the request is sent again.
@@ -82,54 +82,54 @@ pub(super) async fn start(
     let sql = spawn_blocking(move || bound(&sql, params.as_deref(), stage_attachment.as_ref()))
         .await
         .map_err(task_failed)?;
-    let statement = Statement::new(door.engine.clone(), &call, &id, session, sql).await;
-    let query = door.queries.find_or_start(&call.account, &id, statement.handle.id, || {
-        Query::start(&call, id.clone(), door.node_id.clone(), statement, paging)
+    let statement = Statement::new(app.engine.clone(), &call, &id, session, sql).await;
+    let query = app.queries.find_or_start(&call.account, &id, statement.handle.id, || {
+        Query::start(&call, id.clone(), app.node_id.clone(), statement, paging)
     })?;
     Ok((cookie, page_of(&call, query, 0).await?).into_response())
 }
 
-async fn page_of(call: &Call, query: Arc<Query>, number: u64) -> Answer {
+async fn page_of(call: &Call, query: Arc<Query>, number: u64) -> ApiResult {
     let page = call.spawn(query.page(number)).await.map_err(task_failed)??;
     Ok(([("content-type", page.content_type)], page.body).into_response())
 }
 
 pub(super) async fn page(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     Path((id, number)): Path<(String, u64)>,
-) -> Answer {
-    page_of(&call, door.queries.touch(&call.account, &id)?, number).await
+) -> ApiResult {
+    page_of(&call, app.queries.touch(&call.account, &id)?, number).await
 }
 
 pub(super) async fn state(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     Path(id): Path<String>,
-) -> Answer {
-    Ok(json_answer(&door.queries.touch(&call.account, &id)?.summary()))
+) -> ApiResult {
+    Ok(json_response(&app.queries.touch(&call.account, &id)?.summary()))
 }
 
 pub(super) async fn close(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     Path(id): Path<String>,
-) -> Answer {
-    let query = door.queries.touch(&call.account, &id)?;
+) -> ApiResult {
+    let query = app.queries.touch(&call.account, &id)?;
     if query.final_page_bytes().is_none() {
-        door.queries.forget(&call.account, &id);
+        app.queries.forget(&call.account, &id);
     }
-    Ok(json_answer(&query.summary()))
+    Ok(json_response(&query.summary()))
 }
 
 pub(super) async fn kill(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     Path(id): Path<String>,
-) -> Answer {
-    let query = door.queries.touch(&call.account, &id)?;
-    call.spawn(query.kill(door.engine.clone(), call.clone())).await.map_err(task_failed)??;
-    Ok(json_answer(&json!({"error": null})))
+) -> ApiResult {
+    let query = app.queries.touch(&call.account, &id)?;
+    call.spawn(query.kill(app.engine.clone(), call.clone())).await.map_err(task_failed)??;
+    Ok(json_response(&json!({"error": null})))
 }
 
 #[derive(Deserialize)]
@@ -139,12 +139,12 @@ struct Heartbeat {
 }
 
 pub(super) async fn heartbeat(
-    State(door): State<Arc<Door>>,
+    State(app): State<Arc<AppState>>,
     Extension(call): Extension<Call>,
     body: Body,
-) -> Answer {
-    let Heartbeat { mut node_to_queries } = read_json(body, door.request_bytes).await?;
-    let mut gone = node_to_queries.remove(&door.node_id).unwrap_or_default();
-    gone.retain(|id| door.queries.touch(&call.account, id).is_err());
-    Ok(json_answer(&json!({"queries_to_remove": gone})))
+) -> ApiResult {
+    let Heartbeat { mut node_to_queries } = read_json(body, app.request_bytes).await?;
+    let mut gone = node_to_queries.remove(&app.node_id).unwrap_or_default();
+    gone.retain(|id| app.queries.touch(&call.account, id).is_err());
+    Ok(json_response(&json!({"queries_to_remove": gone})))
 }

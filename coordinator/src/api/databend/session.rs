@@ -17,7 +17,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, Result};
 
-use super::entrance::{Call, check_id};
+use super::middleware::{Call, check_id};
 use crate::api::sessions::{ClientSession, own_session_id};
 use crate::engine::{CATALOG, Engine, TransactionRef, WAREHOUSE};
 
@@ -28,7 +28,7 @@ pub(super) const DEFAULT: &str = "default";
 const RESULT_TIMEOUT: &str = "http_handler_result_timeout_secs";
 const NULL_AS_TEXT: &str = "format_null_as_str";
 /// Room for all the variables that a session may have, escaped.
-const MOST_INTERNAL_BYTES: usize = 512 << 10;
+const MAX_INTERNAL_BYTES: usize = 512 << 10;
 
 /// A session as clients send it.
 #[derive(Default, Deserialize)]
@@ -191,7 +191,7 @@ impl Session {
 
 impl Internal {
     fn read(text: &str) -> Result<Self> {
-        let read = (text.len() <= MOST_INTERNAL_BYTES).then(|| serde_json::from_str(text).ok());
+        let read = (text.len() <= MAX_INTERNAL_BYTES).then(|| serde_json::from_str(text).ok());
         read.flatten().ok_or_else(|| {
             Error::invalid("the field 'internal' of the session was not made by Stevedore")
                 .hint("connect again")

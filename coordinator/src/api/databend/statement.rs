@@ -13,7 +13,7 @@ use stevedore_sql::ast::{self, TransactionControl};
 use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
-use super::entrance::Call;
+use super::middleware::Call;
 use super::session::Session;
 use crate::engine::{DATABEND, Engine, Execution, IDEMPOTENCY_KEY, IDENTIFY_AS, StatementHandle};
 

@@ -17,8 +17,8 @@ use uuid::Uuid;
 use crate::engine::Execution;
 
 /// Results kept, and the bytes that they may take together.
-const MOST_RESULTS: usize = 1024;
-const MOST_BYTES: usize = 32 << 20;
+const MAX_RESULTS: usize = 1024;
+const MAX_BYTES: usize = 32 << 20;
 
 /// The rows of a statement.
 #[derive(Debug)]
@@ -41,14 +41,14 @@ impl Finished {
         while let Some(batch) = execution.batches.next().await {
             let batch = batch?;
             finished.bytes += batch.get_array_memory_size();
-            if finished.bytes <= MOST_BYTES / 4 {
+            if finished.bytes <= MAX_BYTES / 4 {
                 finished.batches.push(batch);
             } else {
                 // The statement ends with its rows.
                 finished.batches.clear();
             }
         }
-        Ok((finished.bytes <= MOST_BYTES / 4).then_some(finished))
+        Ok((finished.bytes <= MAX_BYTES / 4).then_some(finished))
     }
 }
 
@@ -61,7 +61,7 @@ impl FinishedStatements {
         let mut kept = self.0.lock();
         kept.push_back((statement, Arc::new(result)));
         let mut bytes: usize = kept.iter().map(|(_, result)| result.bytes).sum();
-        while kept.len() > MOST_RESULTS || bytes > MOST_BYTES {
+        while kept.len() > MAX_RESULTS || bytes > MAX_BYTES {
             let Some((_, oldest)) = kept.pop_front() else { break };
             bytes -= oldest.bytes;
         }
@@ -93,12 +93,12 @@ mod tests {
         let finished = FinishedStatements::default();
         let ids: Vec<Uuid> = (0..6).map(|_| Uuid::new_v4()).collect();
         for id in &ids {
-            finished.keep(*id, result(MOST_BYTES as i64 / 32));
+            finished.keep(*id, result(MAX_BYTES as i64 / 32));
         }
         let known: Vec<bool> = ids.iter().map(|id| finished.of(*id, "ada").is_some()).collect();
         assert_eq!(known, [false, false, true, true, true, true]);
         assert!(finished.of(ids[5], "bob").is_none());
-        for _ in 0..MOST_RESULTS {
+        for _ in 0..MAX_RESULTS {
             finished.keep(Uuid::new_v4(), result(1));
         }
         assert!(finished.of(ids[5], "ada").is_none());

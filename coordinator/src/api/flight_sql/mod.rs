@@ -27,7 +27,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
 pub use service::{FlightSqlServer, Locations};
 use stevedore_sql::ast;
-use stevedore_state::accounts::{Principal, Who};
+use stevedore_state::accounts::{Identity, Principal};
 use stevedore_status::status_of;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, Result};
@@ -35,7 +35,7 @@ use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::doors::caller_of;
+use super::auth::caller_of;
 use super::sessions::{ClientSession, SESSION_COOKIE, Sessions, key_of_call, session_id};
 pub use crate::engine::CATALOG;
 use crate::engine::{
@@ -145,7 +145,7 @@ fn returned(bytes: &[u8], caller: &Caller) -> Result<StatementHandle> {
             Error::denied("the statement belongs to another user").hint("run it in a session of your own")
         );
     }
-    handle.who = Who { roles: handle.who.roles, ..caller.who() };
+    handle.who = Identity { roles: handle.who.roles, ..caller.who() };
     Ok(handle)
 }
 

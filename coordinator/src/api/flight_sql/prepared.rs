@@ -22,9 +22,9 @@ use uuid::Uuid;
 
 use crate::engine::StatementHandle;
 
-const MOST_BOUND: usize = 10_000;
+const MAX_BOUND: usize = 10_000;
 /// Most rows of parameters that one call may bind.
-const MOST_PARAMETER_ROWS: usize = 100_000;
+const MAX_PARAMETER_ROWS: usize = 100_000;
 
 /// Parameters of handles, by the handle's id.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl PreparedStatements {
         if bound.parameters.insert(id, ipc).is_none() {
             bound.order.push_back(id);
         }
-        while bound.order.len() > MOST_BOUND {
+        while bound.order.len() > MAX_BOUND {
             if let Some(oldest) = bound.order.pop_front() {
                 bound.parameters.remove(&oldest);
             }
@@ -83,10 +83,10 @@ pub(super) async fn read_parameters(
         match stream.try_next().await {
             Ok(Some(batch)) => {
                 rows += batch.num_rows();
-                if rows > MOST_PARAMETER_ROWS {
+                if rows > MAX_PARAMETER_ROWS {
                     return Err(status_of(
                         Error::exhausted(format!(
-                            "more than {MOST_PARAMETER_ROWS} rows of parameters in one call"
+                            "more than {MAX_PARAMETER_ROWS} rows of parameters in one call"
                         ))
                         .hint("load them from a file with COPY INTO"),
                     ));

@@ -25,7 +25,7 @@ use arrow_flight::{
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use prost::Message;
-use stevedore_state::transactions::MOST_STATEMENTS;
+use stevedore_state::transactions::MAX_STATEMENTS;
 use stevedore_status::status_of;
 use stevedore_types::{Error, Result as StevedoreResult};
 use tonic::metadata::AsciiMetadataValue;
@@ -43,7 +43,7 @@ use super::{
     check_begin, command_of, encode, give_session, info_of, metadata, named_transaction, one_batch,
     statement_info, unsupported, with_cookie, with_key,
 };
-use crate::api::doors::caller_of;
+use crate::api::auth::caller_of;
 use crate::api::sessions::{ClientSession, bearer_token, new_token, session_id};
 use crate::cluster::peers::Peers;
 use crate::config::Peer;
@@ -51,7 +51,7 @@ use crate::engine::{StatementHandle, StatementKind, TransactionRef};
 use crate::security::sign_in::{Caller, basic_text};
 
 /// The longest name of a user, bytes: with it the token stays within what a session's id may have.
-const MOST_USER: usize = 96;
+const MAX_USER: usize = 96;
 
 type Result<T> = std::result::Result<T, Status>;
 type Welcome = Pin<Box<dyn Stream<Item = Result<HandshakeResponse>> + Send>>;
@@ -191,8 +191,8 @@ impl FlightSqlService for FlightSql {
             ));
         };
         let user = basic.split_once(':').map_or(basic.as_str(), |(user, _)| user);
-        if user.len() > MOST_USER {
-            return Err(status_of(Error::invalid(format!("a user's name has at most {MOST_USER} bytes"))));
+        if user.len() > MAX_USER {
+            return Err(status_of(Error::invalid(format!("a user's name has at most {MAX_USER} bytes"))));
         }
         let token = new_token(user);
         ok_or_status(self.sessions.get_or_make(&token))?;
@@ -481,7 +481,7 @@ impl FlightSqlService for FlightSql {
                 let ipc = ok_or_status(rows_ipc(&batches))?;
                 self.run_update(&handle.with_parameters(&ipc).fresh(0)).await
             }
-            rows if handle.transaction.is_some() || rows > MOST_STATEMENTS as usize => {
+            rows if handle.transaction.is_some() || rows > MAX_STATEMENTS as usize => {
                 self.run_for_each(&handle, &batches).await
             }
             _ => {

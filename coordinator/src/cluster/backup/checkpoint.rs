@@ -19,7 +19,7 @@ use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 use crate::tables::committer::sweep;
-use crate::tables::upkeep::descriptions::Description;
+use crate::tables::maintenance::descriptions::Description;
 
 /// How far another coordinator's clock may be ahead of the leader's, which dates table versions.
 pub(crate) const CLOCK_SKEW_MS: i64 = 5_000;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{self, CLOCK_SKEW_MS, Checkpoint};
-use crate::cluster::members::witness;
+use crate::cluster::members::cluster_marker;
 use crate::cluster::pause_point::pause_point;
 use crate::cluster::replica::Replica;
 
@@ -139,7 +139,7 @@ impl Writer {
             return Ok(false);
         }
         if self.founder.is_none() {
-            self.founder = witness::own_founder(&self.replica, &self.warehouse).await?;
+            self.founder = cluster_marker::own_founder(&self.replica, &self.warehouse).await?;
         }
         let Some(founder) = self.founder.clone() else { return Ok(false) };
         let taken_on_ms = self.replica.now_ms() - if self.replica.is_leader() { 0 } else { CLOCK_SKEW_MS };

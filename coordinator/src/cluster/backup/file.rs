@@ -11,7 +11,7 @@ use stevedore_types::{Error, Result};
 
 const MAGIC: &str = "stevedore backup 1\n";
 /// No header comes near.
-const MOST_HEADER: u64 = 64 << 10;
+const MAX_HEADER: u64 = 64 << 10;
 
 /// What a backup says of itself in the clear.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ pub fn write(view: &StateView, header: &Header, key: &SealingKey, out: impl Writ
 /// Bad data.
 pub fn read_header(input: &mut impl BufRead) -> Result<(Header, Vec<u8>)> {
     let mut head = Vec::new();
-    let mut limited = input.take(MOST_HEADER);
+    let mut limited = input.take(MAX_HEADER);
     limited.read_until(b'\n', &mut head)?;
     if head != MAGIC.as_bytes() {
         return Err(Error::bad_data("it is no backup, or one of a newer version of Stevedore"));

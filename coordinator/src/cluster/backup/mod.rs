@@ -44,7 +44,7 @@ pub struct Backups {
 
 /// A backup that is made and has no place yet.
 #[derive(Debug)]
-pub struct Made {
+pub struct UnsavedBackup {
     /// What it says of itself.
     pub header: Header,
     /// Bytes.
@@ -52,7 +52,7 @@ pub struct Made {
     file: File,
 }
 
-impl Made {
+impl UnsavedBackup {
     /// Its bytes.
     pub fn pieces(self) -> impl Stream<Item = Result<Bytes>> {
         ReaderStream::with_capacity(tokio::fs::File::from_std(self.file), PIECE_BYTES).map_err(Error::from)
@@ -84,7 +84,7 @@ impl Backups {
     ///
     /// # Errors
     /// Unsupported, while a coordinator of an older version may lead; unavailable; storage.
-    pub async fn make(&self) -> Result<Made> {
+    pub async fn make(&self) -> Result<UnsavedBackup> {
         // An older one would leave no word of what it loads.
         self.replica.require_level(1, "a backup")?;
         self.replica.handle().read_index().await?;
@@ -105,7 +105,7 @@ impl Backups {
             file::write(&view, &header, &key, BufWriter::with_capacity(PIECE_BYTES, &file))?;
             let size = (&file).stream_position()?;
             (&file).rewind()?;
-            Ok(Made { header, size, file })
+            Ok(UnsavedBackup { header, size, file })
         };
         let made = tokio::task::spawn_blocking(write).await;
         made.map_err(|e| Error::internal(format!("making a backup: {e}")))?

@@ -13,12 +13,12 @@ use super::Backups;
 use super::file::read_header;
 use super::folder::{Backup, outdated};
 use crate::cluster::leadership::while_leading;
+use crate::cluster::node_stats::BackupStatus;
 use crate::cluster::pause_point::pause_point;
-use crate::cluster::vitals::BackupStatus;
 use crate::config::BackupSchedule;
 
 /// How often it is looked whether one is due.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After a failure.
 const TRY_AGAIN_AFTER_MS: i64 = 60_000;
 /// A backup's header lies within its first bytes.
@@ -51,7 +51,7 @@ async fn lead(backups: &Backups, schedule: BackupSchedule, status: &Mutex<Backup
     let mut keys = backups.keys.needed();
     loop {
         pause_point("backups").await;
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let now_ms = backups.replica.now_ms();
         let needed = backups.keys.needed();
         if needed != keys {

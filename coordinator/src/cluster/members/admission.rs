@@ -20,7 +20,7 @@ use crate::security::key_ring::{KeyRing, MISSING_KEY};
 const LEVEL: u32 = 1;
 /// How long a removal is waited for.
 const REMOVED_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Takes in a coordinator, with the leader's help.
 ///
@@ -112,7 +112,7 @@ pub async fn remove(replica: &Replica, who: &str) -> Result<()> {
     replica.propose(Command::Member(MemberCommand::Remove { id: member.id })).await?;
     let gone = async {
         while !is_gone(replica, member.id).await {
-            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::time::timeout(REMOVED_WITHIN, gone).await.map_err(|_| {

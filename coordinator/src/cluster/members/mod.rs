@@ -4,12 +4,12 @@
 //! step at a time ([`steward`]). A new coordinator finds its cluster by the warehouse ([`founding`]).
 
 pub mod admission;
-pub mod founding;
+pub mod bootstrap;
+pub mod cluster_marker;
 pub mod leader_log;
 pub mod level;
 pub mod presence;
-pub mod steward;
-pub mod witness;
+pub mod reconciler;
 
 use stevedore_types::feature_level::KNOWN_LEVEL;
 

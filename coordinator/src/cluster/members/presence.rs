@@ -14,7 +14,7 @@ use crate::cluster::replica::Replica;
 use crate::config::Peer;
 
 /// Between two looks, unless something changes.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps this coordinator and the others known to each other, until shutdown. `addresses` are where others may answer
 /// that cannot be found otherwise.
@@ -25,7 +25,7 @@ pub async fn keep(replica: Replica, addresses: Vec<String>, shutdown: Cancellati
     let work = async {
         loop {
             look(&replica, &addresses).await?;
-            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {

@@ -28,7 +28,7 @@ const BATCH: usize = 1_000;
 
 /// What was made up for.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct MadeUp {
+pub struct Replayed {
     /// Files that were loaded after the backup.
     pub files: u64,
     /// A record is missing: files may be loaded again that were loaded between these two times.
@@ -116,15 +116,15 @@ fn record_before(mut lines: impl Iterator<Item = Result<Line>>) -> Result<Option
 ///
 /// # Errors
 /// Storage; bad data.
-pub(super) fn make_up(
+pub(super) fn replay(
     seed: &Seed,
     table: TableId,
     records: Records,
     backup_ms: UnixMillis,
     now_ms: UnixMillis,
     moves: &mut Vec<StreamMove>,
-) -> Result<MadeUp> {
-    let mut made_up = MadeUp { files: 0, gap: records.gap };
+) -> Result<Replayed> {
+    let mut made_up = Replayed { files: 0, gap: records.gap };
     for (location, bytes) in records.chain {
         let lines = load_record::lines(location, bytes)?;
         let mut job = None;

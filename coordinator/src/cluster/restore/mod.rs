@@ -23,7 +23,7 @@ use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, Result};
 
-pub use self::loads::MadeUp;
+pub use self::loads::Replayed;
 pub use self::progress::Progress;
 use self::streams::Streams;
 use self::tables::Tables;
@@ -31,7 +31,7 @@ use self::versions::Versions;
 use crate::cluster::backup::checkpoint;
 use crate::cluster::backup::checkpoint::{CLOCK_SKEW_MS, Checkpoint};
 use crate::cluster::backup::file::Header;
-use crate::cluster::members::witness::Witness;
+use crate::cluster::members::cluster_marker::ClusterMarker;
 use crate::cluster::peers::hello_to;
 use crate::config::CoordinatorConfig;
 pub use crate::security::sealing::store_keys;
@@ -40,7 +40,7 @@ use crate::tables::stores;
 
 /// Which backup is restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Source {
+pub enum BackupSource {
     /// The newest one in the warehouse.
     Newest,
     /// One in the warehouse, by its name.
@@ -72,7 +72,7 @@ pub struct RestoredTable {
     /// What became of it.
     pub outcome: Outcome,
     /// What was loaded since.
-    pub loads: MadeUp,
+    pub loads: Replayed,
     /// Why it does not have the name that it had last.
     pub note: Option<String>,
 }
@@ -104,7 +104,11 @@ pub struct Options {
 ///
 /// # Errors
 /// As [`restore_with`].
-pub async fn restore(config: &CoordinatorConfig, source: &Source, accepts_gaps: bool) -> Result<Report> {
+pub async fn restore(
+    config: &CoordinatorConfig,
+    source: &BackupSource,
+    accepts_gaps: bool,
+) -> Result<Report> {
     let options = Options { accepts_gaps, ..Options::default() };
     Ok(restore_with(config, source, options, &Progress::default()).await?.0)
 }
@@ -116,7 +120,7 @@ pub async fn restore(config: &CoordinatorConfig, source: &Source, accepts_gaps: 
 /// and `options` does not accept that; bad data; storage.
 pub async fn restore_with(
     config: &CoordinatorConfig,
-    source: &Source,
+    source: &BackupSource,
     options: Options,
     progress: &Progress,
 ) -> Result<(Report, Vec<String>)> {
@@ -139,7 +143,7 @@ pub async fn restore_with(
     let voters = seed.view().meta().membership.voters.clone();
 
     let (committer, warehouse) = (&Committer::new(warehouse.file_io()), warehouse.store());
-    let witness = Witness::read(warehouse).await?;
+    let witness = ClusterMarker::read(warehouse).await?;
     let (checkpoint, has_checkpoint) = newest_checkpoint(warehouse, witness.as_ref(), &seed, &backup).await?;
     let (checkpoint, now_ms) = (&checkpoint, SystemClock.now_ms());
     seed.write(&stevedore_state::restore::begin(&seed.view(), now_ms, &config.cluster_id)?)?;
@@ -170,7 +174,7 @@ pub async fn restore_with(
     let take_over = async {
         // Before the cluster file points to its folder, so that a second loss never finds that empty.
         warehouse.put(&checkpoint::path(&founder, 0), first_checkpoint).await?;
-        Witness::succeeding(witness.as_ref(), &config.cluster_id, &founder).replace(warehouse).await
+        ClusterMarker::succeeding(witness.as_ref(), &config.cluster_id, &founder).replace(warehouse).await
     };
     if let Err(error) = take_over.await {
         std::fs::remove_dir_all(&place)?;
@@ -187,12 +191,12 @@ pub async fn restore_with(
 /// The newer of the backup's state and the warehouse's checkpoint, and whether the warehouse has one.
 async fn newest_checkpoint(
     warehouse: &Store,
-    witness: Option<&Witness>,
+    witness: Option<&ClusterMarker>,
     seed: &Seed,
     backup: &Header,
 ) -> Result<(Checkpoint, bool)> {
     let own = Checkpoint::of(&seed.view(), backup.created_on_ms - CLOCK_SKEW_MS)?;
-    let Some(Witness { founder, .. }) = witness else { return Ok((own, false)) };
+    let Some(ClusterMarker { founder, .. }) = witness else { return Ok((own, false)) };
     let stored = Checkpoint::read_newest(warehouse, founder).await?;
     let Some((applied, stored)) =
         stored.filter(|(_, stored)| stored.catalog_created_on_ms == own.catalog_created_on_ms)

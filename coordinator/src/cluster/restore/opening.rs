@@ -12,7 +12,7 @@ use stevedore_types::secret::SealingKey;
 use stevedore_types::{Error, Result};
 use tokio::io::AsyncWriteExt;
 
-use super::Source;
+use super::BackupSource;
 use crate::cluster::backup::file::{Header, read_header, read_state};
 use crate::cluster::backup::folder;
 use crate::config::CoordinatorConfig;
@@ -22,7 +22,7 @@ use crate::security::sealing;
 pub(super) async fn open(
     config: &CoordinatorConfig,
     warehouse: &Store,
-    source: &Source,
+    source: &BackupSource,
     place: &Path,
 ) -> Result<(Seed, Header)> {
     let keys = sealing::existing_keys(config)?.ok_or_else(|| {
@@ -31,10 +31,10 @@ pub(super) async fn open(
     })?;
     let name = name_of(source, warehouse).await?;
     let (file, copy) = match source {
-        Source::File(path) => {
+        BackupSource::File(path) => {
             (File::open(path).map_err(|e| Error::from(e).context(format!("backup '{name}'")))?, None)
         }
-        Source::Named(_) | Source::Newest => {
+        BackupSource::Named(_) | BackupSource::Newest => {
             let path = config.data_dir.join("backup.partial");
             (download(warehouse, &folder::path_of(&name), &path).await?, Some(path))
         }
@@ -50,11 +50,11 @@ pub(super) async fn open(
     planted.map_err(|e| Error::internal(format!("reading a backup: {e}")))?
 }
 
-async fn name_of(source: &Source, warehouse: &Store) -> Result<String> {
+async fn name_of(source: &BackupSource, warehouse: &Store) -> Result<String> {
     match source {
-        Source::File(path) => Ok(path.display().to_string()),
-        Source::Named(name) => Ok(name.clone()),
-        Source::Newest => {
+        BackupSource::File(path) => Ok(path.display().to_string()),
+        BackupSource::Named(name) => Ok(name.clone()),
+        BackupSource::Newest => {
             let newest = folder::list(warehouse).await?.first().map(|newest| newest.name().to_owned());
             newest.ok_or_else(|| {
                 Error::not_found(format!("there is no backup in {}", warehouse.root_uri()))

@@ -13,11 +13,11 @@ use stevedore_types::ids::TableId;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-use super::loads::{self, MadeUp, RecordReader, Records};
+use super::loads::{self, RecordReader, Records, Replayed};
 use super::progress::Progress;
-use super::versions::{self, Found, Versions};
+use super::versions::{self, FoundVersion, Versions};
 use super::{Outcome, RestoredTable, format_time};
-use crate::tables::upkeep::descriptions::Description;
+use crate::tables::maintenance::descriptions::Description;
 
 /// Tables read at a time.
 const CONCURRENCY: usize = 32;
@@ -49,7 +49,7 @@ pub(super) struct Restored {
 }
 
 /// A table whose newest version is to be found.
-enum Target {
+enum TableToRestore {
     /// In the backup, under this name and with this note in the report.
     Known(Table, String, Option<String>),
     /// Newer than the backup.
@@ -58,7 +58,7 @@ enum Target {
 
 /// What the warehouse has of a table.
 struct Stored {
-    found: Found,
+    found: FoundVersion,
     version: TableVersion,
     records: Records,
 }
@@ -112,7 +112,7 @@ impl Tables<'_> {
     }
 
     /// Drops, undrops and renames the tables of the backup. Returns all tables that exist now.
-    async fn restore_names(&self, restored: &mut Restored) -> Result<Vec<Target>> {
+    async fn restore_names(&self, restored: &mut Restored) -> Result<Vec<TableToRestore>> {
         let checkpoint = &self.versions.checkpoint.tables;
         let described = Description::read_all(self.versions.warehouse).await?;
         let mut described: HashMap<_, _> = described.into_iter().map(|table| (table.uuid, table)).collect();
@@ -131,7 +131,7 @@ impl Tables<'_> {
         // First, since their names may have been given to others.
         for known in dropped {
             self.seed.write(&restore::drop_table(&self.seed.view(), self.now_ms, known.table.id)?)?;
-            let (name, loads) = (known.old_name(), MadeUp::default());
+            let (name, loads) = (known.old_name(), Replayed::default());
             restored.tables.push(RestoredTable { name, outcome: Outcome::Dropped, loads, note: None });
         }
         let mut notes = self.rename_all(&kept)?;
@@ -139,7 +139,7 @@ impl Tables<'_> {
         for known in kept {
             let note = notes.remove(&known.table.id);
             let name = if note.is_some() { known.old_name() } else { known.name() };
-            targets.push(Target::Known(known.table, name, note));
+            targets.push(TableToRestore::Known(known.table, name, note));
         }
         for state in checkpoint {
             let Some(Description { uuid, database, name, .. }) =
@@ -156,13 +156,13 @@ impl Tables<'_> {
                         restore::undrop_table(&self.seed.view(), self.now_ms, table.id, &database, &name);
                     self.seed.write(&undrop?)?;
                     let note = Some("it was undropped since".to_owned());
-                    targets.push(Target::Known(table, format!("{database}.{name}"), note));
+                    targets.push(TableToRestore::Known(table, format!("{database}.{name}"), note));
                 }
-                None => targets.extend(description.map(Target::New)),
+                None => targets.extend(description.map(TableToRestore::New)),
             }
         }
         // Last, so that a table which only has a description never takes the name of one in the checkpoint.
-        targets.extend(described.into_values().filter(|table| !table.is_dropped).map(Target::New));
+        targets.extend(described.into_values().filter(|table| !table.is_dropped).map(TableToRestore::New));
         Ok(targets)
     }
 
@@ -210,16 +210,16 @@ impl Tables<'_> {
     /// `None` if there is no such table in the warehouse any more.
     async fn read(
         &self,
-        target: &Target,
+        target: &TableToRestore,
         locations: &HashMap<Uuid, &str>,
         reader: &RecordReader<'_>,
     ) -> Result<Option<Stored>> {
         let (uuid, folder, in_backup) = match target {
-            Target::Known(table, ..) => {
+            TableToRestore::Known(table, ..) => {
                 let location = table.metadata_location.as_str();
                 (table.uuid, location.rsplit_once('/').map_or(location, |(folder, _)| folder), Some(location))
             }
-            Target::New(table) => (table.uuid, table.metadata_folder.as_str(), None),
+            TableToRestore::New(table) => (table.uuid, table.metadata_folder.as_str(), None),
         };
         let known = locations.get(&uuid).copied();
         let Some(found) = self.versions.find(folder, known).await? else { return Ok(None) };
@@ -247,31 +247,31 @@ impl Tables<'_> {
         Ok(Some(Stored { found, version, records }))
     }
 
-    fn write(&self, target: Target, stored: Option<Stored>, restored: &mut Restored) -> Result<()> {
+    fn write(&self, target: TableToRestore, stored: Option<Stored>, restored: &mut Restored) -> Result<()> {
         let Some(Stored { found, version, records }) = stored else {
-            if let Target::Known(table, name, note) = target {
+            if let TableToRestore::Known(table, name, note) = target {
                 self.seed.write(&restore::drop_table(&self.seed.view(), self.now_ms, table.id)?)?;
                 restored.tables.push(RestoredTable {
                     name,
                     outcome: Outcome::Gone,
-                    loads: MadeUp::default(),
+                    loads: Replayed::default(),
                     note,
                 });
             }
             return Ok(());
         };
         let (outcome, (table, name, note)) = match target {
-            Target::Known(table, name, note) if table.metadata_location == found.location => {
+            TableToRestore::Known(table, name, note) if table.metadata_location == found.location => {
                 (Outcome::Unchanged, (table, name, note))
             }
-            Target::Known(table, name, note) => {
+            TableToRestore::Known(table, name, note) => {
                 self.seed.write(&restore::move_table(&self.seed.view(), self.now_ms, table.id, &version)?)?;
                 (Outcome::Moved, (table, name, note))
             }
-            Target::New(description) => (Outcome::Added, self.add(description, version)?),
+            TableToRestore::New(description) => (Outcome::Added, self.add(description, version)?),
         };
         let loads =
-            loads::make_up(self.seed, table.id, records, self.backup_ms, self.now_ms, &mut restored.moves)?;
+            loads::replay(self.seed, table.id, records, self.backup_ms, self.now_ms, &mut restored.moves)?;
         if let Some((from_ms, to_ms)) = loads.gap {
             restored.gaps.push(format!(
                 "table '{name}': it is unknown which files it loaded between {} and {}; COPY would load them again",

@@ -85,7 +85,7 @@ pub(super) fn jobs_of(metadata: &TableMetadata) -> Vec<JobId> {
 }
 
 /// The version to restore.
-pub(super) struct Found {
+pub(super) struct FoundVersion {
     pub(super) location: String,
     pub(super) metadata: Arc<TableMetadata>,
     /// The version hint is ahead of the checkpoint, which may then lack other changes too.
@@ -105,7 +105,11 @@ pub(super) struct Versions<'a> {
 
 impl Versions<'_> {
     /// `known` is the location that the checkpoint has. Returns `None` if the folder has no metadata at all.
-    pub(super) async fn find(&self, metadata_folder: &str, known: Option<&str>) -> Result<Option<Found>> {
+    pub(super) async fn find(
+        &self,
+        metadata_folder: &str,
+        known: Option<&str>,
+    ) -> Result<Option<FoundVersion>> {
         let folder = self.warehouse.path_of_uri(metadata_folder)?;
         let (names, hinted) = tokio::try_join!(self.list(&folder), self.hint(&folder))?;
         let location = |name: &str| format!("{metadata_folder}/{name}");
@@ -142,7 +146,7 @@ impl Versions<'_> {
             unconfirmed = Some(format!("{}; the restore {choice} its changes", version.describe()));
             break;
         }
-        Ok(Some(Found {
+        Ok(Some(FoundVersion {
             metadata: self.committer.load(newest).await?,
             is_hint_ahead: known.is_none_or(|known| number_of(known) < first_number),
             is_behind: known.is_some_and(|known| number_of(known) > number_of(file_name(newest))),

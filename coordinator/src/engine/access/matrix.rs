@@ -11,7 +11,7 @@ use std::sync::Arc;
 use stevedore_sql::ast::Statement;
 use stevedore_state::MemoryState;
 use stevedore_state::accounts::{
-    ACCOUNT_ADMIN, AccountCommand, Grantee, Kind, Object, PasswordHash, Principal, Rights, Seen, Who,
+    ACCOUNT_ADMIN, AccountCommand, Grantee, Identity, Kind, Object, PasswordHash, Principal, Rights, Seen,
 };
 use stevedore_state::catalog::views::{self, ViewChange, ViewCommand};
 use stevedore_state::catalog::{self, StageKind};
@@ -436,7 +436,7 @@ impl World {
 
     /// What comes of a statement for `ada`.
     fn ask(&self, sql: &str) -> Result<(), String> {
-        let who = Who { principal: Principal::User("ada".into()), ..Who::default() };
+        let who = Identity { principal: Principal::User("ada".into()), ..Identity::default() };
         let rights = Rights::of(Arc::new(self.state.clone()), &who).unwrap();
         let handle = StatementHandle::new(sql.into(), String::new(), "ada".into(), "default".into());
         let statement = stevedore_sql::parse(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));

@@ -14,7 +14,7 @@ mod views;
 use std::sync::Arc;
 
 use stevedore_sql::ast::{GrantedOn, ObjectRef, Statement};
-use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Rights, Seen, Who};
+use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Rights, Seen};
 use stevedore_state::view::ReadView;
 use stevedore_state::{catalog, streams, tasks};
 use stevedore_types::ids::JobId;
@@ -24,7 +24,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 pub(crate) use self::needs::{Need, Needs, On};
 use self::needs::{is_operators, needs};
-use super::class::{Answer, Class};
+use super::class::{Class, ResultKind};
 use super::columns::system::is_virtual_database;
 use super::core::Engine;
 use super::formats::no_file_format;
@@ -40,7 +40,7 @@ enum Verdict {
 }
 
 /// An object that is there, and its name in messages.
-struct Found {
+struct FoundObject {
     object: Object,
     name: String,
 }
@@ -53,7 +53,10 @@ fn nothing() -> Statement {
 /// Whether a statement runs on the workers of its warehouse.
 fn runs_on_workers(statement: &Statement) -> bool {
     let class = Class::of(statement);
-    let asks = matches!(class.answer, Answer::Query(..) | Answer::PlanOfChanges(..) | Answer::Validation(_));
+    let asks = matches!(
+        class.answer,
+        ResultKind::Query(..) | ResultKind::PlanOfChanges(..) | ResultKind::Validation(_)
+    );
     class.is_job
         || asks
         || matches!(
@@ -130,7 +133,7 @@ impl Check<'_> {
             Grantee::Role(role) => rights.has_role(role),
             Grantee::User(user) => !rights.is_role() && rights.name() == user,
         };
-        for Found { object, name } in find(&**rights.view(), self.handle, on)? {
+        for FoundObject { object, name } in find(&**rights.view(), self.handle, on)? {
             if !is_his && matches!(object, Object::View(_) | Object::Task(_)) {
                 let (who, kind) = (rights.shown(), object.kind().as_str());
                 let error = Error::denied(format!(
@@ -155,7 +158,7 @@ impl Check<'_> {
                     }
                     found => found?,
                 };
-                for Found { object, name } in found {
+                for FoundObject { object, name } in found {
                     if !rights.may(*privilege, &object)? {
                         return Err(denied(rights, *privilege, object.kind().as_str(), &name));
                     }
@@ -176,7 +179,7 @@ impl Check<'_> {
             Need::Sight(on) => drop(find(&**seen, handle, on)?),
             Need::Replacing(privilege, on) => {
                 // One that is not seen is in the way all the same.
-                for Found { object, name } in find(&**rights.view(), handle, on).unwrap_or_default() {
+                for FoundObject { object, name } in find(&**rights.view(), handle, on).unwrap_or_default() {
                     let kind = object.kind().as_str();
                     if !rights.sees(&object)? {
                         return Err(Error::already_exists(format!("{kind} '{name}' exists already"))
@@ -203,7 +206,7 @@ impl Check<'_> {
                 if rights.may(Privilege::Grant, &everything)? {
                     return Ok(Verdict::Allowed);
                 }
-                for Found { object, name } in find(&**seen, handle, on)? {
+                for FoundObject { object, name } in find(&**seen, handle, on)? {
                     if !rights.may(Privilege::Ownership, &object)? {
                         return Err(denied(rights, Privilege::Ownership, object.kind().as_str(), &name));
                     }
@@ -239,8 +242,8 @@ impl Check<'_> {
 ///
 /// # Errors
 /// Not found, as the statement itself would say it.
-fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Found>> {
-    let one = |object: Object, name: &str| Ok(vec![Found { object, name: name.to_owned() }]);
+fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<FoundObject>> {
+    let one = |object: Object, name: &str| Ok(vec![FoundObject { object, name: name.to_owned() }]);
     match on {
         On::Everything => one(Object::Everything, ""),
         On::Database(name) => find_database(view, name),
@@ -271,17 +274,21 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
     }
 }
 
-fn find_database(view: &dyn ReadView, name: &str) -> Result<Vec<Found>> {
+fn find_database(view: &dyn ReadView, name: &str) -> Result<Vec<FoundObject>> {
     if is_virtual_database(name) {
         return Ok(Vec::new());
     }
     existing_database(view, name)?;
     let found = catalog::database(view, name)?;
-    let found = found.map(|found| Found { object: Object::Database(found.id), name: name.to_owned() });
+    let found = found.map(|found| FoundObject { object: Object::Database(found.id), name: name.to_owned() });
     Ok(found.into_iter().collect())
 }
 
-fn find_relation(view: &dyn ReadView, handle: &StatementHandle, relation: &ObjectRef) -> Result<Vec<Found>> {
+fn find_relation(
+    view: &dyn ReadView,
+    handle: &StatementHandle,
+    relation: &ObjectRef,
+) -> Result<Vec<FoundObject>> {
     let (database, name) = qualified(handle, relation);
     // Its tables show to each what he may see.
     if is_virtual_database(&database) {
@@ -289,13 +296,13 @@ fn find_relation(view: &dyn ReadView, handle: &StatementHandle, relation: &Objec
     }
     let full_name = format!("{database}.{name}");
     if let Some(table) = catalog::table(view, &database, &name)? {
-        return Ok(vec![Found { object: Object::Table(table.id), name: full_name }]);
+        return Ok(vec![FoundObject { object: Object::Table(table.id), name: full_name }]);
     }
     if let Some(stream) = streams::stream(view, &database, &name)? {
-        return Ok(vec![Found { object: Object::Stream(stream.id), name: full_name }]);
+        return Ok(vec![FoundObject { object: Object::Stream(stream.id), name: full_name }]);
     }
     if let Some(found) = catalog::views::named(view, &database, &name)? {
-        return Ok(vec![Found { object: Object::View(found.id), name: full_name }]);
+        return Ok(vec![FoundObject { object: Object::View(found.id), name: full_name }]);
     }
     existing_table(view, handle, relation).map(|_| Vec::new())
 }
@@ -305,12 +312,12 @@ impl Engine {
     ///
     /// # Errors
     /// Unauthenticated, for who is nobody where there are users; unavailable.
-    pub async fn rights(&self, who: &Who) -> Result<Rights> {
+    pub async fn rights(&self, who: &Identity) -> Result<Rights> {
         Rights::of(self.replica.read().await?, who)
     }
 
     /// The state as somebody sees it, for whatever lists objects.
-    pub(crate) async fn seen(&self, who: &Who) -> Result<Arc<dyn ReadView>> {
+    pub(crate) async fn seen(&self, who: &Identity) -> Result<Arc<dyn ReadView>> {
         Ok(Seen::by(&self.rights(who).await?))
     }
 
@@ -381,7 +388,7 @@ impl Engine {
     ///
     /// # Errors
     /// Unauthenticated; unavailable.
-    pub async fn may_see_job(&self, who: &Who, id: JobId) -> Result<bool> {
+    pub async fn may_see_job(&self, who: &Identity, id: JobId) -> Result<bool> {
         self.rights(who).await?.may_see_job(id)
     }
 

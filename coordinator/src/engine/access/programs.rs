@@ -4,14 +4,14 @@
 //! An administrator's token still manages other users: after `stevedore login` the command line has nothing else.
 
 use stevedore_sql::ast::{CreateMode, Statement};
-use stevedore_state::accounts::{Principal, Who};
+use stevedore_state::accounts::{Identity, Principal};
 use stevedore_types::{Error, Result};
 
 /// Refuses a statement that its user must have signed in for with the password.
 ///
 /// # Errors
 /// Permission denied.
-pub(super) fn check(who: &Who, name: &str, statement: &Statement) -> Result<()> {
+pub(super) fn check(who: &Identity, name: &str, statement: &Statement) -> Result<()> {
     let by = match &who.principal {
         Principal::User(_) if !who.by_token => return Ok(()),
         Principal::User(_) => "an access token",
@@ -45,7 +45,7 @@ mod tests {
     fn what_one_signs_in_with_is_changed_by_who_has_signed_in() {
         let ada = Principal::User("ada".into());
         let by = |principal: &Principal, by_token, sql: &str| {
-            let who = Who { principal: principal.clone(), by_token, ..Who::default() };
+            let who = Identity { principal: principal.clone(), by_token, ..Identity::default() };
             check(&who, "ada", &stevedore_sql::parse(sql).unwrap()).map_err(|error| error.to_string())
         };
         let task = Principal::Owner(Grantee::User("ada".into()));

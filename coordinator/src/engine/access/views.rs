@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use stevedore_sql::ast::{ObjectRef, RelationTarget};
 use stevedore_sql::view::{ViewQuery, not_in_a_view};
-use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Principal, Rights, Who};
+use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Principal, Rights};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 
@@ -44,7 +44,7 @@ impl Engine {
     ) -> Result<ViewQuery> {
         let query = ViewQuery::parse(text, database, &handle.facts())?;
         let principal = Principal::Owner(owner.unwrap_or_else(|| Grantee::Role(ACCOUNT_ADMIN.to_owned())));
-        let rights = Rights::of(state.clone(), &Who { principal, ..Who::default() })?;
+        let rights = Rights::of(state.clone(), &Identity { principal, ..Identity::default() })?;
         let mut needs = Needs::default();
         needs.relations(&query.relations);
         self.check(&rights, handle).needs(&needs).map_err(|error| {

@@ -1,4 +1,4 @@
 //! The columns of everything that the coordinator answers itself.
 
-pub(crate) mod answers;
+pub(crate) mod statements;
 pub(crate) mod system;

@@ -2,7 +2,7 @@
 
 use stevedore_types::{Error, Result};
 
-use super::answers::{CONNECTIONS, FILE_FORMATS, JOBS, SETTINGS, STAGES, TASKS, VIEWS, WAREHOUSES};
+use super::statements::{CONNECTIONS, FILE_FORMATS, JOBS, SETTINGS, STAGES, TASKS, VIEWS, WAREHOUSES};
 use crate::engine::results::ColumnKind::{BigInt, Boolean, Int, Text, Timestamp, UnsignedBigInt};
 use crate::engine::results::{ColumnKind, Columns};
 

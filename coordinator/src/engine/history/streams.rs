@@ -119,7 +119,7 @@ pub(crate) fn unreadable(stream: &str, why: &str) -> Error {
 }
 
 /// A stream and what it has.
-pub(crate) struct Standing {
+pub(crate) struct StreamStatus {
     pub(crate) stream: Stream,
     /// `database.table`; none: it is gone.
     pub(crate) table_on: Option<String>,
@@ -131,7 +131,7 @@ pub(crate) struct Standing {
     pub(crate) is_nearly_lost: bool,
 }
 
-impl Standing {
+impl StreamStatus {
     pub(crate) fn lag(&self) -> Lag {
         let of = |snapshot| Lag::of(snapshot, self.stream.append_only);
         let lag = self.behind.iter().flatten().map(of).fold(Lag::default(), Lag::plus);
@@ -155,17 +155,24 @@ impl Standing {
 impl Engine {
     /// A stream within a transaction ends where the transaction began, and has none of its changes: where these will
     /// be in the table's history is known once it has committed.
-    pub(crate) async fn standing(
+    pub(crate) async fn status_of_stream(
         &self,
         view: &dyn ReadView,
         stream: Stream,
         transaction: Option<TransactionId>,
-    ) -> Result<Standing> {
+    ) -> Result<StreamStatus> {
         let table = catalog::table_by_id(view, stream.table)?;
         let Some(table) = table.filter(|table| table.dropped_on_ms.is_none()) else {
             let behind = Err("its table was dropped or replaced".to_owned());
             let (table, metadata) = (None, None);
-            return Ok(Standing { stream, table_on: None, table, metadata, behind, is_nearly_lost: false });
+            return Ok(StreamStatus {
+                stream,
+                table_on: None,
+                table,
+                metadata,
+                behind,
+                is_nearly_lost: false,
+            });
         };
         let transaction = transaction.map(|id| transactions::transaction(view, id)).transpose()?.flatten();
         let table = match transaction {
@@ -179,7 +186,7 @@ impl Engine {
         let is_nearly_lost =
             retention(&table.options).is_nearly_lost(&metadata, self.replica.now_ms(), stream.offset);
         let (table, metadata) = (Some(table), Some(metadata));
-        Ok(Standing { stream, table_on, table, metadata, behind, is_nearly_lost })
+        Ok(StreamStatus { stream, table_on, table, metadata, behind, is_nearly_lost })
     }
 }
 

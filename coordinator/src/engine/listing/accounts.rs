@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use stevedore_sql::ast::GrantsShown;
+use stevedore_sql::ast::GrantsFilter;
 use stevedore_state::accounts::{
     self, BUILT_IN_ROLES, Grantee, Object, Rights, missing_grantee, role_exists, with_their_roles,
 };
@@ -14,7 +14,7 @@ use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
 use super::like::Like;
-use crate::engine::columns::answers::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};
+use crate::engine::columns::statements::{GRANTS, HOLDERS, ROLES, TOKENS, USERS};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::grantee_of;
 use crate::engine::results::Value;
@@ -170,7 +170,7 @@ impl Engine {
     pub(crate) async fn show_grants(
         &self,
         handle: &StatementHandle,
-        shown: &GrantsShown,
+        shown: &GrantsFilter,
         like: Option<&str>,
     ) -> Result<Execution> {
         let rights = self.rights(&handle.who).await?;
@@ -179,9 +179,9 @@ impl Engine {
         let sees_all = sees_others(&rights)?;
         // Whom the grants are of; none: everybody.
         let (holders, object) = match shown {
-            GrantsShown::Holders(role) => return self.show_holders(&rights, role, &like),
-            GrantsShown::Own => (Some(Grantee::User(rights.name().to_owned())), None),
-            GrantsShown::Of(grantee) => {
+            GrantsFilter::Holders(role) => return self.show_holders(&rights, role, &like),
+            GrantsFilter::Own => (Some(Grantee::User(rights.name().to_owned())), None),
+            GrantsFilter::Of(grantee) => {
                 let grantee = grantee_of(grantee);
                 let (is_there, is_own) = match &grantee {
                     Grantee::User(name) => (accounts::user(view, name)?.is_some(), name == rights.name()),
@@ -192,7 +192,7 @@ impl Engine {
                 }
                 (Some(grantee), None)
             }
-            GrantsShown::On(on) => {
+            GrantsFilter::On(on) => {
                 (None, Some(self.granted_object(&*self.seen(&handle.who).await?, handle, on)?))
             }
         };

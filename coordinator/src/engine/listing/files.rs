@@ -2,12 +2,12 @@
 
 use futures::StreamExt;
 use stevedore_sql::ast::{ListFiles, LocationRef};
-use stevedore_state::accounts::Who;
+use stevedore_state::accounts::Identity;
 use stevedore_types::Result;
 use stevedore_types::privilege::Privilege;
 
 use crate::engine::access::Needs;
-use crate::engine::columns::answers::FILES;
+use crate::engine::columns::statements::FILES;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::results::{Value, batch_of, schema_of};
 use crate::engine::session::handle::StatementHandle;
@@ -17,7 +17,7 @@ use crate::tables::stores::ResolvedSource;
 /// Rows in one batch of LIST.
 const BATCH_ROWS: usize = 4096;
 /// A listing up to this size is sorted by name; beyond it the order is the store's.
-pub(crate) const MOST_SORTED: usize = 100_000;
+pub(crate) const MAX_SORTED: usize = 100_000;
 
 impl Engine {
     /// A place in a stage, by the names that the catalog has, for somebody who may do this there; `~` is the user's own
@@ -27,7 +27,7 @@ impl Engine {
     /// Not found; permission denied; invalid input for a path that leaves the stage.
     pub async fn place_in_stage(
         &self,
-        (user, who): (&str, &Who),
+        (user, who): (&str, &Identity),
         stage: &str,
         path: &str,
         pattern: Option<String>,
@@ -69,7 +69,7 @@ impl Engine {
             ]
         };
         let mut head = Vec::new();
-        while head.len() < MOST_SORTED {
+        while head.len() < MAX_SORTED {
             match files.next().await {
                 Some(file) => {
                     let file = file?;

@@ -8,11 +8,11 @@ use stevedore_types::{Error, Result};
 use super::system_tables::all_tables;
 use crate::engine::core::Engine;
 use crate::engine::results::Value;
-use crate::tables::upkeep::compaction::{Candidates, Zeal};
-use crate::tables::upkeep::history;
+use crate::tables::maintenance::compaction::{Candidates, CompactionMode};
+use crate::tables::maintenance::history;
 
 /// Tables looked at together.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 impl Engine {
     /// The rows of `system.table_health`.
@@ -25,7 +25,7 @@ impl Engine {
                 let metadata = self.committer.load(&table.metadata_location).await?;
                 let totals = self.committer.totals(&metadata).await?;
                 let small = Candidates::of(context, &table).await?;
-                let due = small.compaction(Zeal::Thrifty);
+                let due = small.compaction(CompactionMode::Auto);
                 let (due, with_deletes) = (due.size().0 - due.with_deletes(), due.with_deletes());
                 let expired = history::expired(context, &table, moment).await?.len();
                 let mut reasons = Vec::new();
@@ -47,7 +47,7 @@ impl Engine {
                     database.into(),
                     table.name.as_str().into(),
                     totals.data_files.into(),
-                    small.compaction(Zeal::Thorough).size().0.into(),
+                    small.compaction(CompactionMode::Full).size().0.into(),
                     totals.delete_files.into(),
                     totals.bytes.into(),
                     (metadata.snapshots().len() as u64).into(),
@@ -56,7 +56,7 @@ impl Engine {
                     compacted.map_or(Value::Null, Value::Int),
                 ])
             })
-            .buffered(AT_ONCE)
+            .buffered(CONCURRENCY)
             .try_collect()
             .await
     }

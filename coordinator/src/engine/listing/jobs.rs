@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use stevedore_proto::v1;
-use stevedore_state::accounts::{AskedBy, Rights};
+use stevedore_state::accounts::{Requester, Rights};
 use stevedore_state::jobs::{self, Job, JobPhase, JobSpec, SliceState};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
@@ -11,19 +11,19 @@ use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::ids::JobId;
 
 use super::like::Like;
-use crate::engine::columns::answers::JOBS;
+use crate::engine::columns::statements::JOBS;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::rows::PAGE;
 use crate::engine::session::handle::StatementHandle;
-use crate::jobs::progress::{Pace, shown_phase};
+use crate::jobs::progress::{Pace, display_phase};
 
 /// Ended jobs in `system.jobs`, at most.
 const ENDED_IN_TABLE: usize = 1_000;
 /// Ended jobs in SHOW JOBS, at most.
 const ENDED_IN_SHOW: usize = 100;
 /// Pages of the cluster's newest jobs that are searched for them.
-const MOST_PAGES: usize = 10;
+const MAX_PAGES: usize = 10;
 
 /// A job, and how far it is now.
 pub(crate) struct ListedJob {
@@ -41,7 +41,7 @@ pub(crate) fn seen_job(rights: &Rights, id: JobId) -> Result<Option<Job>> {
 }
 
 /// NULL without accounts, and for upkeep.
-pub(crate) fn user_value(asked_by: Option<&AskedBy>) -> Value {
+pub(crate) fn user_value(asked_by: Option<&Requester>) -> Value {
     asked_by.map(|asked| asked.by.name()).into()
 }
 
@@ -62,7 +62,7 @@ fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job
     }
     let most = found.len() + most_ended;
     let mut before = None;
-    for _ in 0..MOST_PAGES {
+    for _ in 0..MAX_PAGES {
         if found.len() == most {
             break;
         }
@@ -138,7 +138,7 @@ impl Engine {
         let now_ms = SystemClock.now_ms();
         let mut listed = Vec::with_capacity(found.len());
         for ((job, spec), totals) in found.into_iter().zip(all_totals) {
-            let phase = shown_phase(&**rights.view(), &job)?;
+            let phase = display_phase(&**rights.view(), &job)?;
             // The clock of the coordinator that created the job may be ahead of this one.
             let duration_ms =
                 u64::try_from(job.ended_on_ms.unwrap_or(now_ms) - job.created_on_ms).unwrap_or(0);

@@ -19,10 +19,10 @@ use stevedore_types::privilege::Privilege;
 use crate::cluster::replica::Replica;
 use crate::engine::columns::system::{COPY_HISTORY, LOAD_HISTORY};
 use crate::engine::results::{Columns, Value, schema_of};
-use crate::engine::rows::{MOST_ROWS, PAGE, Rows};
+use crate::engine::rows::{MAX_ROWS, PAGE, RowBuffer};
 
 /// What is told of a file, whatever the columns.
-struct Told {
+struct FileDetails {
     name: String,
     status: &'static str,
     version: Option<FileVersion>,
@@ -32,11 +32,11 @@ struct Told {
     first_error_line: Option<u64>,
 }
 
-fn told(file: HistoryFile) -> Told {
+fn told(file: HistoryFile) -> FileDetails {
     match file {
         HistoryFile::Taken(file) => {
             let FileStatus { name, version, status, rows, errors, first_error, first_error_line, .. } = *file;
-            Told {
+            FileDetails {
                 name,
                 status: status.as_str(),
                 version: Some(version),
@@ -46,7 +46,7 @@ fn told(file: HistoryFile) -> Told {
                 first_error_line: (first_error_line > 0).then_some(first_error_line),
             }
         }
-        HistoryFile::Skipped { name, reason, by } => Told {
+        HistoryFile::Skipped { name, reason, by } => FileDetails {
             name,
             status: reason.as_str(),
             version: None,
@@ -151,7 +151,7 @@ impl Position {
             HistoryFile::Taken(_) | HistoryFile::Skipped { reason: SkipReason::Claimed, .. } => false,
             HistoryFile::Skipped { reason, .. } if reason.is_routine() => !is_latest,
             HistoryFile::Skipped { name, reason, .. } => {
-                if self.shown.len() >= MOST_ROWS {
+                if self.shown.len() >= MAX_ROWS {
                     self.shown.clear();
                 }
                 !self.shown.insert((*reason, name.clone()))
@@ -211,7 +211,7 @@ impl HistoryScan {
 
     /// As many rows as one statement may read.
     pub(crate) async fn next_page(&mut self, replica: &Replica) -> Result<RecordBatch> {
-        let mut rows = Rows::new(self.columns, MOST_ROWS);
+        let mut rows = RowBuffer::new(self.columns, MAX_ROWS);
         while let Some(table) = self.tables.front().filter(|_| self.remaining > 0) {
             let position = &mut self.position;
             if let Some(entry) = position.entries.front() {

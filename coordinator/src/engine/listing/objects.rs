@@ -1,6 +1,6 @@
 //! Connections, stages, file formats, settings and variables as rows.
 
-use stevedore_sql::connection::{masked_params, shown_value};
+use stevedore_sql::connection::{display_value, masked_params};
 use stevedore_state::accounts::whole;
 use stevedore_state::catalog::{
     self, Connection, NamedFileFormat, Stage, StageFormat, StageKind, StageSource,
@@ -10,7 +10,7 @@ use stevedore_types::Result;
 use stevedore_types::location::signatures;
 
 use super::like::Like;
-use crate::engine::columns::answers::{
+use crate::engine::columns::statements::{
     CONNECTIONS, FILE_FORMATS, SETTINGS as SETTING_COLUMNS, STAGES, VARIABLES,
 };
 use crate::engine::core::{Engine, Execution};
@@ -66,7 +66,7 @@ pub(crate) fn stage_row(view: &dyn ReadView, stage: &Stage) -> Result<Vec<Value>
                     (storage_type.clone(), params.clone(), secrets.clone())
                 }
             };
-            endpoint = params.get("endpoint_url").map(|url| shown_value("endpoint_url", url));
+            endpoint = params.get("endpoint_url").map(|url| display_value("endpoint_url", url));
             encryption = secrets.contains_key("master_key");
             credentials = !secrets.is_empty();
             shown = match source {

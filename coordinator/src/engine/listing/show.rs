@@ -7,7 +7,7 @@ use stevedore_types::schema::{Column, TableSchema};
 
 use super::like::Like;
 use super::views::{create_view_statement, schema_of_view};
-use crate::engine::columns::answers::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_CREATE, TABLES};
+use crate::engine::columns::statements::{DATABASES, DESC_TABLE, SHOW_COLUMNS, SHOW_CREATE, TABLES};
 use crate::engine::columns::system::{self, VIRTUAL_TABLES, is_virtual_database};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::view_of_name;

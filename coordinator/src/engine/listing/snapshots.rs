@@ -7,7 +7,7 @@ use stevedore_types::{Error, Result};
 
 use crate::engine::columns::system::SNAPSHOTS;
 use crate::engine::results::Value;
-use crate::engine::rows::{MOST_ROWS, Rows};
+use crate::engine::rows::{MAX_ROWS, RowBuffer};
 use crate::tables::committer::{JOB_ID, JOB_IDS};
 
 fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
@@ -41,7 +41,7 @@ pub(crate) fn rows(metadata: &TableMetadata, table: &Table, limit: Option<u64>) 
     snapshots
         .sort_by_key(|snapshot| std::cmp::Reverse((snapshot.sequence_number(), snapshot.timestamp_ms())));
     let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-    let mut rows = Rows::new(SNAPSHOTS, MOST_ROWS);
+    let mut rows = RowBuffer::new(SNAPSHOTS, MAX_ROWS);
     for snapshot in snapshots.into_iter().take(limit) {
         if !rows.push(row_of(metadata, snapshot))? {
             return Err(Error::exhausted(format!(

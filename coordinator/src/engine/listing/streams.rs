@@ -7,15 +7,15 @@ use stevedore_state::{catalog, streams};
 use stevedore_types::Result;
 
 use super::like::Like;
-use crate::engine::columns::answers::SHOW_STREAMS;
+use crate::engine::columns::statements::SHOW_STREAMS;
 use crate::engine::columns::system::{CATALOG, STATUS};
 use crate::engine::core::{Engine, Execution};
-use crate::engine::history::streams::{Standing, unreadable};
+use crate::engine::history::streams::{StreamStatus, unreadable};
 use crate::engine::results::Value;
-use crate::engine::rows::Rows;
+use crate::engine::rows::RowBuffer;
 use crate::engine::session::handle::StatementHandle;
 
-impl Standing {
+impl StreamStatus {
     fn shown_row(&self, database: &str) -> Vec<Value> {
         let stream = &self.stream;
         vec![
@@ -72,12 +72,12 @@ impl Engine {
             function.arguments.first().and_then(|(_, name)| FunctionArg::text(name)).unwrap_or_default();
         let stream = stevedore_sql::parse_table_name(name)?;
         let (database, stream) = self.require_stream(view, handle, &stream)?;
-        let standing = self.standing(view, stream, handle.transaction_id()).await?;
+        let standing = self.status_of_stream(view, stream, handle.transaction_id()).await?;
         let has_data = standing.lag().rows > 0;
         if let Err(why) = &standing.behind {
             return Err(unreadable(&format!("{database}.{}", standing.stream.name), why));
         }
-        let mut rows = Rows::new(STATUS, 1);
+        let mut rows = RowBuffer::new(STATUS, 1);
         rows.push(vec![has_data.into()])?;
         rows.finish()
     }
@@ -118,7 +118,7 @@ impl Engine {
         let mut rows = Vec::new();
         for stream in streams::streams_of(view, found.id)? {
             if matches(&stream.name) {
-                rows.push(self.standing(view, stream, None).await?.shown_row(database));
+                rows.push(self.status_of_stream(view, stream, None).await?.shown_row(database));
             }
         }
         Ok(rows)
@@ -129,7 +129,7 @@ impl Engine {
         let mut rows = Vec::new();
         for database in catalog::databases(view)? {
             for stream in streams::streams_of(view, database.id)? {
-                rows.push(self.standing(view, stream, None).await?.system_row(&database.name));
+                rows.push(self.status_of_stream(view, stream, None).await?.system_row(&database.name));
             }
         }
         Ok(rows)

@@ -26,7 +26,7 @@ use crate::cluster::worker_directory::group_of;
 use crate::engine::columns::system::{SCHEMATA, SYSTEM_VIEW, VIRTUAL_DATABASES, VIRTUAL_TABLES, columns_of};
 use crate::engine::core::Engine;
 use crate::engine::results::Value;
-use crate::engine::rows::{MOST_ROWS, Rows};
+use crate::engine::rows::{MAX_ROWS, RowBuffer};
 use crate::engine::session::handle::StatementHandle;
 
 /// Metadata files that are read at a time.
@@ -223,7 +223,7 @@ impl Engine {
         // Each sees what there is for him.
         let view = &*Seen::by(&rights);
         let catalog = handle.facts().catalog;
-        let mut rows = Rows::new(columns, MOST_ROWS);
+        let mut rows = RowBuffer::new(columns, MAX_ROWS);
         let mut push = |row: Vec<Value>| -> Result<()> {
             if rows.push(row)? {
                 return Ok(());

@@ -3,7 +3,7 @@
 use arrow::datatypes::Schema;
 use iceberg::spec::{TableMetadata, Transform};
 use stevedore_sql::ast::{self, PartitionTransform};
-use stevedore_state::accounts::Who;
+use stevedore_state::accounts::Identity;
 use stevedore_state::catalog::{self, Table, quoted_name};
 use stevedore_state::streams;
 use stevedore_types::Result;
@@ -100,7 +100,7 @@ impl Engine {
     ///
     /// # Errors
     /// Unavailable.
-    pub async fn list_databases(&self, who: &Who) -> Result<Vec<String>> {
+    pub async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
         let view = self.seen(who).await?;
         let mut names: Vec<String> =
             catalog::databases(&*view)?.into_iter().map(|database| database.name).collect();
@@ -112,7 +112,7 @@ impl Engine {
     ///
     /// # Errors
     /// Unavailable; storage, when columns are asked for.
-    pub async fn list_tables(&self, who: &Who, with_columns: bool) -> Result<Vec<TableListing>> {
+    pub async fn list_tables(&self, who: &Identity, with_columns: bool) -> Result<Vec<TableListing>> {
         let view = self.seen(who).await?;
         let mut listings = Vec::new();
         for database in catalog::databases(&*view)? {

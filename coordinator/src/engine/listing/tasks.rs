@@ -16,19 +16,19 @@ use stevedore_types::{Error, Result};
 use super::like::Like;
 use super::task_loads::NotLoaded;
 use super::warehouses::Awaited;
-use crate::engine::columns::answers::{INTEGRATIONS, TASKS};
+use crate::engine::columns::statements::{INTEGRATIONS, TASKS};
 use crate::engine::columns::system::TASK_HISTORY;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::require_integration;
 use crate::engine::results::Value;
-use crate::engine::rows::{MOST_ROWS, Rows};
+use crate::engine::rows::{MAX_ROWS, RowBuffer};
 use crate::engine::session::handle::StatementHandle;
 
 /// Rows of TASK_HISTORY without RESULT_LIMIT.
 const DEFAULT_LIMIT: u64 = 100;
 const PAGE: usize = 500;
 /// Runs that one statement looks at.
-const MOST_LOOKED_AT: usize = 200_000;
+const MAX_EXAMINED: usize = 200_000;
 
 fn settings_text(settings: &BTreeMap<String, String>) -> String {
     // Maps of strings always serialise.
@@ -141,7 +141,7 @@ fn history_rows(
     limit: u64,
     awaited: &Awaited,
 ) -> Result<Vec<RecordBatch>> {
-    let mut rows = Rows::new(TASK_HISTORY, MOST_ROWS);
+    let mut rows = RowBuffer::new(TASK_HISTORY, MAX_ROWS);
     let mut left = limit;
     let (mut before, mut looked_at) = (None, 0);
     loop {
@@ -161,7 +161,7 @@ fn history_rows(
             }
         }
         match last {
-            Some(last) if looked_at < MOST_LOOKED_AT => before = Some(last),
+            Some(last) if looked_at < MAX_EXAMINED => before = Some(last),
             Some(_) => return Err(too_long()),
             None => return rows.finish(),
         }

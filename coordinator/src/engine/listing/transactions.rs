@@ -5,7 +5,7 @@ use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 
 use crate::engine::results::Value;
-use crate::engine::rows::MOST_ROWS;
+use crate::engine::rows::MAX_ROWS;
 
 /// The rows of `system.transactions`, one more than fit an answer at most. Which tables one has changed is known
 /// until a while after its end.
@@ -25,5 +25,5 @@ pub(crate) fn transaction_rows(view: &dyn ReadView) -> Result<Vec<Vec<Value>>> {
             record.error.map(|error| error.to_string()).into(),
         ])
     };
-    transactions::transactions(view, MOST_ROWS + 1)?.into_iter().map(row).collect()
+    transactions::transactions(view, MAX_ROWS + 1)?.into_iter().map(row).collect()
 }

@@ -9,7 +9,7 @@ use stevedore_types::Result;
 use stevedore_types::schema::{Column, TableSchema};
 
 use super::like::Like;
-use crate::engine::columns::answers::VIEWS;
+use crate::engine::columns::statements::VIEWS;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;

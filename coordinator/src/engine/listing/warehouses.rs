@@ -13,7 +13,7 @@ use stevedore_types::worker_group::WorkerGroup;
 
 use super::like::Like;
 use crate::cluster::worker_directory::group_of;
-use crate::engine::columns::answers::WAREHOUSES;
+use crate::engine::columns::statements::WAREHOUSES;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;

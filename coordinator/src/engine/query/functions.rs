@@ -89,7 +89,7 @@ impl Engine {
             _ => None,
         };
         choose_folder_columns(&mut source, folders, stage.as_ref())?;
-        let format = self.format_if_said(view, format.as_ref(), stage.as_ref())?;
+        let format = self.declared_format(view, format.as_ref(), stage.as_ref())?;
         Ok(RelationTarget::Schema { source, format, question })
     }
 

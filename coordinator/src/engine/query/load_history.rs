@@ -10,7 +10,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use super::relations::rows_target;
 use crate::engine::core::Engine;
 use crate::engine::listing::load_history::HistoryScan;
-use crate::engine::rows::{MOST_BYTES, MOST_ROWS};
+use crate::engine::rows::{MAX_BYTES, MAX_ROWS};
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
 
@@ -55,7 +55,7 @@ impl Engine {
             }
             let bytes: usize =
                 kept.columns().iter().filter_map(|c| c.to_data().get_slice_memory_size().ok()).sum();
-            if kept.num_rows() > MOST_ROWS || bytes > MOST_BYTES {
+            if kept.num_rows() > MAX_ROWS || bytes > MAX_BYTES {
                 return Err(too_long());
             }
             if scan.is_done() || (!filter.is_top_k && filter.limit == Some(kept.num_rows() as u64)) {
@@ -93,8 +93,8 @@ impl Engine {
 
 fn too_long() -> Error {
     Error::exhausted(format!(
-        "the query reads more than {MOST_ROWS} rows or {} MiB of the load history",
-        MOST_BYTES >> 20
+        "the query reads more than {MAX_ROWS} rows or {} MiB of the load history",
+        MAX_BYTES >> 20
     ))
     .hint(
         "add WHERE or LIMIT to the SELECT that reads the history, before any join, or use \

@@ -30,7 +30,7 @@ use super::core::{Engine, Execution, RunningQuery};
 use super::session::handle::{Description, StatementHandle, StatementKind};
 use crate::jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, RelationTarget};
 use crate::jobs::statement_timeout;
-use crate::tables::stores::PlacePlan;
+use crate::tables::stores::LocationPlan;
 
 /// Shorter planning is not listed: a KILL would come too late for it, and too early for the run that follows.
 const LISTED_AFTER: Duration = Duration::from_millis(500);
@@ -225,8 +225,8 @@ fn about_empty(error: Error, spec: &v1::QuerySpec, relations: &[RelationPlan]) -
     match empty {
         Some(source) => {
             let url = match &source.place {
-                PlacePlan::Internal(_) | PlacePlan::User(_) | PlacePlan::LaterUser { .. } => "",
-                PlacePlan::Connection { url, .. } | PlacePlan::Inline { url, .. } => url,
+                LocationPlan::Internal(_) | LocationPlan::User(_) | LocationPlan::LaterUser { .. } => "",
+                LocationPlan::Connection { url, .. } | LocationPlan::Inline { url, .. } => url,
             };
             error.context(format!("no file matches '{url}{}'", source.path))
         }

@@ -89,7 +89,7 @@ impl Engine {
                         stage.pattern.clone(),
                     )?;
                     choose_folder_columns(&mut source, stage.hive_partitioning, record.as_ref())?;
-                    let format = self.format_if_said(&*view, stage.file_format.as_ref(), record.as_ref())?;
+                    let format = self.declared_format(&*view, stage.file_format.as_ref(), record.as_ref())?;
                     RelationTarget::Stage { source, format }
                 }
                 SqlTarget::Function(function) => {

@@ -70,7 +70,7 @@ impl Engine {
         let pinned: Option<(Option<i64>, Option<i64>)> =
             pinned.map_err(|_| Error::invalid(format!("the pin of stream '{full_name}' is damaged")))?;
         let append_only = stream.append_only;
-        let standing = self.standing(view, stream, handle.transaction_id()).await?;
+        let standing = self.status_of_stream(view, stream, handle.transaction_id()).await?;
         let (id, offset) = (standing.stream.id, standing.stream.offset);
         let behind = standing.behind.map_err(|why| unreadable(&full_name, &why))?;
         let Some(table) = standing.table else {

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use stevedore_sql::session::Session;
 use stevedore_sql::variables::Variables;
-use stevedore_state::accounts::{AskedBy, Who};
+use stevedore_state::accounts::{Identity, Requester};
 use stevedore_types::ids::{TransactionId, derived_id};
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
@@ -31,11 +31,11 @@ pub struct StatementHandle {
     #[serde(default = "default_user")]
     pub user: String,
     /// On whose behalf it runs. Clients carry the roles along; who they are is said by whoever lets them in.
-    #[serde(default, skip_serializing_if = "Who::is_plain")]
-    pub who: Who,
+    #[serde(default, skip_serializing_if = "Identity::is_plain")]
+    pub who: Identity,
     /// What its jobs and new objects are to say of who asked; known once it is sure that he may.
     #[serde(skip)]
-    pub asked_by: Option<AskedBy>,
+    pub asked_by: Option<Requester>,
     /// Whether this coordinator has caught up with the leader since the statement came.
     #[serde(skip)]
     pub is_caught_up: bool,
@@ -97,7 +97,7 @@ impl StatementHandle {
             sql,
             session,
             user,
-            who: Who::default(),
+            who: Identity::default(),
             asked_by: None,
             is_caught_up: false,
             files_url: None,

@@ -15,10 +15,10 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::names::view_of_name;
 use crate::engine::session::handle::StatementHandle;
 use crate::tables::committer::{Committer, Prepared, check_column_name, options};
-use crate::tables::table_turns;
+use crate::tables::locks;
 
 /// How often a change is rebased before the statement gives up.
-const MOST_REBASES: u32 = 50;
+const MAX_REBASES: u32 = 50;
 
 /// A change of a table's metadata, which can be made again on a newer version.
 pub(crate) enum TableEdit {
@@ -71,8 +71,8 @@ impl Engine {
         kind: TableChangeKind,
         edit: TableEdit,
     ) -> Result<Execution> {
-        for attempt in 1..=MOST_REBASES {
-            let _turn = table_turns::to_commit(&self.context(), table.id, attempt - 1).await;
+        for attempt in 1..=MAX_REBASES {
+            let _turn = locks::to_commit(&self.context(), table.id, attempt - 1).await;
             // Loads may have committed, or reserved ids for the columns that they bring.
             let now = catalog::table_by_id(&*self.replica.read().await?, table.id)?;
             let Table { metadata_location: location, last_field_id: after, .. } =

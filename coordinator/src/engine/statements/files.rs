@@ -13,7 +13,7 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::secret::{Sealed, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::engine::columns::answers::PRESIGNED;
+use crate::engine::columns::statements::PRESIGNED;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
 use crate::security::audit::Entry;

@@ -45,7 +45,7 @@ const SLICE: SliceIndex = SliceIndex(0);
 /// Messages on their way to the worker; each may hold a large batch.
 const IN_FLIGHT: usize = 2;
 /// The state is looked at this often while its events do not matter.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The same while rows are sent.
 const WATCH_EVERY: Duration = Duration::from_millis(500);
 /// How long rows wait for a first worker to appear.
@@ -347,7 +347,7 @@ impl Engine {
             if created.elapsed() > WAIT_FOR_WORKERS && self.workers.size(group).await?.0 == 0 {
                 return Err(no_worker(group));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

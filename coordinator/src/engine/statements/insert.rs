@@ -6,7 +6,7 @@ use stevedore_state::jobs::{JobKind, JobSpec};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
-use crate::engine::columns::answers::INSERT;
+use crate::engine::columns::statements::INSERT;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::query_job;
 use crate::engine::names::target_columns;

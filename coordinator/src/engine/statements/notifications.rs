@@ -2,7 +2,7 @@
 
 use stevedore_sql::ast::{CreateMode, NotificationOptions, WebhookOptions};
 use stevedore_state::command::Command;
-use stevedore_state::sealing::SecretPlace;
+use stevedore_state::sealing::SecretLocation;
 use stevedore_state::tasks::{TaskCommand, Webhook};
 use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, ErrorKind, Result};
@@ -31,7 +31,7 @@ impl Engine {
         self.stores.egress().check_url(&parsed)?;
         let port = parsed.port().map(|port| format!(":{port}")).unwrap_or_default();
         let shown = format!("{}://{}{port}/{MASK}", parsed.scheme(), parsed.host_str().unwrap_or_default());
-        Ok((self.stores.seal(&SecretPlace::webhook_url(integration).owner(), url)?, shown))
+        Ok((self.stores.seal(&SecretLocation::webhook_url(integration).owner(), url)?, shown))
     }
 
     /// A webhook with what a statement changes of it.
@@ -46,7 +46,7 @@ impl Engine {
             Some(header) if header.expose().chars().any(|c| c.is_control() || !c.is_ascii()) => {
                 return Err(Error::invalid("the authorization_header of a webhook must be printable ASCII"));
             }
-            Some(header) => Some(self.stores.seal(&SecretPlace::webhook_header(name).owner(), header)?),
+            Some(header) => Some(self.stores.seal(&SecretLocation::webhook_header(name).owner(), header)?),
             None => known.and_then(|known| known.authorization_header.clone()),
         };
         let method = options.method.clone().or_else(|| known.map(|known| known.method.clone()));

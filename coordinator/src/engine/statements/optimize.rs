@@ -8,17 +8,17 @@ use stevedore_state::catalog::Table;
 use stevedore_types::{ErrorKind, Result};
 
 use crate::context::Context;
-use crate::engine::columns::answers::OPTIMIZE_TABLE;
+use crate::engine::columns::statements::OPTIMIZE_TABLE;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
-use crate::tables::upkeep::compaction::{Candidates, Zeal};
-use crate::tables::upkeep::{compaction, history};
+use crate::tables::maintenance::compaction::{Candidates, CompactionMode};
+use crate::tables::maintenance::{compaction, history};
 
 /// What COMPACT does.
-const TOGETHER: &str = "write files together";
+const COMPACT_ACTION: &str = "write files together";
 /// So often a compaction gives way to statements that change rows.
-const MOST_TRIES: u32 = 5;
+const MAX_TRIES: u32 = 5;
 
 /// A row of the result: the action, a count, and bytes.
 type Done = (String, u64, Option<u64>);
@@ -78,13 +78,13 @@ impl Engine {
             let candidates = Candidates::of(context, &table).await?;
             // Where others go on writing, there would be no end to it.
             let left = left.get_or_insert(2 * candidates.count());
-            let compaction = candidates.compaction(Zeal::Thorough);
+            let compaction = candidates.compaction(CompactionMode::Full);
             let size = compaction.size();
             if dry_run {
-                return Ok(done(TOGETHER, size.0, Some(size.1)));
+                return Ok(done(COMPACT_ACTION, size.0, Some(size.1)));
             }
             if size.0 == 0 || *left == 0 {
-                return Ok(done(TOGETHER, files, Some(bytes)));
+                return Ok(done(COMPACT_ACTION, files, Some(bytes)));
             }
             let job = match compaction::start(context, &table, name, &compaction).await? {
                 Some(job) => job,
@@ -99,7 +99,7 @@ impl Engine {
                     (files, bytes) = (files + size.0, bytes + size.1);
                     *left = if compaction.has_paid(&job) { left.saturating_sub(size.0) } else { 0 };
                 }
-                Err(error) if error.kind() == ErrorKind::Conflict && tries < MOST_TRIES => tries += 1,
+                Err(error) if error.kind() == ErrorKind::Conflict && tries < MAX_TRIES => tries += 1,
                 Err(error) => return Err(error),
             }
         }

@@ -6,7 +6,7 @@ use stevedore_status::progress::percent;
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
-use crate::engine::columns::answers::PROCESSES;
+use crate::engine::columns::statements::PROCESSES;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::recorded_text;
 use crate::engine::listing::jobs::{seen_job, user_value};

@@ -12,7 +12,7 @@ use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
 use crate::cluster::pause_point::pause_point;
-use crate::engine::columns::answers::REMOVED;
+use crate::engine::columns::statements::REMOVED;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;

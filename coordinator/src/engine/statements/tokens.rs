@@ -8,7 +8,7 @@ use stevedore_state::command::Command;
 use stevedore_state::result::CommandResult;
 use stevedore_types::{Error, Result};
 
-use crate::engine::columns::answers::NEW_TOKEN;
+use crate::engine::columns::statements::NEW_TOKEN;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::mode_flags;
 use crate::engine::session::handle::StatementHandle;

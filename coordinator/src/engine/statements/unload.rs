@@ -12,7 +12,7 @@ use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use crate::engine::columns::answers::{UNLOADED, UNLOADED_FILES};
+use crate::engine::columns::statements::{UNLOADED, UNLOADED_FILES};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::query_job;
 use crate::engine::query::query_plan;
@@ -21,10 +21,10 @@ use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPlan};
 use crate::jobs::scheduler::unload::unloaded_files;
-use crate::tables::stores::{PlacePlan, ResolvedSource};
+use crate::tables::stores::{LocationPlan, ResolvedSource};
 
 /// The most slices that read one table.
-const MOST_PARTS: u64 = 64;
+const MAX_PARTS: u64 = 64;
 
 impl Engine {
     pub(crate) async fn copy_into_location(
@@ -129,19 +129,22 @@ impl Engine {
 
 /// How many slices read so many bytes in so many files.
 fn parts(bytes: u64, files: u64, slice_bytes: u64) -> u32 {
-    let parts = bytes.div_ceil(slice_bytes.max(1)).min(files).clamp(1, MOST_PARTS);
+    let parts = bytes.div_ceil(slice_bytes.max(1)).min(files).clamp(1, MAX_PARTS);
     u32::try_from(parts).unwrap_or(1)
 }
 
 /// A location names a folder, also without its slash.
-fn as_folder(path: &mut String, place: &mut PlacePlan, location: &LocationRef) {
+fn as_folder(path: &mut String, place: &mut LocationPlan, location: &LocationRef) {
     let slashed = |text: &mut String| {
         if !text.is_empty() && !text.ends_with('/') {
             text.push('/');
         }
     };
     match (location, place) {
-        (LocationRef::Uri { .. }, PlacePlan::Connection { url, .. } | PlacePlan::Inline { url, .. }) => {
+        (
+            LocationRef::Uri { .. },
+            LocationPlan::Connection { url, .. } | LocationPlan::Inline { url, .. },
+        ) => {
             slashed(url);
         }
         _ => slashed(path),
@@ -214,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_location_without_its_slash_is_a_folder() {
-        let mut place = PlacePlan::User("ada".into());
+        let mut place = LocationPlan::User("ada".into());
         for (given, wanted) in [("", ""), ("a", "a/"), ("a/", "a/")] {
             let mut path = given.to_owned();
             let location = LocationRef::UserStage { path: path.clone() };

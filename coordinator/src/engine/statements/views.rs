@@ -15,7 +15,7 @@ use crate::engine::names::{mode_flags, view_of_name};
 use crate::engine::session::handle::StatementHandle;
 
 /// A view travels in one command, beside its names.
-const MOST_BYTES: usize = MAX_COMMAND_BYTES - 4096;
+const MAX_BYTES: usize = MAX_COMMAND_BYTES - 4096;
 
 impl Engine {
     pub(crate) async fn create_view(
@@ -47,9 +47,9 @@ impl Engine {
             .map_err(|error| error.context(format!("view '{view}'")))?;
         let definition =
             ViewDefinition { query: create.text.clone(), columns, comment: create.comment.clone() };
-        if serde_json::to_vec(&definition).is_ok_and(|bytes| bytes.len() > MOST_BYTES) {
+        if serde_json::to_vec(&definition).is_ok_and(|bytes| bytes.len() > MAX_BYTES) {
             return Err(Error::exhausted(format!(
-                "the query and the columns of view '{view}' take more than {MOST_BYTES} bytes"
+                "the query and the columns of view '{view}' take more than {MAX_BYTES} bytes"
             ))
             .hint("make views of parts of the query"));
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use chrono::{DateTime, SecondsFormat};
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
-use stevedore_state::sealing::SecretPlace;
+use stevedore_state::sealing::SecretLocation;
 use stevedore_state::tasks::{self, Notification, NotificationIntegration, Run, TaskCommand};
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::UnixMillis;
@@ -24,12 +24,12 @@ use crate::cluster::supervisor::propagate_panic;
 use crate::engine::Engine;
 use crate::tables::stores::Stores;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_AHEAD: usize = 256;
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// One try, from the name's resolution to the answer's head.
 const DEADLINE: Duration = Duration::from_secs(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+const MAX_PAUSE: Duration = Duration::from_secs(300);
 const GIVE_UP_AFTER_MS: i64 = 24 * 3600 * 1000;
 
 /// What a try came to.
@@ -54,14 +54,14 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
         for notification in waiting {
             let run = notification.run;
             let due = failed.get(&run).is_none_or(|(_, at)| *at <= Instant::now());
-            if due && under_way.len() < AT_ONCE && under_way.insert(run) {
+            if due && under_way.len() < CONCURRENCY && under_way.insert(run) {
                 let (engine, stores) = (engine.clone(), stores.clone());
                 tries.spawn(async move { (run, one_try(&engine, &stores, &notification).await) });
             }
         }
         drop(view);
         tokio::select! {
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
             Some(ended) = tries.join_next() => match propagate_panic(ended) {
                 Some((run, Outcome::Done)) => {
                     failed.remove(&run);
@@ -74,7 +74,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
                 Some((run, Outcome::Failed(error))) => {
                     let (count, at) = failed.entry(run).or_insert((0, Instant::now()));
                     *count += 1;
-                    let pause = Duration::from_secs(1 << (*count).min(9)).min(LONGEST_PAUSE);
+                    let pause = Duration::from_secs(1 << (*count).min(9)).min(MAX_PAUSE);
                     *at = Instant::now() + pause;
                     tracing::warn!(%run, %error, tries = *count, "a webhook did not take a notification");
                     under_way.remove(&run);
@@ -136,7 +136,7 @@ async fn send(
     payload: serde_json::Value,
 ) -> Result<()> {
     let webhook = &integration.webhook;
-    let url = stores.open(&SecretPlace::webhook_url(&integration.name).owner(), &webhook.url)?;
+    let url = stores.open(&SecretLocation::webhook_url(&integration.name).owner(), &webhook.url)?;
     let url = Url::parse(url.expose()).map_err(|_| Error::invalid("the URL of a webhook cannot be read"))?;
     let egress = stores.egress();
     egress.check_url(&url)?;
@@ -148,7 +148,7 @@ async fn send(
         .header(reqwest::header::CONTENT_TYPE, "application/json")
         .body(payload.to_string());
     if let Some(header) = &webhook.authorization_header {
-        let header = stores.open(&SecretPlace::webhook_header(&integration.name).owner(), header)?;
+        let header = stores.open(&SecretLocation::webhook_header(&integration.name).owner(), header)?;
         request = request.header(reqwest::header::AUTHORIZATION, header.expose());
     }
     // The library's messages name the URL, which may hold a secret.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use arrow::array::{Array, BooleanArray};
 use futures::{FutureExt, StreamExt};
 use stevedore_sql::ast::{Statement, TransactionControl};
-use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Object, Principal, Who};
+use stevedore_state::accounts::{self, ACCOUNT_ADMIN, Grantee, Identity, Object, Principal};
 use stevedore_state::command::Command;
 use stevedore_state::tasks::{self, Run, RunEnd, RunState, TaskCommand, statement_id};
 use stevedore_state::{catalog, jobs};
@@ -25,10 +25,10 @@ use crate::engine::{
 };
 
 /// How long a run waits for what cannot be reached.
-const PATIENCE: Duration = Duration::from_secs(120);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// How often a run looks whether a first worker has joined its warehouse.
-const LOOK_FOR_WORKERS: Duration = Duration::from_millis(500);
+const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The session of a run, as its statements have left it so far.
 fn session_of(run: &Run, owner: Option<Grantee>) -> StatementHandle {
@@ -38,7 +38,7 @@ fn session_of(run: &Run, owner: Option<Grantee>) -> StatementHandle {
     let (user, database) = (run.owner.clone(), run.definition.database.clone());
     // Tasks without an owner are the administrators'.
     let owner = owner.unwrap_or_else(|| Grantee::Role(ACCOUNT_ADMIN.to_owned()));
-    let who = Who { principal: Principal::Owner(owner), ..Who::default() };
+    let who = Identity { principal: Principal::Owner(owner), ..Identity::default() };
     StatementHandle {
         id: run.id,
         settings,
@@ -95,7 +95,7 @@ pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
             Ok(()) => return,
             Err(failed) => failed,
         };
-        if since.elapsed() > PATIENCE && !matches!(error.kind(), ErrorKind::OutcomeUnknown) {
+        if since.elapsed() > TIMEOUT && !matches!(error.kind(), ErrorKind::OutcomeUnknown) {
             let command = TaskCommand::EndRun { run: number, end: RunEnd::Failed(error), query };
             match engine.replica().propose(Command::Task(command)).await {
                 Ok(_) => return count("failed"),
@@ -105,7 +105,7 @@ pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
             tracing::info!(run = %number, %error, "a step of a run is tried again");
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        pause = (pause * 2).min(MAX_PAUSE);
     }
 }
 
@@ -146,7 +146,7 @@ impl<'a> Attempt<'a> {
                 }
                 Err(error) => tracing::info!(run = %self.number, %error, "a run waits for its workers"),
             }
-            tokio::time::sleep(LOOK_FOR_WORKERS).await;
+            tokio::time::sleep(WORKER_POLL_INTERVAL).await;
         }
     }
 

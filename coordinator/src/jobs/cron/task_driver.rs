@@ -32,9 +32,9 @@ use crate::jobs::schedule::Ticks;
 use crate::tables::stores::Stores;
 
 /// The state is looked at this often, whatever events and schedules say.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Ticks that are taken at a time.
-const TICKS_AT_ONCE: usize = 32;
+const TICK_BATCH_SIZE: usize = 32;
 /// Between two looks at old runs, and how many one command forgets.
 const TRIM_EVERY: Duration = Duration::from_secs(30);
 const TRIM_RUNS: u32 = 500;
@@ -93,7 +93,7 @@ impl CronDriver {
                     Ok(wait) => wait,
                     Err(error) => {
                         tracing::error!(%error, "scheduled tasks could not be looked at");
-                        LOOK_EVERY
+                        POLL_INTERVAL
                     }
                 };
                 if trimmed.elapsed() > TRIM_EVERY {
@@ -132,7 +132,7 @@ impl CronDriver {
         self.start_runs(&*view, runs, driven)?;
         let now_ms = replica.now_ms();
         let mut ticks = Vec::new();
-        let mut wait = LOOK_EVERY;
+        let mut wait = POLL_INTERVAL;
         for task in tasks::tasks(&*view)? {
             match due_tick(&task, now_ms, Uuid::now_v7()) {
                 Ok(Some(tick)) => ticks.push(tick),
@@ -148,7 +148,7 @@ impl CronDriver {
         if ticks.is_empty() {
             return Ok(wait);
         }
-        futures::stream::iter(ticks).for_each_concurrent(TICKS_AT_ONCE, |tick| self.take(tick)).await;
+        futures::stream::iter(ticks).for_each_concurrent(TICK_BATCH_SIZE, |tick| self.take(tick)).await;
         self.start_runs(&*replica.local(), runs, driven)?;
         Ok(Duration::ZERO)
     }

@@ -30,9 +30,9 @@ use crate::cluster::replica::Replica;
 use crate::tables::stores::ResolvedSource;
 
 /// Most files of one statement.
-const MOST_FILES: usize = 10_000_000;
+const MAX_FILES: usize = 10_000_000;
 /// Commands of one statement that are on their way at a time: the log is made durable for several at once.
-pub(super) const PROPOSED_AT_ONCE: usize = 4;
+pub(super) const PROPOSAL_CONCURRENCY: usize = 4;
 /// Bytes of the names of files that are not sent to be claimed; they travel in one command.
 const UNSENT_NAME_BYTES: usize = 32 << 10;
 
@@ -195,8 +195,8 @@ async fn claim(
         if let Some(file) = file {
             listed += 1;
             counted.increment(1);
-            if listed > MOST_FILES {
-                return Err(Error::exhausted(format!("more than {MOST_FILES} files match"))
+            if listed > MAX_FILES {
+                return Err(Error::exhausted(format!("more than {MAX_FILES} files match"))
                     .hint("narrow the path, or set MAX_FILES and repeat the statement"));
             }
             let name = source.name_of(&file.path);
@@ -244,7 +244,7 @@ async fn claim(
             bytes = 0;
         }
         loop {
-            let answer = match last || proposed.len() >= PROPOSED_AT_ONCE {
+            let answer = match last || proposed.len() >= PROPOSAL_CONCURRENCY {
                 true => proposed.next().await,
                 false => proposed.next().now_or_never().flatten(),
             };

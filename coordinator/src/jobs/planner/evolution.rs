@@ -28,7 +28,7 @@ use crate::tables::stores::ResolvedSource;
 /// Files that one question to a worker is about.
 const FILES_A_QUESTION: usize = 1_000;
 /// Questions that are asked at once.
-const QUESTIONS_AT_ONCE: usize = 4;
+const REQUEST_CONCURRENCY: usize = 4;
 
 /// The columns of files, merged over all of them, in order of appearance.
 #[derive(Debug)]
@@ -132,7 +132,7 @@ pub async fn columns_of_files(
     columns.keeps_case_variants = plan.format.kind.is_json() && !plan.case_sensitive;
     let mut asked = FuturesOrdered::new();
     loop {
-        while asked.len() < QUESTIONS_AT_ONCE
+        while asked.len() < REQUEST_CONCURRENCY
             && let Some(files) = chunks.next().await
         {
             let files = files.map_err(|error| error.1)?;

@@ -49,7 +49,7 @@ fn of_query(plan: &QueryPlan) -> u32 {
 
 /// Has a plan do what it did at level 0, where a statement does not say otherwise: folders are no columns, and files
 /// without a format are Parquet.
-pub fn without_news(plan: &mut JobPlan) {
+pub fn downgrade_to_level_0(plan: &mut JobPlan) {
     let query = match plan {
         JobPlan::Copy(plan) => {
             plan.source.folder_columns = None;

@@ -15,9 +15,9 @@ use stevedore_types::{Error, Result};
 use crate::tables::stores::SourcePlan;
 
 /// Plans up to this size are inline, bytes.
-const MOST_INLINE: usize = 24 * 1024;
+const MAX_INLINE: usize = 24 * 1024;
 /// Larger plans than this are not read back, bytes.
-const MOST_STORED: u64 = 256 << 20;
+const MAX_STORED: u64 = 256 << 20;
 
 /// The plan of a COPY INTO table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -324,7 +324,7 @@ impl JobPlan {
     /// Storage.
     pub async fn store(&self, job: JobId, warehouse: &Store) -> Result<String> {
         let inline = encode(self)?;
-        if inline.len() <= MOST_INLINE {
+        if inline.len() <= MAX_INLINE {
             return encode(&Stored::Inline(self.clone()));
         }
         let path = format!("jobs/{job}/plan.json");
@@ -346,7 +346,7 @@ impl JobPlan {
             Stored::Object(path) => {
                 let file =
                     warehouse.open_current(&path).await.map_err(|e| e.context("reading a job's plan"))?;
-                let bytes = file.read_all(MOST_STORED).await?;
+                let bytes = file.read_all(MAX_STORED).await?;
                 serde_json::from_slice(&bytes).map_err(damaged)
             }
         }

@@ -18,13 +18,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::copy::{Claimed, PROPOSED_AT_ONCE, record_of};
+use super::copy::{Claimed, PROPOSAL_CONCURRENCY, record_of};
 use super::plan::CopyPlan;
 use super::slice_commands::{SliceCommands, planned, propose_in_order};
 use super::slices::{FilePart, PackFile, PackRule, PackedSlice, Packer, PlannedParts};
 use super::splitting::{can_split, may_be_split};
 use crate::cluster::replica::Replica;
-use crate::cluster::workers::Fleet;
+use crate::cluster::workers::WorkerCapacity;
 use crate::config::Scheduling;
 
 /// Claimed files read from the state at a time.
@@ -38,7 +38,7 @@ const FILES_A_PAGE: usize = 1_000;
 pub async fn plan_and_seal(
     replica: &Replica,
     scheduling: &Scheduling,
-    fleet: Fleet,
+    fleet: WorkerCapacity,
     job: JobId,
     plan: &CopyPlan,
     claimed: Claimed,
@@ -62,13 +62,13 @@ pub async fn plan_and_seal(
 async fn plan_rest(
     replica: &Replica,
     scheduling: &Scheduling,
-    fleet: Fleet,
+    fleet: WorkerCapacity,
     files: ClaimedFiles,
     notes: Vec<String>,
 ) -> Result<(u32, u32)> {
     let job = files.job;
     let record = record_of(&*replica.read().await?, job)?;
-    let (sender, commands) = mpsc::channel(PROPOSED_AT_ONCE);
+    let (sender, commands) = mpsc::channel(PROPOSAL_CONCURRENCY);
     let slices = SliceCommands::new(job, SliceIndex(record.slices), sender);
     let packing = packed(pack_rule(scheduling, fleet), slices, record, files);
     propose_in_order(replica, job, ReceiverStream::new(commands)).await?;
@@ -163,7 +163,7 @@ impl ClaimedFiles {
 }
 
 /// How the files of a COPY are packed.
-pub fn pack_rule(scheduling: &Scheduling, fleet: Fleet) -> PackRule {
+pub fn pack_rule(scheduling: &Scheduling, fleet: WorkerCapacity) -> PackRule {
     PackRule {
         slots: fleet.slots,
         workers: fleet.workers,
@@ -275,7 +275,7 @@ mod tests {
         job
     }
 
-    async fn plan(replica: &Replica, job: JobId, fleet: Fleet) -> Result<()> {
+    async fn plan(replica: &Replica, job: JobId, fleet: WorkerCapacity) -> Result<()> {
         let files = ClaimedFiles {
             replica: replica.clone(),
             job,
@@ -286,7 +286,7 @@ mod tests {
     }
 
     /// As the driver of jobs does it: what may be tried again is.
-    async fn plan_at_last(replica: &Replica, job: JobId, fleet: Fleet) {
+    async fn plan_at_last(replica: &Replica, job: JobId, fleet: WorkerCapacity) {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
         while let Err(error) = plan(replica, job, fleet).await {
             assert!(std::time::Instant::now() < deadline, "planning keeps failing: {error}");
@@ -324,13 +324,14 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_leader_goes_on_where_another_one_stopped_whatever_the_number_of_workers() {
-        let (many, one) = (Fleet { workers: 30, slots: 120 }, Fleet { workers: 1, slots: 2 });
+        let (many, one) =
+            (WorkerCapacity { workers: 30, slots: 120 }, WorkerCapacity { workers: 1, slots: 2 });
         for (before, after) in [(many, one), (one, many)] {
             // What the one before was to send, of which so many commands arrive.
             let sent: Vec<Command> = {
                 let replica = leader().await;
                 let job = claimed_job(&replica).await;
-                let (sender, receiver) = mpsc::channel(PROPOSED_AT_ONCE);
+                let (sender, receiver) = mpsc::channel(PROPOSAL_CONCURRENCY);
                 let packing = packed(
                     pack_rule(&Scheduling::default(), before),
                     SliceCommands::new(job, SliceIndex(0), sender),
@@ -373,9 +374,9 @@ mod tests {
             let replica = leader().await;
             let job = claimed_job(&replica).await;
             tokio::join!(
-                plan_at_last(&replica, job, Fleet { workers: 30, slots: 120 }),
-                plan_at_last(&replica, job, Fleet { workers: 1, slots: 2 }),
-                plan_at_last(&replica, job, Fleet { workers: 3, slots: 9 }),
+                plan_at_last(&replica, job, WorkerCapacity { workers: 30, slots: 120 }),
+                plan_at_last(&replica, job, WorkerCapacity { workers: 1, slots: 2 }),
+                plan_at_last(&replica, job, WorkerCapacity { workers: 3, slots: 9 }),
             );
             assert_planned(&replica, job);
             replica.handle().shutdown(true).await.unwrap();

@@ -7,17 +7,17 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::copy_files::{file_task, format_json};
 use super::plan::{QueryPlan, RelationPlan, RelationTarget, SchemaQuestion};
-use crate::tables::stores::{PlacePlan, ResolvedSource, SourcePlan, Stores, access_of};
+use crate::tables::stores::{LocationPlan, ResolvedSource, SourcePlan, Stores, access_of};
 
 /// Most files that one query may read from stages.
-pub const MOST_QUERY_FILES: usize = 100_000;
+pub const MAX_QUERY_FILES: usize = 100_000;
 
 /// Text files that infer_schema looks at when it is not told how many.
 const INFERRED_TEXT_FILES: usize = 64;
 /// Records of a text file that infer_schema looks at when it is not told how many.
 pub(super) const INFERRED_RECORDS: u64 = 1_000;
 /// Files whose format is told, unless the question says how many.
-const LOOKED_AT: usize = 4;
+const SAMPLED_FILES: usize = 4;
 
 /// A query for a worker.
 pub(super) async fn query_source(
@@ -92,9 +92,9 @@ pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan)
 }
 
 async fn list_for_query(source: &ResolvedSource) -> Result<Vec<v1::FileTask>> {
-    let files = list_first(source, MOST_QUERY_FILES + 1).await?;
-    if files.len() > MOST_QUERY_FILES {
-        return Err(Error::exhausted(format!("more than {MOST_QUERY_FILES} files match"))
+    let files = list_first(source, MAX_QUERY_FILES + 1).await?;
+    if files.len() > MAX_QUERY_FILES {
+        return Err(Error::exhausted(format!("more than {MAX_QUERY_FILES} files match"))
             .hint("narrow the path, or add PATTERN or FILES"));
     }
     Ok(files)
@@ -128,7 +128,7 @@ async fn schema_scan(
             let files = match max_files {
                 Some(most) => {
                     let most = usize::try_from(*most).unwrap_or(usize::MAX);
-                    list_first(source, most.min(MOST_QUERY_FILES)).await?
+                    list_first(source, most.min(MAX_QUERY_FILES)).await?
                 }
                 None if format.is_none_or(|format| format.kind.is_text()) => {
                     list_first(source, INFERRED_TEXT_FILES).await?
@@ -147,8 +147,8 @@ async fn schema_scan(
             (files, v1::SchemaQuestion::InspectParquet)
         }
         SchemaQuestion::InferFormat { max_files } => {
-            let most = max_files.map_or(LOOKED_AT, |most| usize::try_from(most).unwrap_or(usize::MAX));
-            (list_first(source, most.clamp(1, MOST_QUERY_FILES)).await?, v1::SchemaQuestion::InferFormat)
+            let most = max_files.map_or(SAMPLED_FILES, |most| usize::try_from(most).unwrap_or(usize::MAX));
+            (list_first(source, most.clamp(1, MAX_QUERY_FILES)).await?, v1::SchemaQuestion::InferFormat)
         }
     };
     if files.is_empty() {
@@ -169,8 +169,8 @@ async fn schema_scan(
 
 fn no_files(plan: &SourcePlan) -> Error {
     let url = match &plan.place {
-        PlacePlan::Internal(_) | PlacePlan::User(_) | PlacePlan::LaterUser { .. } => "the stage's ",
-        PlacePlan::Connection { url, .. } | PlacePlan::Inline { url, .. } => url,
+        LocationPlan::Internal(_) | LocationPlan::User(_) | LocationPlan::LaterUser { .. } => "the stage's ",
+        LocationPlan::Connection { url, .. } | LocationPlan::Inline { url, .. } => url,
     };
     let pattern = plan.pattern.as_ref().map(|text| format!(" with PATTERN '{text}'")).unwrap_or_default();
     Error::not_found(format!("no file that holds anything matches '{url}{}'{pattern}", plan.path))

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::copy::PROPOSED_AT_ONCE;
+use super::copy::PROPOSAL_CONCURRENCY;
 use crate::cluster::pause_point::pause_point;
 use crate::cluster::replica::Replica;
 
@@ -21,7 +21,7 @@ const PARTS_A_COMMAND: usize = 500;
 /// # Errors
 /// Refusals.
 pub async fn plan_slices(replica: &Replica, job: JobId, slices: Vec<NewSlice>) -> Result<u32> {
-    let (sender, commands) = mpsc::channel(PROPOSED_AT_ONCE);
+    let (sender, commands) = mpsc::channel(PROPOSAL_CONCURRENCY);
     let cutting = tokio::task::spawn_blocking(move || {
         let mut commands = SliceCommands::new(job, SliceIndex(0), sender);
         slices.into_iter().try_for_each(|slice| commands.add(slice))?;
@@ -46,7 +46,7 @@ pub(super) async fn propose_in_order(
             command
         })
         .map(|command| replica.propose(command))
-        .buffered(PROPOSED_AT_ONCE)
+        .buffered(PROPOSAL_CONCURRENCY)
         .try_for_each(|answer| {
             tracing::debug!(%job, ?answer, "planned slices");
             std::future::ready(Ok(()))

@@ -21,7 +21,7 @@ use stevedore_types::ids::FileIndex;
 use crate::config::MIN_SLICE_BYTES;
 
 /// Most files of a lane: what their names take in one message to a worker.
-const MOST_LANE_FILES: usize = 16 << 10;
+const MAX_LANE_FILES: usize = 16 << 10;
 
 /// A file to pack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl PackRule {
         if self.workers <= 1 {
             lanes = lanes.max(whole.div_ceil(aim).min(u64::from(self.slots)));
         }
-        (whole.div_ceil(lanes.max(1)).max(1), MOST_LANE_FILES)
+        (whole.div_ceil(lanes.max(1)).max(1), MAX_LANE_FILES)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use iceberg::spec::TableMetadata;
 
-use crate::cluster::workers::Fleet;
+use crate::cluster::workers::WorkerCapacity;
 #[allow(deprecated)]
 pub use crate::compat::for_load;
 
@@ -13,11 +13,11 @@ pub use crate::compat::for_load;
 const SLOTS_A_PARTITIONED_SLICE: u32 = 4;
 
 /// The fleet with a slot for each slice that a load into `table` should run at a time.
-pub fn for_table(fleet: Fleet, table: &TableMetadata) -> Fleet {
+pub fn for_table(fleet: WorkerCapacity, table: &TableMetadata) -> WorkerCapacity {
     if table.default_partition_spec().is_unpartitioned() {
         return fleet;
     }
-    Fleet { slots: (fleet.slots / SLOTS_A_PARTITIONED_SLICE).max(fleet.workers), ..fleet }
+    WorkerCapacity { slots: (fleet.slots / SLOTS_A_PARTITIONED_SLICE).max(fleet.workers), ..fleet }
 }
 
 #[cfg(test)]
@@ -47,9 +47,9 @@ mod tests {
     #[test]
     fn slices_get_several_slots_where_a_table_has_partitions() {
         for (workers, slots, for_partitioned) in [(0, 0, 0), (1, 1, 1), (1, 2, 1), (1, 32, 8), (3, 6, 3)] {
-            let fleet = Fleet { workers, slots };
+            let fleet = WorkerCapacity { workers, slots };
             assert_eq!(for_table(fleet, &table(false)), fleet);
-            assert_eq!(for_table(fleet, &table(true)), Fleet { workers, slots: for_partitioned });
+            assert_eq!(for_table(fleet, &table(true)), WorkerCapacity { workers, slots: for_partitioned });
         }
     }
 }

@@ -27,13 +27,13 @@ use crate::tables::stores::ResolvedSource;
 /// Claimed files read from the state at a time.
 const PAGE: usize = 1_000;
 /// Slices reopened by one command.
-const SLICES_AT_ONCE: u32 = 200;
+const SLICE_BATCH_SIZE: u32 = 200;
 /// Rounds of slices after which a load gives up: somebody changes the table's columns all the time.
-const MOST_ROUNDS: u32 = 10;
+const MAX_ROUNDS: u32 = 10;
 /// Questions that workers may leave unanswered before the step is given back.
-const MOST_TRIES: u32 = 5;
+const MAX_TRIES: u32 = 5;
 /// Between two looks for a worker.
-const LOOK_FOR_WORKER_EVERY: Duration = Duration::from_millis(500);
+const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Finds the columns that the claimed files have and the table lacks, and reserves field ids for them.
 ///
@@ -84,7 +84,7 @@ async fn find(
         };
         let nobody_there = context.directory.size(&group).await.is_ok_and(|(workers, _)| workers == 0);
         tries += u32::from(!nobody_there);
-        if !may_be_asked_again(&error) || tries >= MOST_TRIES {
+        if !may_be_asked_again(&error) || tries >= MAX_TRIES {
             return Err(error);
         }
         tracing::warn!(%job, %error, tries, "no worker told the columns of the files, trying again");
@@ -92,7 +92,7 @@ async fn find(
         if phase != Some(JobPhase::Claiming) {
             return Ok(None);
         }
-        tokio::time::sleep(LOOK_FOR_WORKER_EVERY).await;
+        tokio::time::sleep(WORKER_POLL_INTERVAL).await;
     }
 }
 
@@ -163,7 +163,7 @@ async fn propose(
 /// `conflict`, why they do not fit, after too many rounds; refusals.
 pub(super) async fn reserve_again(context: &Context, job: JobId, conflict: Error) -> Result<()> {
     let known = jobs::job_columns(&*context.replica.local(), job)?;
-    let Some(known) = known.filter(|known| known.rounds < MOST_ROUNDS) else { return Err(conflict) };
+    let Some(known) = known.filter(|known| known.rounds < MAX_ROUNDS) else { return Err(conflict) };
     tracing::info!(%job, %conflict, "the table's columns changed: the slices run again");
     loop {
         let metadata = metadata_of(context, job).await?;
@@ -184,7 +184,7 @@ pub(super) async fn reserve_again(context: &Context, job: JobId, conflict: Error
 /// # Errors
 /// Refusals.
 pub(super) async fn reopen(context: &Context, job: JobId) -> Result<()> {
-    let command = Command::ReopenSlices { job, limit: SLICES_AT_ONCE };
+    let command = Command::ReopenSlices { job, limit: SLICE_BATCH_SIZE };
     while context.replica.propose(command.clone()).await? == (CommandResult::Progress { done: false }) {}
     Ok(())
 }

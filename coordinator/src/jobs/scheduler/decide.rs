@@ -74,10 +74,10 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
             continue;
         }
         let may_run_it = |worker: &WorkerView| worker.group == job.group && worker.level >= job.level;
-        let has_room = |worker: &WorkerView| {
+        let has_capacity = |worker: &WorkerView| {
             may_run_it(worker) && if job.is_small { room(worker) > 0 } else { worker.slots > worker.running }
         };
-        if !workers.iter().any(has_room) {
+        if !workers.iter().any(has_capacity) {
             continue;
         }
         let objections = |worker: &WorkerView| {
@@ -86,7 +86,7 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
         };
         let fewest = workers.iter().filter(|worker| may_run_it(worker)).map(objections).min();
         let suited =
-            workers.iter_mut().filter(|worker| has_room(worker) && Some(objections(worker)) == fewest);
+            workers.iter_mut().filter(|worker| has_capacity(worker) && Some(objections(worker)) == fewest);
         let best = suited.max_by(|a, b| {
             (room(a) * u64::from(b.slots)).cmp(&(room(b) * u64::from(a.slots))).then_with(|| b.id.cmp(&a.id))
         });

@@ -26,8 +26,8 @@ use tokio::sync::{Notify, broadcast};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::cleanup::JobCleanup;
 use super::decide::{Assignment, JobView, assign};
-use super::housekeeping::Housekeeping;
 use super::outages::{Outages, Verdict};
 use super::phases;
 use super::waits::Waits;
@@ -39,11 +39,11 @@ use crate::cluster::workers::Workers;
 use crate::context::Context;
 use crate::jobs::planner::plan::JobPlan;
 use crate::jobs::planner::spec;
-use crate::tables::upkeep::Keeper;
+use crate::tables::maintenance::TableMaintenance;
 use crate::tables::warehouse_health::WarehouseHealth;
 
 /// The state is looked at this often, whatever events say.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// So many times as long as a look took, nobody looks again.
 const REST: u32 = 3;
 /// Pending slices of one job that one round looks at.
@@ -51,10 +51,10 @@ const LOOK_AHEAD: usize = 64;
 /// A load of files up to this size is a small job.
 const SMALL_BYTES: u64 = 64 << 10;
 /// Tries of a step that fails for a moment, before its job is aborted.
-const MOST_TRIES: u32 = 8;
+const MAX_TRIES: u32 = 8;
 /// The same while files are listed: nothing is lost yet, and somebody waits to hear that a bucket cannot
 /// be reached.
-const MOST_TRIES_OF_LISTING: u32 = 3;
+const MAX_TRIES_OF_LISTING: u32 = 3;
 
 /// The driver of one coordinator; it does something only while its node leads.
 pub struct Driver {
@@ -127,9 +127,9 @@ impl Driver {
         let mut jobs: JoinSet<JobId> = JoinSet::new();
         let mut driven: HashSet<JobId> = HashSet::new();
         let mut small: HashMap<JobId, bool> = HashMap::new();
-        let housekeeping = Housekeeping::new(self.context.clone(), self.workers.clone());
+        let housekeeping = JobCleanup::new(self.context.clone(), self.workers.clone());
         let housekeeping = self.supervisor.spawn(housekeeping.run(term.clone()));
-        let keeper = self.supervisor.spawn(Keeper::new(self.context.clone()).run(term.clone()));
+        let keeper = self.supervisor.spawn(TableMaintenance::new(self.context.clone()).run(term.clone()));
         let mut next_look = Instant::now();
         let mut is_due = true;
         loop {
@@ -140,10 +140,10 @@ impl Driver {
                     tracing::error!(%error, "the state could not be read");
                 }
                 // Looking costs more the more jobs there are: it takes a part of the time, whatever happens.
-                next_look = Instant::now() + (began.elapsed() * REST).min(LOOK_EVERY);
+                next_look = Instant::now() + (began.elapsed() * REST).min(POLL_INTERVAL);
                 is_due = false;
             }
-            let look_at = if is_due { next_look } else { next_look + LOOK_EVERY };
+            let look_at = if is_due { next_look } else { next_look + POLL_INTERVAL };
             tokio::select! {
                 () = term.cancelled() => break,
                 () = self.wake.notified() => {}
@@ -470,7 +470,7 @@ impl Driver {
     async fn drive(&self, id: JobId) {
         let mut tries = 0;
         loop {
-            let error = match self.drive_once(id, tries + 1 >= MOST_TRIES).await {
+            let error = match self.drive_once(id, tries + 1 >= MAX_TRIES).await {
                 Ok(()) => return,
                 Err(error) => error,
             };
@@ -490,7 +490,7 @@ impl Driver {
             }
             tries += 1;
             let transient = error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown;
-            let most = if phase == JobPhase::Claiming { MOST_TRIES_OF_LISTING } else { MOST_TRIES };
+            let most = if phase == JobPhase::Claiming { MAX_TRIES_OF_LISTING } else { MAX_TRIES };
             // A committed job is never given up: the last try of its purge leaves what cannot be deleted.
             if phase == JobPhase::Purging || (transient && tries < most) {
                 tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");

@@ -6,9 +6,9 @@
 //! [`table_commits`] whose turn it is to commit to a table, `housekeeping` what is done when nobody waits. All of it
 //! reads views and proposes; none of it writes the state.
 
+mod cleanup;
 mod columns;
 pub mod decide;
-mod housekeeping;
 pub mod job_driver;
 mod loaded_files;
 pub(crate) mod outages;

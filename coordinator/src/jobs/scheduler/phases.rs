@@ -17,22 +17,24 @@ use uuid::Uuid;
 
 use super::loaded_files::loads_of;
 use super::{columns, rejected_files, table_commits, transactions, unload};
-use crate::cluster::workers::Fleet;
+use crate::cluster::workers::WorkerCapacity;
 use crate::context::Context;
 use crate::jobs::planner::plan::{JobPlan, NewTablePlan};
 use crate::jobs::planner::{copy, planning, slice_commands, slots};
-use crate::tables::committer::{Append, Committer, Evolution, INSERTED_ROWS, Prepared, Rows, TRANSACTION_ID};
+use crate::tables::committer::{
+    Append, Committer, Evolution, INSERTED_ROWS, Prepared, RewrittenRows, TRANSACTION_ID,
+};
 
 /// Files deleted between two records of it.
 const PURGE_CHUNK: usize = 100;
 /// Files deleted at a time.
-const PURGED_AT_ONCE: usize = 16;
+const PURGE_CONCURRENCY: usize = 16;
 
 /// Claiming: lists, claims, plans slices, seals.
 ///
 /// # Errors
 /// What listing says; refusals.
-pub async fn claim(context: &Context, job: JobId, fleet: Fleet) -> Result<()> {
+pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Result<()> {
     let spec = context.spec(job)?;
     match context.plan(&spec).await? {
         JobPlan::Copy(plan) => {
@@ -112,7 +114,7 @@ pub(super) async fn change_of(
     job: &Job,
     spec: &JobSpec,
     brought: Option<JobColumns>,
-) -> Result<(Append, Added)> {
+) -> Result<(Append, WriteMode)> {
     let DataFiles { written, removed } = jobs::data_files(&*context.replica.local(), job)?;
     let append = Append {
         data_files: written.into_iter().map(Into::into).collect(),
@@ -126,14 +128,15 @@ pub(super) async fn change_of(
         loads: loads_of(context, job, spec).await?,
     };
     let how = match spec.kind {
-        JobKind::Copy | JobKind::CreateTableAs => Added::Appended,
+        JobKind::Copy | JobKind::CreateTableAs => WriteMode::Append,
         _ => match context.plan(spec).await? {
-            JobPlan::Query(plan) if plan.overwrite => Added::InPlaceOfAll,
+            JobPlan::Query(plan) if plan.overwrite => WriteMode::Overwrite,
             JobPlan::Mutation(plan) => {
-                let rows = if spec.kind == JobKind::Compact { Rows::Same } else { Rows::Changed };
-                Added::InPlaceOf(removed, plan.base_snapshot, rows)
+                let rows =
+                    if spec.kind == JobKind::Compact { RewrittenRows::Same } else { RewrittenRows::Changed };
+                WriteMode::Rewrite(removed, plan.base_snapshot, rows)
             }
-            _ => Added::Appended,
+            _ => WriteMode::Append,
         },
     };
     Ok((append, how))
@@ -152,16 +155,16 @@ fn summary_of(job: &Job, spec: &JobSpec) -> BTreeMap<String, String> {
 }
 
 /// How a job's data files come into its table.
-pub(super) enum Added {
+pub(super) enum WriteMode {
     /// Beside those that are there.
-    Appended,
+    Append,
     /// INSERT OVERWRITE.
-    InPlaceOfAll,
+    Overwrite,
     /// In the place of these files, which had these rows in that snapshot.
-    InPlaceOf(Vec<String>, Option<i64>, Rows),
+    Rewrite(Vec<String>, Option<i64>, RewrittenRows),
 }
 
-impl Added {
+impl WriteMode {
     /// The version of the table after this one, with the job's rows.
     pub(super) async fn prepare(
         &self,
@@ -170,9 +173,9 @@ impl Added {
         append: &Append,
     ) -> Result<Prepared> {
         match self {
-            Self::Appended => committer.append(location, append).await,
-            Self::InPlaceOfAll => committer.overwrite(location, append).await,
-            Self::InPlaceOf(removed, base, rows) => {
+            Self::Append => committer.append(location, append).await,
+            Self::Overwrite => committer.overwrite(location, append).await,
+            Self::Rewrite(removed, base, rows) => {
                 committer.rewrite(location, append, removed, *base, *rows).await
             }
         }
@@ -189,7 +192,7 @@ pub(super) async fn prepare(
     job: JobId,
     location: &str,
     append: &Append,
-    how: &Added,
+    how: &WriteMode,
 ) -> Result<Option<Prepared>> {
     match how.prepare(&context.committer, location, append).await {
         // The table's columns are others than those that the slices wrote: they run again.
@@ -198,7 +201,7 @@ pub(super) async fn prepare(
             Ok(None)
         }
         // Another try would find the same: the statement has to look at the rows again.
-        Err(error) if matches!(how, Added::InPlaceOf(..)) && error.kind() == ErrorKind::Conflict => {
+        Err(error) if matches!(how, WriteMode::Rewrite(..)) && error.kind() == ErrorKind::Conflict => {
             let end = JobEnding::Aborted(error.retryable(true));
             context.replica.propose(Command::EndJob { job, end }).await?;
             Ok(None)
@@ -281,7 +284,7 @@ pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()
                 let deleted = store.delete_if_unchanged(&file.path, &file.version).await;
                 (file, deleted)
             })
-            .buffer_unordered(PURGED_AT_ONCE);
+            .buffer_unordered(PURGE_CONCURRENCY);
         while let Some((file, deleted)) = deletions.next().await {
             let outcome = match deleted {
                 Ok(true) => PurgeOutcome::Deleted,

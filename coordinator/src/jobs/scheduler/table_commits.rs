@@ -16,10 +16,10 @@ use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
-use super::phases::{self, Added, new_schema_of};
+use super::phases::{self, WriteMode, new_schema_of};
 use crate::context::Context;
 use crate::tables::committer::{Append, Prepared};
-use crate::tables::table_queues::Waiting;
+use crate::tables::table_queues::QueuedAppend;
 
 /// How often a group that gathers looks whether it is large enough.
 const GATHER_STEP: Duration = Duration::from_millis(5);
@@ -34,12 +34,12 @@ pub(super) async fn commit(
     spec: JobSpec,
     table: TableId,
     append: Append,
-    how: Added,
+    how: WriteMode,
 ) -> Result<()> {
     let queue = context.queues.of(table);
     // Older coordinators know no commit of several jobs.
     let commits_alone = context.replica.level()? == 0;
-    if commits_alone || !matches!(how, Added::Appended) || append.evolution.is_some() {
+    if commits_alone || !matches!(how, WriteMode::Append) || append.evolution.is_some() {
         if append.evolution.is_none() {
             phases::begin(context, job).await?;
         }
@@ -47,7 +47,7 @@ pub(super) async fn commit(
         return commit_alone(context, job, &spec, table, &append, &how).await;
     }
     let (done, mut outcome) = oneshot::channel();
-    queue.add(Waiting { job, spec, append, done });
+    queue.add(QueuedAppend { job, spec, append, done });
     let _turn = tokio::select! {
         biased;
         told = &mut outcome => return told.unwrap_or_else(|_| Err(given_up())),
@@ -65,7 +65,7 @@ pub(super) async fn commit(
         }
         let (group, began) = (queue.next_group(), Instant::now());
         let jobs = group.len();
-        commit_together(context, table, group).await;
+        commit_group(context, table, group).await;
         queue.committed(jobs, began, Instant::now());
     }
 }
@@ -108,7 +108,7 @@ async fn commit_alone(
     spec: &JobSpec,
     table: TableId,
     append: &Append,
-    how: &Added,
+    how: &WriteMode,
 ) -> Result<()> {
     let record = current(context, table, &spec.table_name)?;
     let mut location = record.metadata_location.clone();
@@ -117,7 +117,7 @@ async fn commit_alone(
             return Ok(());
         };
         let commit = TableCommit {
-            overwrite: matches!(how, Added::InPlaceOfAll),
+            overwrite: matches!(how, WriteMode::Overwrite),
             ..table_commit(&record, &location, spec.epoch, &prepared)
         };
         let command = Command::CommitJob(JobCommit { job, tables: vec![commit], new_table: None });
@@ -144,7 +144,7 @@ async fn commit_alone(
 }
 
 /// The rows of jobs that only add some, in one version. Each is told its own end.
-async fn commit_together(context: &Context, table: TableId, mut group: Vec<Waiting>) {
+async fn commit_group(context: &Context, table: TableId, mut group: Vec<QueuedAppend>) {
     let mut location = None;
     while let Some(first) = group.first() {
         let next = match current(context, table, &first.spec.table_name) {
@@ -179,7 +179,7 @@ async fn try_together(
     context: &Context,
     record: &Table,
     location: &str,
-    group: &mut Vec<Waiting>,
+    group: &mut Vec<QueuedAppend>,
 ) -> Result<Next> {
     let appends: Vec<Append> = group.iter().map(|waiting| waiting.append.clone()).collect();
     let together = context.committer.append_together(location, &appends).await?;

@@ -21,20 +21,20 @@ use stevedore_state::view::ReadView;
 use stevedore_types::ids::{TableId, TransactionId};
 use stevedore_types::{Error, ErrorKind, Result};
 
-use super::phases::{self, Added, change_of, new_schema_of};
+use super::phases::{self, WriteMode, change_of, new_schema_of};
 use crate::cluster::replica::Replica;
 use crate::config::DAY_MS;
 use crate::context::Context;
 use crate::tables::committer::{Append, Prepared};
-use crate::tables::table_turns;
+use crate::tables::locks;
 
 /// How often a commit is built anew because others came first.
-const MOST_REBASES: u32 = 50;
+const MAX_REBASES: u32 = 50;
 /// Names of written files that the record of a prepared job keeps, bytes. Beyond them, what a rolled-back
 /// transaction wrote stays behind.
-const MOST_WRITTEN: usize = 24 * 1024;
+const MAX_WRITTEN: usize = 24 * 1024;
 /// Ended transactions that one round looks after.
-const SWEPT_AT_ONCE: usize = 16;
+const SWEEP_BATCH_SIZE: usize = 16;
 
 /// Proposes a command on a transaction.
 pub(crate) async fn propose(replica: &Replica, command: TransactionCommand) -> Result<TransactionOutcome> {
@@ -62,17 +62,17 @@ fn unexpected(outcome: &TransactionOutcome) -> Error {
     Error::internal(format!("unexpected answer about a transaction: {outcome:?}"))
 }
 
-fn shape_of(how: &Added) -> TableChangeShape {
+fn shape_of(how: &WriteMode) -> TableChangeShape {
     match how {
-        Added::Appended => TableChangeShape::Appended,
-        Added::InPlaceOf(..) => TableChangeShape::Rewritten,
-        Added::InPlaceOfAll => TableChangeShape::Overwritten,
+        WriteMode::Append => TableChangeShape::Appended,
+        WriteMode::Rewrite(..) => TableChangeShape::Rewritten,
+        WriteMode::Overwrite => TableChangeShape::Overwritten,
     }
 }
 
 /// The names of the files of a version, as far as they are worth remembering: the metadata file first.
 fn remembered(prepared: &Prepared) -> Vec<String> {
-    let mut left = MOST_WRITTEN;
+    let mut left = MAX_WRITTEN;
     let fits = |location: &&String| {
         let fits = location.len() <= left;
         left = left.saturating_sub(location.len());
@@ -91,7 +91,7 @@ pub(super) async fn prepare(
     transaction: TransactionId,
     table: TableId,
     append: Append,
-    how: Added,
+    how: WriteMode,
 ) -> Result<()> {
     let view = context.replica.read().await?;
     let record = transactions::transaction(&*view, transaction)?
@@ -151,10 +151,10 @@ fn conflict(own: &TransactionTable) -> Error {
 pub(crate) async fn commit(context: &Context, id: TransactionId) -> Result<()> {
     // The tables at which it lost a race. Their turns are taken by id, so that no two transactions wait for each other.
     let mut contended = BTreeSet::new();
-    for lost in 0..MOST_REBASES {
+    for lost in 0..MAX_REBASES {
         let mut turns = Vec::new();
         for table in &contended {
-            turns.push(table_turns::to_commit(context, *table, lost - 1).await);
+            turns.push(locks::to_commit(context, *table, lost - 1).await);
         }
         let view = context.replica.read().await?;
         let record = transactions::transaction(&*view, id)?
@@ -341,7 +341,7 @@ fn appends_to(
 
 /// One round of the leader: rolls back what no client comes back to, deletes what ended transactions left behind,
 /// forgets the old ones.
-pub(super) async fn keep_house(context: &Context) -> Result<()> {
+pub(super) async fn clean_up(context: &Context) -> Result<()> {
     let view = context.replica.local();
     let now = context.replica.now_ms();
     for record in transactions::open_transactions(&*view)? {
@@ -367,9 +367,10 @@ pub(super) async fn keep_house(context: &Context) -> Result<()> {
     let old = |record: &ClientTransaction| {
         record.ended_on_ms.is_some_and(|ended| ended + context.scheduling.lease_ms <= now)
     };
-    if transactions::unswept_transactions(&*view, SWEPT_AT_ONCE)?.iter().any(old) {
+    if transactions::unswept_transactions(&*view, SWEEP_BATCH_SIZE)?.iter().any(old) {
         let view = context.replica.read().await?;
-        for record in transactions::unswept_transactions(&*view, SWEPT_AT_ONCE)?.iter().filter(|r| old(r)) {
+        for record in transactions::unswept_transactions(&*view, SWEEP_BATCH_SIZE)?.iter().filter(|r| old(r))
+        {
             sweep(context, &*view, record).await?;
             context
                 .replica

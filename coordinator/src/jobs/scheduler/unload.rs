@@ -19,7 +19,7 @@ use crate::jobs::planner::plan::UnloadPlan;
 use crate::tables::stores::{ResolvedSource, Stores};
 
 /// Files renamed or deleted at a time.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 fn folder_of(stores: &Stores, view: &dyn ReadView, plan: &UnloadPlan) -> Result<(ResolvedSource, String)> {
     let source = stores.resolve(view, &plan.target)?;
@@ -58,7 +58,7 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
                 other => other,
             }
         })
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENCY)
         .try_collect::<()>()
         .await?;
     let commit = JobCommit { job: job.id, tables: Vec::new(), new_table: None };
@@ -99,7 +99,7 @@ pub(super) async fn sweep(stores: &Stores, view: &dyn ReadView, job: &Job, plan:
             store.delete(&path?).await?;
             Ok::<u64, Error>(1)
         })
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENCY)
         .try_fold(0, |sum, one| std::future::ready(Ok(sum + one)))
         .await
 }

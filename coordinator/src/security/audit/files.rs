@@ -15,13 +15,13 @@ use super::record::Record;
 use crate::config::DAY_MS;
 
 /// A file is full at this size, or at an eighth of what all may take.
-const MOST_FILE: u64 = 64 << 20;
+const MAX_FILE: u64 = 64 << 20;
 /// Bytes that are read at a time.
 const BLOCK: u64 = 256 << 10;
 /// What one answer has at most, and what is read for it; bytes of lines.
-const MOST_RECORDS: usize = 10_000;
-const MOST_BYTES: usize = 8 << 20;
-const MOST_READ: u64 = 256 << 20;
+const MAX_RECORDS: usize = 10_000;
+const MAX_BYTES: usize = 8 << 20;
+const MAX_READ: u64 = 256 << 20;
 
 /// A day and the number of the file in it: later files are greater.
 type Name = (NaiveDate, u32);
@@ -74,7 +74,7 @@ impl Files {
 
     /// Writes whole lines.
     pub(super) fn write(&mut self, lines: &[u8], now_ms: UnixMillis) -> io::Result<()> {
-        let most = (self.keep_bytes / 8).min(MOST_FILE);
+        let most = (self.keep_bytes / 8).min(MAX_FILE);
         let today = day_of(now_ms);
         let goes_on = |open: &Open| open.name.0 >= today && open.size < most;
         let mut open = match self.open.take().filter(goes_on) {
@@ -169,7 +169,7 @@ pub(super) fn newest(folder: &Path, user: Option<&str>) -> io::Result<Newest> {
         let ended = lines_backwards(&mut file, |line| {
             read += line.len() as u64;
             let Ok(line) = std::str::from_utf8(line) else { return ControlFlow::Continue(()) };
-            let is_full = newest.lines.len() >= MOST_RECORDS || bytes >= MOST_BYTES || read > MOST_READ;
+            let is_full = newest.lines.len() >= MAX_RECORDS || bytes >= MAX_BYTES || read > MAX_READ;
             if !is_full && mark.as_ref().is_some_and(|mark| !line.contains(mark)) {
                 return ControlFlow::Continue(());
             }

@@ -21,14 +21,14 @@ use stevedore_types::clock::Clock;
 use stevedore_types::{Error, ErrorKind, Result};
 
 pub use self::files::Newest;
-use self::record::MOST_READ;
+use self::record::MAX_READ;
 pub use self::record::{Outcome, Record, Touched};
 use self::sign_ins::SignIns;
 use self::writer::{DROPPED, Queue, Text};
 use crate::config::{AuditConfig, AuditTarget};
 
 /// How long whoever reads the log, or stops the coordinator, waits for what is on its way.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     /// Where the call comes from that is being answered.
@@ -137,7 +137,7 @@ impl AuditLog {
     /// Waits until all that has ended is written, if that does not take long.
     pub async fn written(&self) {
         if let Some(queue) = &self.0.queue {
-            queue.written(PATIENCE).await;
+            queue.written(TIMEOUT).await;
         }
     }
 }
@@ -189,7 +189,7 @@ impl Entry {
         if self.log.is_some() {
             let sql = sql.trim_start();
             // As much as decides what is shown, and a little more, by which it is seen to be longer.
-            let most = sql.floor_char_boundary(MOST_READ + 16);
+            let most = sql.floor_char_boundary(MAX_READ + 16);
             self.text = Text::Unreadable(sql.get(..most).unwrap_or_default().to_owned());
         }
     }

@@ -6,12 +6,12 @@ use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, ErrorKind};
 
 /// The longest text of a statement, bytes.
-const MOST_TEXT: usize = 4 * 1024;
+const MAX_TEXT: usize = 4 * 1024;
 /// What of a statement is looked at for that: masking shortens it.
-pub(super) const MOST_READ: usize = 2 * MOST_TEXT;
+pub(super) const MAX_READ: usize = 2 * MAX_TEXT;
 /// The longest name, bytes, and the objects of a record.
-const MOST_NAME: usize = 256;
-const MOST_OBJECTS: usize = 32;
+const MAX_NAME: usize = 256;
+const MAX_OBJECTS: usize = 32;
 /// What a statement may begin with. No other first word of an unreadable text is shown.
 const FIRST_WORDS: [&str; 38] = [
     "ALTER", "BEGIN", "CALL", "COMMIT", "CONSUME", "COPY", "CREATE", "DELETE", "DESC", "DESCRIBE", "DROP",
@@ -107,8 +107,8 @@ fn is_zero(number: &u64) -> bool {
 impl Record {
     /// Notes an object, once, as long as there are not too many.
     pub(super) fn touch(&mut self, kind: &str, name: &str) {
-        let touched = Touched { kind: kind.to_owned(), name: cut(name, MOST_NAME) };
-        if self.objects.len() < MOST_OBJECTS && !self.objects.contains(&touched) {
+        let touched = Touched { kind: kind.to_owned(), name: cut(name, MAX_NAME) };
+        if self.objects.len() < MAX_OBJECTS && !self.objects.contains(&touched) {
             self.objects.push(touched);
         }
     }
@@ -116,7 +116,7 @@ impl Record {
     /// Cuts the names that a client's ticket may have chosen.
     pub(super) fn cut_names(&mut self) {
         for name in [&mut self.user, &mut self.role, &mut self.session].into_iter().flatten() {
-            *name = cut(name, MOST_NAME);
+            *name = cut(name, MAX_NAME);
         }
     }
 
@@ -142,16 +142,16 @@ impl Record {
 }
 
 /// The text of a statement as records have it.
-pub(super) fn shown_text(sql: &str) -> String {
+pub(super) fn display_text(sql: &str) -> String {
     let mut read = sql.trim();
-    if read.len() > MOST_READ {
+    if read.len() > MAX_READ {
         // Not within a word, of which the rest may be what shows that it holds a secret.
-        let end = read.floor_char_boundary(MOST_READ);
+        let end = read.floor_char_boundary(MAX_READ);
         let (begin, _) = read.split_at(end);
         read = begin.rfind(char::is_whitespace).and_then(|end| begin.get(..end)).unwrap_or_default();
     }
     let masked = stevedore_sql::mask_for_record(read);
-    let shown = cut(&masked, MOST_TEXT);
+    let shown = cut(&masked, MAX_TEXT);
     if read.len() < sql.trim().len() && !shown.ends_with('…') { format!("{shown}…") } else { shown }
 }
 
@@ -196,15 +196,15 @@ mod tests {
 
     #[test]
     fn a_long_statement_is_cut_and_its_secrets_stay_out() {
-        assert_eq!(shown_text(" SELECT 1 "), "SELECT 1");
+        assert_eq!(display_text(" SELECT 1 "), "SELECT 1");
         let long = format!("INSERT INTO t VALUES {}", "(1), ".repeat(3_000));
-        let shown = shown_text(&long);
-        assert!(shown.len() <= MOST_TEXT + 3 && shown.starts_with("INSERT INTO t") && shown.ends_with('…'));
+        let shown = display_text(&long);
+        assert!(shown.len() <= MAX_TEXT + 3 && shown.starts_with("INSERT INTO t") && shown.ends_with('…'));
         // Whichever byte the cut comes at.
-        for before in MOST_READ - 80..MOST_READ {
+        for before in MAX_READ - 80..MAX_READ {
             for secret in ["IDENTIFIED BY 'hush'", "secret_key = hush", "FROM https://me:hush@h/?sig=hush x"]
             {
-                let shown = shown_text(&format!("/*{}*/ {secret} {long}", "-".repeat(before)));
+                let shown = display_text(&format!("/*{}*/ {secret} {long}", "-".repeat(before)));
                 assert!(!shown.contains("hush"), "{before} {secret}: {shown}");
             }
         }
@@ -256,7 +256,7 @@ mod tests {
             let secret = if form.contains("{}@") { secret.replace('/', "%2F") } else { secret };
             let sql = form.replace("{}", &secret);
             prop_assert!(stevedore_sql::parse(&sql).is_ok(), "{:?}", stevedore_sql::parse(&sql));
-            prop_assert!(!shown_text(&sql).contains(&secret), "{}", shown_text(&sql));
+            prop_assert!(!display_text(&sql).contains(&secret), "{}", display_text(&sql));
         }
     }
 }

@@ -8,11 +8,11 @@ use stevedore_types::clock::UnixMillis;
 
 const MINUTE_MS: i64 = 60_000;
 /// Failures that are recorded in a minute: of one address, and of all.
-const MOST_OF_ADDRESS: u32 = 10;
-const MOST: u32 = 100;
+const MAX_PER_ADDRESS: u32 = 10;
+const MAX_SIGN_INS: u32 = 100;
 /// Clients that show a password or a token with each call sign in once in this time.
 const SHOWN_AGAIN_MS: i64 = 3_600_000;
-const MOST_REMEMBERED: usize = 10_000;
+const MAX_REMEMBERED: usize = 10_000;
 
 #[derive(Debug, Default)]
 struct Failures {
@@ -39,7 +39,7 @@ impl SignIns {
             *failures = Failures { minute, left_out, ..Failures::default() };
         }
         let of_address = failures.by_address.get(&from).copied().unwrap_or_default();
-        if of_address >= MOST_OF_ADDRESS || failures.all >= MOST {
+        if of_address >= MAX_PER_ADDRESS || failures.all >= MAX_SIGN_INS {
             failures.left_out += 1;
             return None;
         }
@@ -51,10 +51,10 @@ impl SignIns {
     /// Whether a user who shows a password or a token with a call has not done so for long.
     pub(super) fn is_new(&self, user: &str, from: Option<IpAddr>, now_ms: UnixMillis) -> bool {
         let mut shown = self.shown.lock();
-        if shown.len() >= MOST_REMEMBERED {
+        if shown.len() >= MAX_REMEMBERED {
             shown.retain(|_, at| now_ms - *at < SHOWN_AGAIN_MS);
         }
-        if shown.len() >= MOST_REMEMBERED {
+        if shown.len() >= MAX_REMEMBERED {
             shown.clear();
         }
         let at = shown.entry((user.to_owned(), from)).or_insert(UnixMillis::MIN);

@@ -13,7 +13,7 @@ use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
 use super::files::Files;
-use super::record::{Record, first_word, shown_text};
+use super::record::{Record, display_text, first_word};
 use crate::config::{AuditConfig, AuditTarget};
 
 /// Records that wait to be written.
@@ -176,7 +176,7 @@ impl Writer {
 fn add_line(lines: &mut Vec<u8>, mut record: Record, text: &Text) {
     match text {
         Text::None => {}
-        Text::Statement(sql) => record.statement = Some(shown_text(sql)),
+        Text::Statement(sql) => record.statement = Some(display_text(sql)),
         Text::Unreadable(sql) => record.action = record.action.or_else(|| first_word(sql).map(str::to_owned)),
     }
     let before = lines.len();

@@ -26,7 +26,7 @@ use crate::cluster::replica::Replica;
 use crate::security::key_ring::KeyRing;
 
 /// What was missed is found then.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Takes over which keys the replicated state says are used.
 ///
@@ -54,7 +54,7 @@ pub async fn follow(replica: Replica, keys: Arc<KeyRing>, shutdown: Cancellation
         }
         tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
-            () = changed(&mut events, LOOK_AGAIN_AFTER) => {}
+            () = changed(&mut events, POLL_INTERVAL) => {}
         }
     }
 }

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::agreement::agrees;
 use super::source::add_key;
-use super::{LOOK_AGAIN_AFTER, changed, take_over};
+use super::{POLL_INTERVAL, changed, take_over};
 use crate::cluster::leadership::while_leading;
 use crate::cluster::replica::Replica;
 use crate::jobs::planner::plan::JobPlan;
@@ -160,7 +160,7 @@ impl Sealing {
                         );
                     }
                     told = lost;
-                    LOOK_AGAIN_AFTER
+                    POLL_INTERVAL
                 }
                 Ok(_) => GO_ON_AFTER,
                 Err(error) => {

@@ -15,7 +15,7 @@ use stevedore_types::{Error, Result};
 /// Failures of this age count no more.
 const FORGOTTEN_AFTER_MS: i64 = 15 * 60 * 1_000;
 /// What is remembered at most.
-const MOST: usize = 20_000;
+const MAX_ENTRIES: usize = 20_000;
 /// Names that may fail at an address before its tries are paced, and the time between two tries from then on.
 const FREE_NAMES: u32 = 20;
 const PACE_MS: i64 = 100;
@@ -71,7 +71,7 @@ fn too_many(wait_ms: i64) -> Error {
 
 impl Attempts {
     /// Waits until no other password of this name is being checked, so that the connections of a pool are one try.
-    pub(super) async fn turn_of(&self, user: &str) -> tokio::sync::MutexGuard<'_, ()> {
+    pub(super) async fn lock_of(&self, user: &str) -> tokio::sync::MutexGuard<'_, ()> {
         self.turns[self.hasher.hash_one(normalized(user)) as usize % self.turns.len()].lock().await
     }
 
@@ -81,10 +81,10 @@ impl Attempts {
     /// Unauthenticated, with how long to wait, if there were too many.
     pub(super) fn begin(&self, user: &str, from: Option<IpAddr>, now_ms: UnixMillis) -> Result<Duration> {
         let mut tries = self.tries.lock();
-        if tries.len() >= MOST {
+        if tries.len() >= MAX_ENTRIES {
             tries.retain(|_, tries| now_ms - tries.last_ms < FORGOTTEN_AFTER_MS);
         }
-        if tries.len() >= MOST {
+        if tries.len() >= MAX_ENTRIES {
             tries.clear();
         }
         let user = normalized(user);

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::{Deserialize, Serialize};
-use stevedore_state::accounts::{self, AccountCommand, Principal, User, Who};
+use stevedore_state::accounts::{self, AccountCommand, Identity, Principal, User};
 use stevedore_state::command::Command;
 use stevedore_state::sealing::sealing_keys;
 use stevedore_state::view::ReadView;
@@ -78,15 +78,15 @@ pub enum Caller {
 
 impl Caller {
     /// On whose behalf the call is, with the user's usual roles.
-    pub fn who(&self) -> Who {
+    pub fn who(&self) -> Identity {
         match self {
-            Self::User { name, credential, .. } => Who {
+            Self::User { name, credential, .. } => Identity {
                 principal: Principal::User(name.clone()),
                 by_token: matches!(credential, Credential::AccessToken(_)),
                 of_session: credential.issued().map(|issued| issued.roles.clone()).unwrap_or_default(),
-                ..Who::default()
+                ..Identity::default()
             },
-            Self::Anybody => Who::default(),
+            Self::Anybody => Identity::default(),
         }
     }
 
@@ -218,7 +218,7 @@ impl SignIn {
         if let Some(user) = remembered() {
             return enabled(user);
         }
-        let _turn = self.attempts.turn_of(name).await;
+        let _turn = self.attempts.lock_of(name).await;
         if let Some(user) = remembered() {
             return enabled(user);
         }

@@ -16,13 +16,13 @@ use tokio::sync::Semaphore;
 use super::access_tokens::is_access_token;
 
 /// Hashes that are computed at a time; each takes 19 MiB.
-const AT_ONCE: usize = 2;
-static TURNS: Semaphore = Semaphore::const_new(AT_ONCE);
+const CONCURRENCY: usize = 2;
+static TURNS: Semaphore = Semaphore::const_new(CONCURRENCY);
 /// Passwords have so many bytes.
 const LENGTH: std::ops::RangeInclusive<usize> = 8..=1_024;
 /// A password that was right is not hashed again for so long: some clients send it with each call.
 const REMEMBERED_FOR: Duration = Duration::from_secs(300);
-const MOST_REMEMBERED: usize = 10_000;
+const MAX_REMEMBERED: usize = 10_000;
 /// Compared with where there is no such user, so that the time does not tell.
 const NOBODYS: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$c3RldmVkb3Jlc3RldmVkbw$4Xkm0aYNyQYZyF2DBmMFCYcXBcEzFCIRwiDb2Y5LBgk";
@@ -106,10 +106,10 @@ impl Passwords {
         let is_right = is_right.await?;
         if let Some(user) = user.filter(|_| is_right) {
             let mut right = self.right.lock();
-            if right.len() >= MOST_REMEMBERED {
+            if right.len() >= MAX_REMEMBERED {
                 right.retain(|_, since| since.elapsed() < REMEMBERED_FOR);
             }
-            if right.len() < MOST_REMEMBERED {
+            if right.len() < MAX_REMEMBERED {
                 right.insert(self.trace(user, password), Instant::now());
             }
         }

@@ -18,7 +18,7 @@ use super::snapshot::{Change, NewSnapshot};
 use super::{Committer, failed};
 
 /// Manifests written at a time.
-const AT_ONCE: usize = 4;
+const CONCURRENCY: usize = 4;
 
 /// Data files of one schema and partition spec, each of which can be parsed.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl Committer {
         };
         // The futures are made before the stream: one that makes them as it goes is not `Send`.
         let writes: Vec<_> = files.json.chunks(files_per_manifest(schema)).map(write).collect();
-        stream::iter(writes).buffered(AT_ONCE).try_collect().await
+        stream::iter(writes).buffered(CONCURRENCY).try_collect().await
     }
 }
 

@@ -39,7 +39,7 @@ pub struct Append {
 
 /// A version with the rows of several jobs.
 #[derive(Debug)]
-pub struct Together {
+pub struct GroupAppend {
     /// The version; none where nothing fits the table any more.
     pub prepared: Option<Prepared>,
     /// The places, among what was to be added, of what does not fit, and why.
@@ -63,7 +63,7 @@ impl Committer {
     ///
     /// # Errors
     /// Storage; the table's format cannot be written.
-    pub async fn append_together(&self, metadata_location: &str, appends: &[Append]) -> Result<Together> {
+    pub async fn append_together(&self, metadata_location: &str, appends: &[Append]) -> Result<GroupAppend> {
         let metadata = self.load(metadata_location).await?;
         check_writable(&metadata)?;
         let totals = self.totals(&metadata).await?;
@@ -83,7 +83,7 @@ impl Committer {
                 Err(error) => refused.push((place, error)),
             }
         }
-        let Some(first) = fitting.first() else { return Ok(Together { prepared: None, refused }) };
+        let Some(first) = fitting.first() else { return Ok(GroupAppend { prepared: None, refused }) };
         let snapshot = NewSnapshot::new(&metadata, first.now_ms);
         let mut added = Vec::new();
         let mut change = Change::default();
@@ -93,7 +93,7 @@ impl Committer {
         }
         let base = Base { metadata, totals };
         let prepared = self.finish_append(metadata_location, base, &fitting, snapshot, change, added).await?;
-        Ok(Together { prepared: Some(prepared), refused })
+        Ok(GroupAppend { prepared: Some(prepared), refused })
     }
 
     /// The version whose new manifests are `added`.

@@ -16,8 +16,8 @@ use super::{Committer, HINT, Prepared, check_writable, failed};
 /// A stream that lags holds so many times the history that is kept without it.
 const HELD: usize = 10;
 /// Also where next to no history is kept: so many snapshots, and for so long.
-const LEAST_HELD: usize = 5_000;
-const LEAST_HELD_MS: i64 = 5 * 24 * 3_600_000;
+const MIN_HELD: usize = 5_000;
+const MIN_HELD_MS: i64 = 5 * 24 * 3_600_000;
 
 /// The table property with the time at which snapshots last expired, in milliseconds.
 const LAST_EXPIRY: &str = "stevedore.last-expiry-ms";
@@ -78,11 +78,11 @@ impl Retention {
     }
 
     fn held(&self) -> usize {
-        self.at_most.saturating_mul(HELD).max(LEAST_HELD)
+        self.at_most.saturating_mul(HELD).max(MIN_HELD)
     }
 
     fn held_ms(&self) -> i64 {
-        self.age_ms.saturating_mul(HELD as i64).max(LEAST_HELD_MS)
+        self.age_ms.saturating_mul(HELD as i64).max(MIN_HELD_MS)
     }
 
     /// Whether a stream has used up most of the time or the snapshots for which its changes are held.
@@ -126,7 +126,7 @@ fn newest_first(metadata: &TableMetadata) -> Vec<(usize, &SnapshotRef, UnixMilli
 
 /// Files that snapshots had which are gone, and no other one has.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Leftovers {
+pub struct ExpiredFiles {
     /// Manifests and their lists.
     pub metadata: Vec<String>,
     /// Data and delete files.
@@ -162,7 +162,7 @@ impl Committer {
     ///
     /// # Errors
     /// Storage.
-    pub async fn only_in(&self, metadata: &TableMetadata, snapshots: &[i64]) -> Result<Leftovers> {
+    pub async fn only_in(&self, metadata: &TableMetadata, snapshots: &[i64]) -> Result<ExpiredFiles> {
         let gone: HashSet<i64> = snapshots.iter().copied().collect();
         let mut line: Vec<&SnapshotRef> = metadata.snapshots().collect();
         line.sort_by_key(|snapshot| snapshot.sequence_number());
@@ -196,7 +196,10 @@ impl Committer {
             .await?;
         }
         let lists = going.iter().map(|snapshot| snapshot.manifest_list().to_owned());
-        Ok(Leftovers { metadata: lists.chain(left.into_keys()).collect(), data: data.into_iter().collect() })
+        Ok(ExpiredFiles {
+            metadata: lists.chain(left.into_keys()).collect(),
+            data: data.into_iter().collect(),
+        })
     }
 
     /// The names of all files that a version of a table refers to, without their folders.
@@ -356,10 +359,10 @@ mod tests {
         assert_eq!(sorted(none.expired(&metadata, moment, &[Some(7), Some(9)])), (1..=6).collect::<Vec<_>>());
         assert!(none.expired(&metadata, moment, &[None]).is_empty());
         assert!(!none.is_nearly_lost(&metadata, now_ms, Some(7)));
-        let late = now_ms + LEAST_HELD_MS / 5 * 4;
+        let late = now_ms + MIN_HELD_MS / 5 * 4;
         assert!(none.is_nearly_lost(&metadata, late, Some(7)));
         assert!(!none.is_nearly_lost(&metadata, late, Some(10)), "nothing is behind it");
-        let later = now_ms + LEAST_HELD_MS;
+        let later = now_ms + MIN_HELD_MS;
         let expired = none.expired(&metadata, Moment { now_ms: later, unread_ms: later }, &[Some(7)]);
         assert_eq!(expired.len(), 9);
     }

@@ -35,12 +35,12 @@ mod unused;
 use std::sync::Arc;
 
 pub use alter::check_column_name;
-pub use append::{Append, Together};
+pub use append::{Append, GroupAppend};
 pub use create::{Created, NewTable, PartitionField};
 pub use evolve::{Evolution, with_columns};
 use futures::{StreamExt, stream};
 pub(crate) use history::last_expiry_ms;
-pub use history::{Leftovers, Moment, Retention};
+pub use history::{ExpiredFiles, Moment, Retention};
 use iceberg::MetadataLocation;
 use iceberg::compression::CompressionCodec;
 use iceberg::io::FileIO;
@@ -48,7 +48,7 @@ use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, Tabl
 pub use live_files::LiveFile;
 pub use load_record::Loads;
 use merges::Merges;
-pub use rewrite::Rows;
+pub use rewrite::RewrittenRows;
 pub use snapshot::Totals;
 use stevedore_iceberg::metadata_cache::MetadataCache;
 pub use stevedore_iceberg::row_lineage::JOB_ID;

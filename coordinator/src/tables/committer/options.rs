@@ -12,7 +12,7 @@ pub const TARGET_FILE_SIZE: &str = "target_file_size";
 /// How long a snapshot is kept after another one took its place.
 pub const RETENTION_HOURS: &str = "data_retention_period_in_hours";
 /// How many snapshots are kept at most.
-pub const MOST_SNAPSHOTS: &str = "data_retention_num_snapshots_to_keep";
+pub const MAX_SNAPSHOTS: &str = "data_retention_num_snapshots_to_keep";
 /// Whether the table is looked after by itself.
 pub const AUTO_OPTIMIZE: &str = "auto_optimize";
 /// How new an encoding the files of the table may use.
@@ -26,9 +26,9 @@ pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
 
 const HOUR_MS: i64 = 3_600_000;
 const DEFAULT_HOURS: i64 = 5 * 24;
-const DEFAULT_MOST: usize = 500;
+const DEFAULT_MAX_SNAPSHOTS: usize = 500;
 /// The newest ones are kept, however old they are.
-const AT_LEAST: usize = 100;
+const MIN_KEPT_SNAPSHOTS: usize = 100;
 
 /// The size that data files of a table aim at.
 pub fn target_file_bytes(options: &BTreeMap<String, String>, scheduling: &Scheduling) -> u64 {
@@ -37,10 +37,10 @@ pub fn target_file_bytes(options: &BTreeMap<String, String>, scheduling: &Schedu
 
 /// How much of a table's history is kept.
 pub fn retention(options: &BTreeMap<String, String>) -> Retention {
-    let at_most = number(options, MOST_SNAPSHOTS).unwrap_or(DEFAULT_MOST);
+    let at_most = number(options, MAX_SNAPSHOTS).unwrap_or(DEFAULT_MAX_SNAPSHOTS);
     Retention {
         age_ms: number(options, RETENTION_HOURS).unwrap_or(DEFAULT_HOURS) * HOUR_MS,
-        at_least: AT_LEAST.min(at_most),
+        at_least: MIN_KEPT_SNAPSHOTS.min(at_most),
         at_most,
     }
 }
@@ -85,10 +85,10 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
             SCHEMA_EVOLUTION | RECOMPRESS => {
                 return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false")));
             }
-            AUTO_OPTIMIZE | RETENTION_HOURS | MOST_SNAPSHOTS => check(name, value)?,
+            AUTO_OPTIMIZE | RETENTION_HOURS | MAX_SNAPSHOTS => check(name, value)?,
             _ => {
                 return Err(Error::invalid(format!("unknown table option '{name}'")).hint(format!(
-                    "options are {AUTO_OPTIMIZE}, {MOST_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
+                    "options are {AUTO_OPTIMIZE}, {MAX_SNAPSHOTS}, {RETENTION_HOURS}, {SCHEMA_EVOLUTION}, \
                      {RECOMPRESS}, {SERIALIZATION_POLICY}, {TARGET_FILE_SIZE}"
                 )));
             }
@@ -102,7 +102,7 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
 fn check(name: &str, value: &str) -> Result<()> {
     let allowed = match name {
         RETENTION_HOURS => 0..=87_600,
-        MOST_SNAPSHOTS => 1..=10_000,
+        MAX_SNAPSHOTS => 1..=10_000,
         _ if value == "true" || value == "false" => return Ok(()),
         _ => return Err(Error::invalid(format!("option {name} is '{value}'; allowed: true, false"))),
     };
@@ -124,14 +124,14 @@ mod tests {
         let default = retention(&none);
         assert_eq!((default.age_ms / HOUR_MS, default.at_least, default.at_most), (120, 100, 500));
         assert!(is_automatic(&none));
-        let few = [(MOST_SNAPSHOTS, "1"), (RETENTION_HOURS, "0"), (AUTO_OPTIMIZE, "false")];
+        let few = [(MAX_SNAPSHOTS, "1"), (RETENTION_HOURS, "0"), (AUTO_OPTIMIZE, "false")];
         for (name, value) in few {
             check(name, value).unwrap();
         }
         let few = few.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         assert_eq!(retention(&few), Retention { age_ms: 0, at_least: 1, at_most: 1 });
         assert!(!is_automatic(&few));
-        for (name, value) in [(MOST_SNAPSHOTS, "0"), (RETENTION_HOURS, "-1"), (AUTO_OPTIMIZE, "yes")] {
+        for (name, value) in [(MAX_SNAPSHOTS, "0"), (RETENTION_HOURS, "-1"), (AUTO_OPTIMIZE, "yes")] {
             assert!(check(name, value).unwrap_err().to_string().contains("allowed"), "{name}");
         }
     }

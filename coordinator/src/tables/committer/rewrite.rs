@@ -15,7 +15,7 @@ use super::{Append, Committer, Prepared};
 
 /// Whether the rows of files that take the place of others are those that were there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rows {
+pub enum RewrittenRows {
     /// All of them, as they were.
     Same,
     /// A statement has changed some.
@@ -41,7 +41,7 @@ impl Committer {
         append: &Append,
         removed: &[String],
         base: Option<i64>,
-        rows: Rows,
+        rows: RewrittenRows,
     ) -> Result<Prepared> {
         let (table, files) = self.prepare_base(metadata_location, append).await?;
         let metadata = &table.metadata;
@@ -58,7 +58,7 @@ impl Committer {
         let written = locations(&manifests);
         manifests.extend(kept);
         let operation = match (removed.is_empty(), files.is_empty()) {
-            _ if rows == Rows::Same => Operation::Replace,
+            _ if rows == RewrittenRows::Same => Operation::Replace,
             (true, _) => Operation::Append,
             (false, true) => Operation::Delete,
             (false, false) => Operation::Overwrite,

@@ -293,7 +293,7 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
 
     let change = append(metadata, "job-3", files(&[("b2", 2)]));
     let changed = committer
-        .rewrite(&added.metadata_location, &change, &[at("a"), at("b")], base, Rows::Changed)
+        .rewrite(&added.metadata_location, &change, &[at("a"), at("b")], base, RewrittenRows::Changed)
         .await
         .unwrap();
     let expected = [file("b2", 2), file("c", 5), file("d", 6)];
@@ -320,7 +320,7 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     let late = append(metadata, "job-4", files(&[("b3", 1)]));
     for (removed, base) in [(vec![at("c"), at("b")], base), (vec![at("c")], Some(1))] {
         let error = committer
-            .rewrite(&changed.metadata_location, &late, &removed, base, Rows::Changed)
+            .rewrite(&changed.metadata_location, &late, &removed, base, RewrittenRows::Changed)
             .await
             .unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
@@ -331,14 +331,16 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     let nothing = append(metadata, "job-5", Vec::new());
     let base = changed.snapshot_id;
     let deleted = committer
-        .rewrite(&changed.metadata_location, &nothing, &[at("d")], base, Rows::Changed)
+        .rewrite(&changed.metadata_location, &nothing, &[at("d")], base, RewrittenRows::Changed)
         .await
         .unwrap();
     assert_eq!(warehouse.planned(&deleted.metadata_location).await, [file("b2", 2), file("c", 5)]);
     let read = committer.load(&deleted.metadata_location).await.unwrap();
     assert_eq!(read.current_snapshot().unwrap().summary().operation, Operation::Delete);
-    let same =
-        committer.rewrite(&deleted.metadata_location, &nothing, &[], base, Rows::Changed).await.unwrap();
+    let same = committer
+        .rewrite(&deleted.metadata_location, &nothing, &[], base, RewrittenRows::Changed)
+        .await
+        .unwrap();
     assert_eq!(warehouse.planned(&same.metadata_location).await, [file("b2", 2), file("c", 5)]);
 }
 
@@ -355,8 +357,11 @@ async fn files_of_many_commits_are_replaced_in_few_manifests_which_others_read_a
         removed.push(format!("{}/data/goes-{n}", metadata.location()));
     }
     let together = append(&metadata, "job", vec![data_file(&metadata, "together", 10, None)]);
-    let location =
-        committer.rewrite(&location, &together, &removed, base, Rows::Same).await.unwrap().metadata_location;
+    let location = committer
+        .rewrite(&location, &together, &removed, base, RewrittenRows::Same)
+        .await
+        .unwrap()
+        .metadata_location;
     assert_eq!(warehouse.planned(&location).await.len(), 11);
     let whole = committer.load(&location).await.unwrap();
     let manifests = committer.live_manifests(&whole).await.unwrap();

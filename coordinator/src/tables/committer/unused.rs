@@ -16,7 +16,7 @@ use super::Committer;
 use super::history::Moment;
 
 /// Files that are remembered.
-const MOST: usize = 1 << 20;
+const MAX_FILES: usize = 1 << 20;
 /// So many lines of what was deleted meanwhile are no reason to write the journal anew.
 const FEW_LINES: usize = 1_000;
 
@@ -46,7 +46,7 @@ impl Committer {
     pub fn note_unused(&self, since_ms: UnixMillis, keep_ms: i64, locations: Vec<String>) {
         let mut noted = self.unused.0.lock();
         let count: usize = noted.iter().map(|batch| batch.locations.len()).sum();
-        if !locations.is_empty() && count + locations.len() <= MOST {
+        if !locations.is_empty() && count + locations.len() <= MAX_FILES {
             noted.push_back(Batch { since_ms, keep_ms, locations, is_saved: false });
         }
     }

@@ -23,11 +23,11 @@ use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{keys, tasks};
 
 /// The longest name of a user, bytes: it stands in the headers of calls.
-const MOST_USER_NAME: usize = 96;
+const MAX_USER_NAME: usize = 96;
 /// Stands for all names among those of former users; no user has it.
 const ANY_NAME: &str = "";
 /// Closed sessions that are forgotten at a time, once their tokens have ended.
-const FORGOTTEN_AT_ONCE: usize = 16;
+const FORGET_BATCH_SIZE: usize = 16;
 
 pub(super) fn put_user(writes: &mut WriteSet<'_>, user: &User) -> Outcome<()> {
     writes.put(keys::user(&user.name), user)?;
@@ -90,10 +90,10 @@ pub(super) fn create_user(
     or_replace: bool,
 ) -> Outcome<CommandResult> {
     check_name("user", name)?;
-    if name.len() > MOST_USER_NAME || name.contains(|c: char| c == ':' || c.is_control()) {
+    if name.len() > MAX_USER_NAME || name.contains(|c: char| c == ':' || c.is_control()) {
         return refuse(
             Error::invalid(format!(
-                "'{}' cannot be the name of a user: it has {MOST_USER_NAME} bytes at most, no colon and no control \
+                "'{}' cannot be the name of a user: it has {MAX_USER_NAME} bytes at most, no colon and no control \
                  characters",
                 name.escape_default().take(60).collect::<String>()
             ))
@@ -315,7 +315,7 @@ pub(super) fn close_session(
 ) -> Outcome<CommandResult> {
     // What has ended by itself need not be remembered. Ids are random: each closing looks at others.
     let own = keys::closed_session(session);
-    for (key, value) in writes.view().scan(&keys::closed_sessions(), Some(&own), FORGOTTEN_AT_ONCE)? {
+    for (key, value) in writes.view().scan(&keys::closed_sessions(), Some(&own), FORGET_BATCH_SIZE)? {
         if keys::decode::<UnixMillis>(&key, &value)? <= writes.now_ms {
             writes.delete(key);
         }

@@ -26,12 +26,14 @@ pub(crate) use define::end_all_sessions;
 pub(crate) use grants::own;
 pub use object::{Kind, Object};
 pub use read::*;
-pub use rights::{ActiveRoles, Principal, Rights, Who};
+pub use rights::{ActiveRoles, Identity, Principal, Rights};
 pub use seen::{Seen, whole};
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::privilege::Privilege;
-pub use tokens::{AccessToken, LONGEST_LIFE_MS, NewToken, access_token, access_tokens};
+pub use tokens::{AccessToken, MAX_LIFE_MS, NewToken, access_token, access_tokens};
+
+pub use crate::compat::in_accounts::*;
 
 /// The role that may do everything.
 pub const ACCOUNT_ADMIN: &str = "account_admin";
@@ -156,7 +158,7 @@ pub struct Owned {
 
 /// Who asked for a job, in a cluster that has users.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedBy {
+pub struct Requester {
     /// The user, or the owner of the task whose statement it is.
     pub by: Grantee,
     /// Whose a table is that the job creates.

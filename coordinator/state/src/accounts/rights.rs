@@ -10,7 +10,7 @@ use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 
 use super::{
-    ACCOUNT_ADMIN, AskedBy, Grant, Grantee, Object, PUBLIC, User, has_users, owner, role_exists, user,
+    ACCOUNT_ADMIN, Grant, Grantee, Object, PUBLIC, Requester, User, has_users, owner, role_exists, user,
     with_their_roles,
 };
 use crate::catalog::objects::DEFAULT_DATABASE;
@@ -43,7 +43,7 @@ pub struct ActiveRoles {
 
 /// On whose behalf something is done.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Who {
+pub struct Identity {
     /// Who.
     #[serde(skip)]
     pub principal: Principal,
@@ -59,7 +59,7 @@ pub struct Who {
     pub roles: ActiveRoles,
 }
 
-impl Who {
+impl Identity {
     /// Whether a session has set nothing.
     pub fn is_plain(&self) -> bool {
         self.roles == ActiveRoles::default()
@@ -86,7 +86,7 @@ struct Holder {
 }
 
 impl Holder {
-    fn of_user(view: &dyn ReadView, user: &User, who: &Who) -> Result<Self> {
+    fn of_user(view: &dyn ReadView, user: &User, who: &Identity) -> Result<Self> {
         let roles = &who.roles;
         let mut granted = with_their_roles(view, user.roles.union(&who.of_session).cloned())?;
         granted.insert(PUBLIC.to_owned());
@@ -127,11 +127,11 @@ impl Holder {
     }
 }
 
-impl AskedBy {
+impl Requester {
     /// Whether the user or the current role of a job has a privilege now. Other roles that only the session had do not count.
     pub fn may(&self, view: Arc<dyn ReadView>, privilege: Privilege, object: &Object) -> bool {
         [&self.by, &self.owner].into_iter().any(|grantee| {
-            let who = Who { principal: Principal::Owner(grantee.clone()), ..Who::default() };
+            let who = Identity { principal: Principal::Owner(grantee.clone()), ..Identity::default() };
             Rights::of(view.clone(), &who).and_then(|rights| rights.may(privilege, object)).unwrap_or(false)
         })
     }
@@ -160,7 +160,7 @@ impl Rights {
     /// # Errors
     /// Unauthenticated, for who is nobody where there are users; permission denied, for the owner of a task who is gone;
     /// storage.
-    pub fn of(view: Arc<dyn ReadView>, who: &Who) -> Result<Self> {
+    pub fn of(view: Arc<dyn ReadView>, who: &Identity) -> Result<Self> {
         if !has_users(&*view)? {
             return Ok(Self { view, holder: None });
         }
@@ -169,7 +169,7 @@ impl Rights {
             Principal::User(name) => Holder::of_user(&*view, &active_user(&*view, name)?, who)?,
             Principal::Owner(Grantee::User(name)) => {
                 match user(&*view, name)?.filter(|user| !user.disabled) {
-                    Some(user) => Holder::of_user(&*view, &user, &Who::default())?,
+                    Some(user) => Holder::of_user(&*view, &user, &Identity::default())?,
                     None => return Err(gone(&Grantee::User(name.clone()))),
                 }
             }
@@ -232,9 +232,9 @@ impl Rights {
     }
 
     /// What the record of a job says of who asked for it, and whose new objects are.
-    pub fn asked_by(&self) -> Option<AskedBy> {
+    pub fn asked_by(&self) -> Option<Requester> {
         let holder = self.holder.as_ref()?;
-        Some(AskedBy { by: holder.itself.clone(), owner: holder.current.clone() })
+        Some(Requester { by: holder.itself.clone(), owner: holder.current.clone() })
     }
 
     /// Whether somebody may see and end what was asked for so: it is one's own, or that of a role that one has, or one looks
@@ -242,7 +242,7 @@ impl Rights {
     ///
     /// # Errors
     /// Storage.
-    pub fn may_see_work(&self, asked_by: Option<&AskedBy>) -> Result<bool> {
+    pub fn may_see_work(&self, asked_by: Option<&Requester>) -> Result<bool> {
         let is_own = |holder: &Holder| asked_by.is_some_and(|asked| holder.grantees.contains(&asked.by));
         Ok(self.holder.as_ref().is_none_or(is_own) || self.may(Privilege::Super, &Object::Everything)?)
     }
@@ -251,8 +251,8 @@ impl Rights {
     ///
     /// # Errors
     /// Storage.
-    pub fn may_see_work_of(&self, asked_by: Option<&AskedBy>, began_ms: UnixMillis) -> Result<bool> {
-        let is_of_namesake = |asked: &&AskedBy| {
+    pub fn may_see_work_of(&self, asked_by: Option<&Requester>, began_ms: UnixMillis) -> Result<bool> {
+        let is_of_namesake = |asked: &&Requester| {
             self.holder
                 .as_ref()
                 .is_some_and(|holder| holder.itself == asked.by && began_ms < holder.created_on_ms)

@@ -14,9 +14,9 @@ use crate::write_set::{Outcome, WriteSet, refuse};
 
 const DAY_MS: i64 = 24 * 3_600 * 1_000;
 /// The longest life of an access token, ms.
-pub const LONGEST_LIFE_MS: i64 = 366 * DAY_MS;
+pub const MAX_LIFE_MS: i64 = 366 * DAY_MS;
 /// Tokens that a user has at a time.
-const MOST_OF_A_USER: usize = 100;
+const MAX_PER_USER: usize = 100;
 /// One that has expired is listed for so long.
 const LISTED_AFTER_MS: i64 = 30 * DAY_MS;
 
@@ -94,8 +94,8 @@ pub(super) fn create(
     if user(writes.view(), of)?.is_none() {
         return refuse(missing_grantee(&Grantee::User(of.clone())));
     }
-    if !(1..=LONGEST_LIFE_MS).contains(lives_ms) {
-        return refuse(Error::invalid(format!("a token lives {} days at most", LONGEST_LIFE_MS / DAY_MS)));
+    if !(1..=MAX_LIFE_MS).contains(lives_ms) {
+        return refuse(Error::invalid(format!("a token lives {} days at most", MAX_LIFE_MS / DAY_MS)));
     }
     let now_ms = writes.now_ms;
     let mut live = 0;
@@ -118,7 +118,7 @@ pub(super) fn create(
             writes.delete(keys::access_token(token.id));
         }
     }
-    if live >= MOST_OF_A_USER {
+    if live >= MAX_PER_USER {
         return refuse(
             Error::exhausted(format!("user '{of}' has {live} tokens, and there may be no more"))
                 .about(name)

@@ -100,7 +100,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
         if Some(table.id) == job.table {
             snapshot_id = target.contents.snapshot_id;
         }
-        flip(writes, job.id, table, target)?;
+        swap_metadata_location(writes, job.id, table, target)?;
     }
     if let Some(new_table) = &commit.new_table {
         writes.owner = spec.asked_by.as_ref().map(|asked| asked.owner.clone());
@@ -188,7 +188,7 @@ pub(crate) fn check_table(
     Ok(Ok(table))
 }
 
-pub(crate) fn flip(
+pub(crate) fn swap_metadata_location(
     writes: &mut WriteSet<'_>,
     job: JobId,
     mut table: Table,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use stevedore_types::Error;
 
 use crate::changes::GroupCommit;
-use crate::jobs::commit::{check_layout, check_table, finish, flip};
+use crate::jobs::commit::{check_layout, check_table, finish, swap_metadata_location};
 use crate::jobs::create::{require, require_spec, wrong_phase};
 use crate::jobs::end::abort;
 use crate::jobs::{self, JobKind, JobPhase};
@@ -72,7 +72,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &GroupCommit) -> Outcome
     }
     if let Some((first, ..)) = ready.first() {
         check_layout(&table, target, first.id)?;
-        flip(writes, first.id, table, target)?;
+        swap_metadata_location(writes, first.id, table, target)?;
     }
     let mut summaries = Vec::with_capacity(ready.len());
     for (mut job, spec, streams) in ready {

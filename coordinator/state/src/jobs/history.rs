@@ -51,11 +51,11 @@ pub enum HistoryFile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HistoryCursor {
     job_number: u64,
-    place: Place,
+    place: HistoryPosition,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum HistoryPosition {
     Taken(Option<FileIndex>),
     Skipped(Option<u32>),
     End,
@@ -75,8 +75,10 @@ pub fn load_history(
     let prefix = keys::histories(table.id, table.ledger_generation);
     let key = |number: u64| keys::history(table.id, table.ledger_generation, number);
     let (after_job, place) = match after {
-        None => (None, Place::Taken(None)),
-        Some(HistoryCursor { job_number, place: Place::End }) => (Some(key(job_number)), Place::Taken(None)),
+        None => (None, HistoryPosition::Taken(None)),
+        Some(HistoryCursor { job_number, place: HistoryPosition::End }) => {
+            (Some(key(job_number)), HistoryPosition::Taken(None))
+        }
         // Newer jobs come first, so the job itself comes after the next newer number.
         Some(cursor) => (Some(key(cursor.job_number.saturating_add(1))), cursor.place),
     };
@@ -87,26 +89,28 @@ pub fn load_history(
     let cursor = |place| Some(HistoryCursor { job_number: number, place });
     // A cursor into a job that was trimmed meanwhile goes on with the next one from its start.
     let place = match after {
-        Some(cursor) if cursor.place != Place::End && cursor.job_number != number => Place::Taken(None),
+        Some(cursor) if cursor.place != HistoryPosition::End && cursor.job_number != number => {
+            HistoryPosition::Taken(None)
+        }
         _ => place,
     };
     let Some(job) = jobs::job(view, keys::decode(&key, &value)?)? else {
-        return Ok((Vec::new(), cursor(Place::End)));
+        return Ok((Vec::new(), cursor(HistoryPosition::End)));
     };
     match place {
-        Place::Taken(after) => {
+        HistoryPosition::Taken(after) => {
             let limit = limit.clamp(1, FILES_A_READ);
             let page = jobs::file_statuses(view, &job, after, limit)?;
             let next = match page.last() {
-                Some(last) if page.len() == limit => Place::Taken(Some(last.file)),
-                _ => Place::Skipped(None),
+                Some(last) if page.len() == limit => HistoryPosition::Taken(Some(last.file)),
+                _ => HistoryPosition::Skipped(None),
             };
             let is_told =
                 |file: &FileStatus| job.phase.is_committed() || file.status == FileStatusKind::Failed;
             let entries = page.into_iter().filter(is_told);
             Ok((entries.map(|file| entry(&job, HistoryFile::Taken(Box::new(file)))).collect(), cursor(next)))
         }
-        Place::Skipped(after) => {
+        HistoryPosition::Skipped(after) => {
             let (groups, next) = jobs::skipped_files(view, job.id, after, 1)?;
             let entries = groups
                 .into_iter()
@@ -116,9 +120,12 @@ pub fn load_history(
                 })
                 .map(|file| entry(&job, file))
                 .collect();
-            Ok((entries, cursor(next.map_or(Place::End, |chunk| Place::Skipped(Some(chunk))))))
+            Ok((
+                entries,
+                cursor(next.map_or(HistoryPosition::End, |chunk| HistoryPosition::Skipped(Some(chunk)))),
+            ))
         }
-        Place::End => Ok((Vec::new(), None)),
+        HistoryPosition::End => Ok((Vec::new(), None)),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Slices that one is cut into at most: one of very many files is cut again, until a single file is at fault.
-const MOST_PIECES: usize = 1_000;
+const MAX_PIECES: usize = 1_000;
 
 pub(crate) fn require_slice(writes: &WriteSet<'_>, key: SliceKey) -> Outcome<Slice> {
     match jobs::slice(writes.view(), key.job, key.slice)? {
@@ -190,7 +190,7 @@ fn cut(
     files: &[SliceFile],
 ) -> Outcome<CommandResult> {
     let first = SliceIndex(job.slices);
-    for piece in files.chunks(files.len().div_ceil(MOST_PIECES).max(1)) {
+    for piece in files.chunks(files.len().div_ceil(MAX_PIECES).max(1)) {
         let mut bytes = 0u64;
         for file in piece {
             bytes = bytes.saturating_add(match jobs::job_file(writes.view(), job.id, file.file)? {

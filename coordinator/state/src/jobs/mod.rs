@@ -40,7 +40,7 @@ use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, TableId, Trans
 use stevedore_types::schema::Column;
 use stevedore_types::worker_group::WorkerGroup;
 
-use crate::accounts::AskedBy;
+use crate::accounts::Requester;
 use crate::result::CommitSummary;
 use crate::streams::StreamMove;
 
@@ -177,7 +177,7 @@ pub struct JobSpec {
     pub group: WorkerGroup,
     /// Who asked for it; none where the cluster has no users, and for upkeep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked_by: Option<AskedBy>,
+    pub asked_by: Option<Requester>,
 }
 
 impl JobSpec {

@@ -10,8 +10,8 @@
 
 pub(crate) mod command;
 mod file_links;
+pub(crate) mod finalize;
 mod read;
-pub(crate) mod settle;
 mod store_ledger;
 
 use std::collections::BTreeMap;

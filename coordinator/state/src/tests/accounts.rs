@@ -65,7 +65,7 @@ impl World {
     }
 
     fn rights(&self, user: &str) -> Rights {
-        let who = Who { principal: Principal::User(user.into()), ..Who::default() };
+        let who = Identity { principal: Principal::User(user.into()), ..Identity::default() };
         Rights::of(Arc::new(self.state.clone()), &who).unwrap()
     }
 
@@ -77,7 +77,7 @@ impl World {
 #[test]
 fn without_users_everything_is_open_and_the_first_one_is_an_administrator() {
     let mut world = World::new();
-    let open = || Rights::of(Arc::new(world.state.clone()), &Who::default());
+    let open = || Rights::of(Arc::new(world.state.clone()), &Identity::default());
     assert!(open().unwrap().is_unlimited());
     for refused in [create("ada", None), create("ada", Some(PUBLIC))] {
         let error = world.refused(refused).to_string();
@@ -87,7 +87,7 @@ fn without_users_everything_is_open_and_the_first_one_is_an_administrator() {
         );
     }
     world.ok(create("ada", Some(ACCOUNT_ADMIN)));
-    let nobody = Rights::of(Arc::new(world.state.clone()), &Who::default()).map(drop).unwrap_err();
+    let nobody = Rights::of(Arc::new(world.state.clone()), &Identity::default()).map(drop).unwrap_err();
     assert_eq!(nobody.kind(), ErrorKind::Unauthenticated);
     assert!(world.rights("ada").is_unlimited());
 }
@@ -172,7 +172,7 @@ fn what_is_created_has_an_owner_whose_task_keeps_him() {
     world.ok(role("etl"));
     world.ok(grant_role("etl", to_user("ada")));
     assert!(!world.rights("ada").sees(&table).unwrap());
-    let gone = Who { principal: Principal::Owner(to_role("nobody")), ..Who::default() };
+    let gone = Identity { principal: Principal::Owner(to_role("nobody")), ..Identity::default() };
     let error = Rights::of(Arc::new(world.state.clone()), &gone).map(drop).unwrap_err();
     assert!(error.to_string().contains("GRANT OWNERSHIP ON TASK"), "{error}");
 }
@@ -189,7 +189,7 @@ fn a_session_works_with_the_roles_that_it_chooses_among_its_own() {
     world.ok(grant(P::Insert, table.clone(), to_role("writer")));
     let with = |current: Option<&str>, alone: bool| {
         let roles = ActiveRoles { current: current.map(str::to_owned), alone };
-        let who = Who { principal: Principal::User("ada".into()), roles, ..Who::default() };
+        let who = Identity { principal: Principal::User("ada".into()), roles, ..Identity::default() };
         let rights = Rights::of(Arc::new(world.state.clone()), &who).unwrap();
         let may = |privilege| rights.may(privilege, &table).unwrap();
         (may(P::Select), may(P::Insert), rights.current_role().map(str::to_owned))
@@ -210,7 +210,7 @@ fn a_session_may_have_more_roles_than_its_user() {
     world.ok(grant(P::Select, table.clone(), to_role("reader")));
     let rights = |roles: &[&str]| {
         let of_session = roles.iter().map(|role| (*role).to_owned()).collect();
-        let who = Who { principal: Principal::User("ada".into()), of_session, ..Who::default() };
+        let who = Identity { principal: Principal::User("ada".into()), of_session, ..Identity::default() };
         Rights::of(Arc::new(world.state.clone()), &who).unwrap()
     };
     assert!(rights(&["reader", "unheard of"]).may(P::Select, &table).unwrap());
@@ -290,7 +290,7 @@ fn a_token_has_its_name_until_it_ends_and_another_one_another_number() {
     for (refused, why) in [
         (new_token("eve", "etl", 100), "user 'eve' does not exist"),
         (new_token("root", "", 100), "cannot be the name of a token"),
-        (new_token("root", "long", LONGEST_LIFE_MS + 1), "366 days at most"),
+        (new_token("root", "long", MAX_LIFE_MS + 1), "366 days at most"),
         (new_token("root", "short", 0), "366 days at most"),
     ] {
         let error = world.refused(again(refused)).to_string();

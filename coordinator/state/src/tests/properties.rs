@@ -171,7 +171,7 @@ impl Run {
                 self.world.run(Command::FailSlice { attempt, error, permanent, file: None });
             }
             Step::Commit { job, stale } => self.commit(job, stale),
-            Step::CommitTogether { table, stale } => self.commit_together(table, stale),
+            Step::CommitTogether { table, stale } => self.commit_group(table, stale),
             Step::Purge { job } => self.purge(job),
             Step::EndPurge { job } => drop(self.world.run(Command::EndPurge { job: self.id(job) })),
             Step::End { job, cancel } => {
@@ -345,7 +345,7 @@ impl Run {
         }
     }
 
-    fn commit_together(&mut self, table: u8, stale: bool) {
+    fn commit_group(&mut self, table: u8, stale: bool) {
         let table = self.tables[usize::from(table)];
         let mut jobs: Vec<Job> = (0..JOBS).filter_map(|job| self.found(job)).collect();
         jobs.retain(|job| job.table == Some(table) && job.all_accepted());

@@ -4,7 +4,7 @@ use stevedore_types::secret::Sealed;
 
 use super::*;
 use crate::catalog::{StageKind, StageSource};
-use crate::sealing::{SealingCommand, SealingKeys, SecretPlace};
+use crate::sealing::{SealingCommand, SealingKeys, SecretLocation};
 use crate::tasks::{TaskCommand, Webhook};
 
 /// A value sealed with a key; its nonce is `data`.
@@ -42,7 +42,7 @@ impl World {
     }
 
     /// As the leader does it, from what it sees.
-    fn reseal(&mut self, key: &str, seen: Vec<(SecretPlace, Sealed)>) {
+    fn reseal(&mut self, key: &str, seen: Vec<(SecretLocation, Sealed)>) {
         for (place, old) in seen {
             let nonce = old.nonce().to_owned();
             let sealed = sealed(key, &format!("new{}", &nonce[..4]));

@@ -3,7 +3,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::*;
 use crate::transactions::{
-    ClientTransaction, JobPreparation, MOST_OPEN, MOST_STATEMENTS, TableChangeShape, TransactionCommand,
+    ClientTransaction, JobPreparation, MAX_OPEN, MAX_STATEMENTS, TableChangeShape, TransactionCommand,
     TransactionPhase, has_old_transactions, running_job,
 };
 
@@ -438,7 +438,7 @@ fn open_transactions_and_their_statements_are_bounded() {
     let mut world = World::new();
     let table = world.table("t");
     let id = world.begin(0, None);
-    for number in 0..u128::from(MOST_STATEMENTS) {
+    for number in 0..u128::from(MAX_STATEMENTS) {
         let mut spec = copy_spec(table);
         spec.transaction = Some(id);
         world.ok(Command::CreateJob { job: job_id(number), spec });
@@ -447,7 +447,7 @@ fn open_transactions_and_their_statements_are_bounded() {
     spec.transaction = Some(id);
     let error = world.refused(Command::CreateJob { job: job_id(5_000), spec });
     assert_eq!(error.kind(), ErrorKind::ResourceExhausted);
-    for number in 1..MOST_OPEN {
+    for number in 1..MAX_OPEN {
         world.begin(number as u128, None);
     }
     assert_eq!(world.refused(begin_command(9_999, None)).kind(), ErrorKind::ResourceExhausted);

@@ -5,7 +5,7 @@ use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
 
-use super::{ClientTransaction, MOST_OPEN, TableChangeShape, TransactionPhase, commit, end, put, require};
+use super::{ClientTransaction, MAX_OPEN, TableChangeShape, TransactionPhase, commit, end, put, require};
 use crate::changes::{TableCommit, TableContents};
 use crate::keys;
 use crate::result::{CommandResult, TransactionOutcome};
@@ -176,9 +176,9 @@ fn begin(
             Err(error) => refuse(error),
         };
     }
-    if writes.view().scan(&keys::open_transactions(), None, MOST_OPEN)?.len() >= MOST_OPEN {
+    if writes.view().scan(&keys::open_transactions(), None, MAX_OPEN)?.len() >= MAX_OPEN {
         return refuse(
-            Error::exhausted(format!("{MOST_OPEN} transactions are open, which is the limit"))
+            Error::exhausted(format!("{MAX_OPEN} transactions are open, which is the limit"))
                 .hint("SELECT * FROM system.transactions says whose they are")
                 .retryable(true),
         );

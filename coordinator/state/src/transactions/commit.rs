@@ -8,7 +8,7 @@ use stevedore_types::ids::TransactionId;
 use super::command::{JobPreparation, entry_of};
 use super::end::{close, leave_session, undo};
 use super::{
-    ClientTransaction, MOST_TABLES, PreparedJob, TableChangeShape, TableVersion, TransactionJob,
+    ClientTransaction, MAX_TABLES, PreparedJob, TableChangeShape, TableVersion, TransactionJob,
     TransactionPhase, TransactionTable, put, require, running_job, transaction_jobs, transaction_tables,
 };
 use crate::catalog::{self, Table, tables};
@@ -57,9 +57,9 @@ pub(crate) fn prepare(
     let mut own = match own {
         Some(own) => own,
         None => {
-            if record.tables >= MOST_TABLES {
+            if record.tables >= MAX_TABLES {
                 return refuse(Error::exhausted(format!(
-                    "a transaction changes at most {MOST_TABLES} tables"
+                    "a transaction changes at most {MAX_TABLES} tables"
                 )));
             }
             record.tables += 1;

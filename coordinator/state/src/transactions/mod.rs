@@ -24,20 +24,21 @@ use uuid::Uuid;
 
 use crate::catalog::{self, Table};
 use crate::changes::TableContents;
+pub use crate::compat::in_transactions::*;
 use crate::jobs::JobSpec;
 use crate::keys;
 use crate::streams::StreamMove;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
 /// Transactions that may be open at a time: each of them costs a look whenever a table changes.
-pub const MOST_OPEN: usize = 1_000;
+pub const MAX_OPEN: usize = 1_000;
 /// Statements of one transaction that change something. All of them end in one command.
-pub const MOST_STATEMENTS: u32 = 1_000;
+pub const MAX_STATEMENTS: u32 = 1_000;
 /// Tables that one transaction may change: their commit is one command.
-pub const MOST_TABLES: u32 = 40;
+pub const MAX_TABLES: u32 = 40;
 
 /// Streams that one transaction may consume.
-pub const MOST_STREAMS: usize = 100;
+pub const MAX_STREAMS: usize = 100;
 
 /// Where a transaction stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,10 +131,8 @@ impl ClientTransaction {
                 None => self.consumes.push(*wanted),
             }
         }
-        if self.consumes.len() > MOST_STREAMS {
-            return refuse(Error::exhausted(format!(
-                "a transaction consumes at most {MOST_STREAMS} streams"
-            )));
+        if self.consumes.len() > MAX_STREAMS {
+            return refuse(Error::exhausted(format!("a transaction consumes at most {MAX_STREAMS} streams")));
         }
         Ok(())
     }
@@ -300,10 +299,10 @@ pub(crate) fn add_job(
     if spec.table.is_none() {
         return refuse(Error::invalid("a statement of a transaction changes a table that is there already"));
     }
-    if record.jobs >= MOST_STATEMENTS {
+    if record.jobs >= MAX_STATEMENTS {
         return refuse(
             Error::exhausted(format!(
-                "a transaction has at most {MOST_STATEMENTS} statements that change rows"
+                "a transaction has at most {MAX_STATEMENTS} statements that change rows"
             ))
             .hint("COMMIT now and then, or load the rows by COPY INTO or one INSERT of many"),
         );

@@ -32,7 +32,7 @@ pub(super) struct Unpacked {
 }
 
 /// A buffer of a message: where it is, and where it goes.
-struct Place {
+struct BufferLocation {
     from: usize,
     length: usize,
     /// Bytes once decompressed, behind the mark; `None`: it is not wanted.
@@ -86,7 +86,7 @@ pub(super) fn unpack(
                 Some(size as usize)
             }
         };
-        places.push(Place { from, length, size });
+        places.push(BufferLocation { from, length, size });
     }
     check_entries(&batch, total, part)?;
     let mut unpacked = MutableBuffer::from_len_zeroed(total as usize);

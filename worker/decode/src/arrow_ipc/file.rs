@@ -32,13 +32,13 @@ pub enum Tail {
 #[derive(Debug, Clone)]
 pub struct FileLayout {
     schema: SchemaRef,
-    dictionaries: Vec<BatchPlace>,
-    batches: Vec<BatchPlace>,
+    dictionaries: Vec<BatchLocation>,
+    batches: Vec<BatchLocation>,
 }
 
 /// A message of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BatchPlace {
+pub struct BatchLocation {
     /// Its number among those of its kind, from 1.
     number: u64,
     /// Its bytes: frame, metadata, body.
@@ -47,7 +47,7 @@ pub struct BatchPlace {
     metadata: u64,
 }
 
-impl BatchPlace {
+impl BatchLocation {
     /// The bytes that say what the message is.
     pub fn metadata_range(&self) -> Range<u64> {
         self.range.start..self.range.start + self.metadata
@@ -119,7 +119,7 @@ pub fn read_tail(size: u64, tail: &[u8]) -> Result<Tail> {
 }
 
 /// The messages of a footer; `None` where one does not lie within the file.
-fn places(blocks: Option<Vec<ipc::Block>>, end: u64) -> Option<Vec<BatchPlace>> {
+fn places(blocks: Option<Vec<ipc::Block>>, end: u64) -> Option<Vec<BatchLocation>> {
     let mut places = Vec::new();
     for (number, block) in (1..).zip(blocks.into_iter().flatten()) {
         let start = u64::try_from(block.offset()).ok()?;
@@ -130,7 +130,7 @@ fn places(blocks: Option<Vec<ipc::Block>>, end: u64) -> Option<Vec<BatchPlace>> 
         if range.end > end {
             return None;
         }
-        places.push(BatchPlace { number, range, metadata });
+        places.push(BatchLocation { number, range, metadata });
     }
     Some(places)
 }
@@ -142,7 +142,7 @@ struct Whole {
     body: Bytes,
 }
 
-fn split(place: &BatchPlace, bytes: &Bytes, part: &str) -> Result<Whole> {
+fn split(place: &BatchLocation, bytes: &Bytes, part: &str) -> Result<Whole> {
     let metadata_end = (place.metadata as usize).min(bytes.len());
     let (start, end) = match frame(&bytes[..metadata_end]) {
         Some(Frame::Message { frame, metadata }) if frame + metadata <= metadata_end => {
@@ -173,20 +173,20 @@ impl FileLayout {
     }
 
     /// The messages with dictionaries, in order.
-    pub fn dictionaries(&self) -> &[BatchPlace] {
+    pub fn dictionaries(&self) -> &[BatchLocation] {
         &self.dictionaries
     }
 
     /// The record batches to decode: all of them, or those whose first byte lies in `range`, so that ranges
     /// which cover a file cover each batch once.
-    pub fn plan(&self, range: Option<Range<u64>>) -> Vec<BatchPlace> {
+    pub fn plan(&self, range: Option<Range<u64>>) -> Vec<BatchLocation> {
         let chosen =
-            |place: &&BatchPlace| range.as_ref().is_none_or(|range| range.contains(&place.range.start));
+            |place: &&BatchLocation| range.as_ref().is_none_or(|range| range.contains(&place.range.start));
         self.batches.iter().filter(chosen).cloned().collect()
     }
 
     /// The batches that come before the last one of a plan in the file's order: their rows count.
-    pub fn before(&self, plan: &[BatchPlace]) -> &[BatchPlace] {
+    pub fn before(&self, plan: &[BatchLocation]) -> &[BatchLocation] {
         let last = plan.last().map_or(0, |place| place.number as usize - 1);
         &self.batches[..last]
     }
@@ -197,7 +197,7 @@ impl FileLayout {
     /// Bad data for what is no dictionary of the schema; resource exhausted above the limit.
     pub fn add_dictionary(
         &self,
-        place: &BatchPlace,
+        place: &BatchLocation,
         bytes: &Bytes,
         dictionaries: &mut Dictionaries,
         limit: u64,
@@ -214,7 +214,7 @@ impl FileLayout {
     ///
     /// # Errors
     /// Bad data for what is no record batch.
-    pub fn head(&self, place: &BatchPlace, bytes: &Bytes) -> Result<BatchHead> {
+    pub fn head(&self, place: &BatchLocation, bytes: &Bytes) -> Result<BatchHead> {
         let part = batch(place.number);
         let whole = split(place, bytes, &part)?;
         match whole.kind {
@@ -230,7 +230,7 @@ impl FileLayout {
     /// Bad data for what is no record batch.
     pub fn message(
         &self,
-        place: &BatchPlace,
+        place: &BatchLocation,
         bytes: &Bytes,
         dictionaries: &Arc<Dictionaries>,
         first_row: u64,

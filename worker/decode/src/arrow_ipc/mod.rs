@@ -20,13 +20,15 @@ mod body;
 mod file;
 mod message;
 mod rows;
+mod size_estimate;
 mod stream;
-mod weight;
 
-pub use file::{BatchHead, BatchPlace, FileLayout, TAIL_BYTES, Tail, read_tail};
+pub use file::{BatchHead, BatchLocation, FileLayout, TAIL_BYTES, Tail, read_tail};
 pub use message::{BatchMessage, Dictionaries};
 pub use rows::{ArrowFile, BatchDecoder, schema_columns};
-pub use stream::StreamCutter;
+pub use stream::StreamSplitter;
+
+pub use crate::compat::in_arrow_ipc::*;
 
 #[cfg(test)]
 mod tests;

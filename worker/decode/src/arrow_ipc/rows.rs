@@ -11,7 +11,7 @@ use stevedore_types::sql_type::SqlType;
 use super::body::{check_claims, unpack, wanted_buffers};
 use super::file::batch;
 use super::message::{BatchMessage, damaged, parse};
-use super::weight::{may_grow, rows_within};
+use super::size_estimate::{may_grow, rows_within};
 use crate::columnar::{ColumnPlan, FileColumn, HeldRows, columns_in_sql, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 

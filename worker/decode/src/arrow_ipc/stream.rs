@@ -11,7 +11,7 @@ use super::message::{BatchMessage, Dictionaries, Frame, Kind, damaged, frame, he
 
 /// Takes a stream apart, from its first byte on.
 #[derive(Debug)]
-pub struct StreamCutter {
+pub struct StreamSplitter {
     /// Bytes of the file that have not come.
     to_come: u64,
     limit: u64,
@@ -24,7 +24,7 @@ pub struct StreamCutter {
     ended: bool,
 }
 
-impl StreamCutter {
+impl StreamSplitter {
     /// For a file of `size` bytes. No message and no dictionaries may take more than `limit` bytes.
     pub fn new(size: u64, limit: u64) -> Self {
         Self {

@@ -125,7 +125,7 @@ fn decode_file(bytes: &Bytes, spec: &DecodeSpec) -> Result<Decoded> {
 }
 
 fn decode_stream(bytes: &Bytes, spec: &DecodeSpec, piece: usize) -> Result<Decoded> {
-    let mut cutter = StreamCutter::new(bytes.len() as u64, LIMIT);
+    let mut cutter = StreamSplitter::new(bytes.len() as u64, LIMIT);
     let mut messages = Vec::new();
     for piece in bytes.chunks(piece) {
         cutter.push(piece, &mut messages)?;
@@ -336,7 +336,7 @@ fn a_value_that_stands_in_many_rows_does_not_fill_memory() {
             Tail::Need(_) => panic!("all of it is there"),
         };
         let mut dictionaries = Dictionaries::default();
-        let at = |place: &BatchPlace| bytes.slice(place.range.start as usize..place.range.end as usize);
+        let at = |place: &BatchLocation| bytes.slice(place.range.start as usize..place.range.end as usize);
         layout
             .add_dictionary(
                 &layout.dictionaries()[0],
@@ -424,7 +424,7 @@ fn lying_sizes_are_told_before_memory_is_taken() {
     // A message that says it is larger than the file, after a good one.
     let mut bytes = stream_of(&[numbers], None).to_vec();
     bytes.truncate(bytes.len() - 8);
-    let mut cutter = StreamCutter::new(bytes.len() as u64 + 100, LIMIT);
+    let mut cutter = StreamSplitter::new(bytes.len() as u64 + 100, LIMIT);
     let mut found = Vec::new();
     cutter.push(&bytes, &mut found).unwrap();
     let mut frame = vec![0xff; 4];
@@ -454,7 +454,7 @@ fn rows_that_a_batch_only_claims_are_not_counted() {
                         lying[at..at + 8].copy_from_slice(&claim.to_le_bytes());
                     }
                 }
-                let mut cutter = StreamCutter::new(lying.len() as u64, LIMIT);
+                let mut cutter = StreamSplitter::new(lying.len() as u64, LIMIT);
                 let mut found = Vec::new();
                 let first = match cutter.push(&lying, &mut found) {
                     Err(error) => error,

@@ -26,7 +26,7 @@ pub struct BlockGroup {
 
 /// Finds blocks in the bytes of a file, given in order.
 #[derive(Debug)]
-pub struct BlockCutter {
+pub struct BlockSplitter {
     sync: [u8; 16],
     group_rows: u64,
     max_block_bytes: usize,
@@ -38,7 +38,7 @@ pub struct BlockCutter {
     group: BlockGroup,
 }
 
-impl BlockCutter {
+impl BlockSplitter {
     /// Takes a file from its first byte on. Groups of blocks end where they fill a batch.
     pub fn new(header: &AvroHeader, spec: &DecodeSpec) -> Self {
         Self {

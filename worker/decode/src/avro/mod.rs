@@ -8,7 +8,7 @@
 //!
 //! ```text
 //! first bytes ──read_header──▶ AvroHeader ──AvroFile::open──▶ AvroFile
-//! bytes after it ──BlockCutter──▶ BlockGroups ──AvroFile::decode──▶ GroupDecoder ──iterate──▶ DecodedBatch
+//! bytes after it ──BlockSplitter──▶ BlockGroups ──AvroFile::decode──▶ GroupDecoder ──iterate──▶ DecodedBatch
 //! ```
 //!
 //! [`DecodedBatch`]: crate::spec::DecodedBatch
@@ -19,11 +19,12 @@ mod file;
 mod header;
 mod schema;
 
-pub use blocks::{BlockCutter, BlockGroup};
+pub use blocks::{BlockGroup, BlockSplitter};
 pub use file::{AvroFile, GroupDecoder, file_schema};
 pub use header::{AvroHeader, HEADER_BYTES, read_header};
 
 pub use crate::columnar::FileColumn;
+pub use crate::compat::in_avro::*;
 
 #[cfg(test)]
 mod tests;

@@ -123,7 +123,7 @@ fn record(fields: Value) -> Value {
 fn decode_in(file: &[u8], spec: &DecodeSpec, chunk: usize) -> Result<Vec<DecodedBatch>> {
     let header = read_header(file, true)?.unwrap();
     let avro = Arc::new(AvroFile::open(&header, spec)?);
-    let mut cutter = BlockCutter::new(&header, spec);
+    let mut cutter = BlockSplitter::new(&header, spec);
     let mut groups = Vec::new();
     for chunk in file.chunks(chunk) {
         cutter.push(chunk, &mut groups)?;
@@ -533,7 +533,7 @@ fn damaged_blocks_are_told_and_rows_before_them_are_given() {
     *marker.last_mut().unwrap() ^= 1;
     let header = read_header(&marker, true).unwrap().unwrap();
     let mut groups = Vec::new();
-    let error = BlockCutter::new(&header, &wanted).push(&marker, &mut groups).unwrap_err().to_string();
+    let error = BlockSplitter::new(&header, &wanted).push(&marker, &mut groups).unwrap_err().to_string();
     assert!(error.contains("block 3 of the Avro file is damaged"), "{error}");
     assert_eq!(groups.len(), 2);
     // A record more, and a record fewer, than the block holds.

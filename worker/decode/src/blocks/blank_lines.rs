@@ -7,7 +7,7 @@ use super::record_ends::ends_record;
 use crate::csv::dialect::{CarriageReturn, Dialect};
 
 /// Empty lines beyond this many bytes are records wherever they stand, so that no more is held for them.
-const MOST_BYTES: usize = 4096;
+const MAX_BYTES: usize = 4096;
 
 /// The start of the empty lines that `text` has before `end`, which is a record's end; `end` where there are none.
 pub(super) fn before(dialect: &Dialect, text: &[u8], end: usize) -> usize {
@@ -24,7 +24,7 @@ pub(super) fn before(dialect: &Dialect, text: &[u8], end: usize) -> usize {
             break;
         }
         start = line;
-        if end - start > MOST_BYTES {
+        if end - start > MAX_BYTES {
             return end;
         }
     }
@@ -34,7 +34,7 @@ pub(super) fn before(dialect: &Dialect, text: &[u8], end: usize) -> usize {
 /// The end of the empty lines that begin at `start`, a record's start; `None` where more text must tell.
 pub(super) fn after(dialect: &Dialect, text: &[u8], start: usize) -> Option<usize> {
     let mut end = start;
-    while end - start <= MOST_BYTES {
+    while end - start <= MAX_BYTES {
         let line = &text[end..];
         let has_return = dialect.carriage_return != CarriageReturn::None && line.first() == Some(&b'\r');
         let line_end = usize::from(has_return);

@@ -57,7 +57,7 @@ enum Rest {
 
 /// Cuts blocks of elements. See the module.
 #[derive(Debug)]
-pub(crate) struct ElementCutter {
+pub(crate) struct ElementSplitter {
     limits: TextLimits,
     buffer: Vec<u8>,
     /// The line of the buffer's first byte, and how many bytes of that line came before it.
@@ -80,7 +80,7 @@ pub(crate) struct ElementCutter {
     input_bytes: u64,
 }
 
-impl ElementCutter {
+impl ElementSplitter {
     /// For a whole file.
     pub(crate) fn new(limits: TextLimits) -> Self {
         Self {
@@ -127,7 +127,7 @@ impl ElementCutter {
     /// Ends the stream and hands out the rest.
     ///
     /// # Errors
-    /// As [`ElementCutter::push`].
+    /// As [`ElementSplitter::push`].
     pub(crate) fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         self.walk_on(Rest::End, each)?;
         let unfinished = match (self.within, self.between) {
@@ -409,7 +409,7 @@ mod tests {
     /// The elements of a text, each after its line, and the error that ended it.
     fn cut(text: &str, block_bytes: usize, piece: usize) -> (Vec<String>, Option<String>) {
         let limits = TextLimits { block_bytes, max_record_bytes: 1 << 20 };
-        let mut cutter = ElementCutter::new(limits);
+        let mut cutter = ElementSplitter::new(limits);
         let mut elements = Vec::new();
         let mut each = |block: TextBlock| {
             for (start, end) in block.elements.unwrap() {
@@ -505,7 +505,7 @@ mod tests {
     #[test]
     fn the_largest_element_is_limited_and_space_is_not() {
         let limits = TextLimits { block_bytes: 1 << 10, max_record_bytes: 1 << 17 };
-        let mut cutter = ElementCutter::new(limits);
+        let mut cutter = ElementSplitter::new(limits);
         let mut each = |_| Ok(());
         cutter.push(b"[{},\n", &mut each).unwrap();
         cutter.push(&vec![b' '; 1 << 20], &mut each).unwrap();
@@ -535,7 +535,7 @@ mod tests {
     fn elements_before_damage_are_rescued_whole() {
         let text = b"[{\"a\": 1}, 12, {\"b\": [2]}, 3";
         for piece in [1, 100] {
-            let mut cutter = ElementCutter::new(TextLimits::default());
+            let mut cutter = ElementSplitter::new(TextLimits::default());
             let mut elements = Vec::new();
             let mut each = |block: TextBlock| {
                 elements.extend(block.elements.unwrap().into_iter().map(|(start, end)| {

@@ -5,7 +5,7 @@
 //! here: quoted line ends make it costly, and the decoder counts records anyway, so the caller adds it up
 //! in file order ([`crate::text::RowNumbering`]).
 //!
-//! Bytes that can be shared are cut where they are ([`BlockCutter::push_shared`]): only a record that goes
+//! Bytes that can be shared are cut where they are ([`BlockSplitter::push_shared`]): only a record that goes
 //! on in the next bytes is copied. Other bytes are gathered until they make a block. Where records end is
 //! found by `record_ends`; line ends are counted once, when a block leaves. What stands above the records is taken
 //! off by `head`.
@@ -26,6 +26,7 @@ use stevedore_types::file_format::{FileFormat, Parts};
 use stevedore_types::{Error, Result};
 
 use crate::charset::BOM;
+pub use crate::compat::in_blocks::*;
 use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::Header;
 use crate::limits::TextLimits;
@@ -39,7 +40,7 @@ pub struct TextBlock {
     pub first_line: u64,
     /// The physical line that its last byte is in.
     pub last_line: u64,
-    /// Bytes of input as stored that the block stands for, as counted by [`BlockCutter::count_input`].
+    /// Bytes of input as stored that the block stands for, as counted by [`BlockSplitter::count_input`].
     pub input_bytes: u64,
     /// JSON: where the elements begin and end in `bytes`. Other formats have none: their records end
     /// where their delimiters do.
@@ -51,7 +52,7 @@ pub struct TextBlock {
 
 impl TextBlock {
     /// What to make room for: a record has a line at least, or is an element.
-    pub(crate) fn most_records(&self) -> usize {
+    pub(crate) fn max_records(&self) -> usize {
         let lines = self.last_line.saturating_sub(self.first_line) as usize + 1;
         self.elements.as_ref().map_or(lines, Vec::len)
     }
@@ -97,7 +98,7 @@ const FIRST_PIECE: usize = 1 << 10;
 
 /// Cuts blocks. See the module.
 #[derive(Debug)]
-pub struct BlockCutter {
+pub struct BlockSplitter {
     dialect: Dialect,
     limits: TextLimits,
     head: Head,
@@ -123,7 +124,7 @@ struct Part {
     found_end: bool,
 }
 
-impl BlockCutter {
+impl BlockSplitter {
     /// For a whole file (or stream).
     pub fn new(format: &FileFormat, limits: TextLimits) -> Self {
         let dialect = if format.kind.is_delimited() { Dialect::new(format) } else { Dialect::lines() };
@@ -147,11 +148,11 @@ impl BlockCutter {
     }
 
     /// For the records that begin in `[start, end)` of a file. A byte order mark is skipped. Bytes are to be pushed from
-    /// [`BlockCutter::read_from`] on until [`BlockCutter::is_done`]. The parts of a file, together, have
+    /// [`BlockSplitter::read_from`] on until [`BlockSplitter::is_done`]. The parts of a file, together, have
     /// each record once. Lines count from the part's first record.
     ///
     /// # Errors
-    /// Unsupported for formats that are not [splittable](BlockCutter::is_splittable).
+    /// Unsupported for formats that are not [splittable](BlockSplitter::is_splittable).
     pub fn for_range(format: &FileFormat, limits: TextLimits, start: u64, end: u64) -> Result<Self> {
         if !Self::is_splittable(format) {
             let header = if format.parse_header { " with a header" } else { "" };
@@ -210,7 +211,7 @@ impl BlockCutter {
         Ok(())
     }
 
-    /// As [`BlockCutter::push`], for bytes that can be shared: blocks are parts of them where they can be.
+    /// As [`BlockSplitter::push`], for bytes that can be shared: blocks are parts of them where they can be.
     ///
     /// # Errors
     /// As there.
@@ -248,7 +249,7 @@ impl BlockCutter {
     /// Ends the stream with its last bytes. A stream that has no others is one block if it fits one.
     ///
     /// # Errors
-    /// As [`BlockCutter::push`].
+    /// As [`BlockSplitter::push`].
     pub fn finish_with(&mut self, data: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         if !self.buffer.is_empty() || self.part.is_some() || data.len() > self.limits.block_bytes {
             self.push_shared(data, each)?;
@@ -265,7 +266,7 @@ impl BlockCutter {
     /// Ends the stream and hands out the rest.
     ///
     /// # Errors
-    /// As [`BlockCutter::push`].
+    /// As [`BlockSplitter::push`].
     pub fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         self.find_part(true)?;
         self.skip_held(true)?;

@@ -24,7 +24,7 @@ pub(crate) use columns::{columns_in_sql, map_fields};
 pub(crate) use held::HeldRows;
 pub(crate) use layout::{NANOSECONDS_AS, settled_field};
 pub(crate) use part_rows::PartRows;
-pub(crate) use plan::{ColumnPlan, Output, Source, is_text, shares_any};
+pub(crate) use plan::{ColumnOrigin, ColumnPlan, Output, is_text, shares_any};
 use stevedore_types::error::{Error, Result};
 
 /// Runs library code that may panic on damaged input; `what` is the part of the file that it reads.

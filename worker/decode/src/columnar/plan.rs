@@ -29,7 +29,7 @@ pub(crate) struct ColumnPlan {
 pub(crate) struct Output {
     pub(super) column: OutputColumn,
     pub(crate) ty: SqlType,
-    pub(crate) source: Source,
+    pub(crate) source: ColumnOrigin,
 }
 
 impl Output {
@@ -44,7 +44,7 @@ impl Output {
     }
 }
 
-pub(crate) enum Source {
+pub(crate) enum ColumnOrigin {
     /// The n-th column of the file.
     Column(usize),
     /// All of them.
@@ -72,13 +72,13 @@ impl ColumnPlan {
             let source = source_of(column, &columns, spec)?;
             let ty = match (&column.ty, &source) {
                 (Some(ty), _) => ty.clone(),
-                (None, Source::Column(index)) => columns[*index].natural_type()?,
-                (None, Source::WholeRow) => SqlType::Variant,
-                (None, Source::Missing) => SqlType::String,
+                (None, ColumnOrigin::Column(index)) => columns[*index].natural_type()?,
+                (None, ColumnOrigin::WholeRow) => SqlType::Variant,
+                (None, ColumnOrigin::Missing) => SqlType::String,
             };
             let describe = || format!("column '{}'", column.name);
             match &source {
-                Source::Column(index) => {
+                ColumnOrigin::Column(index) => {
                     cast::check_field(&columns[*index].source, &ty)
                         .map_err(|error| of_this_file(error).context(describe()))?;
                     if let (Some(ExpectedColumns::Shared { of, .. }), Some(wanted)) =
@@ -88,20 +88,23 @@ impl ColumnPlan {
                     }
                     check_fields(&columns[*index], &ty, spec, outputs.len())?;
                 }
-                Source::WholeRow => {
+                ColumnOrigin::WholeRow => {
                     for column in &columns {
                         column.natural_type()?;
                     }
                     cast::check(&SqlType::Variant, &ty).map_err(|error| error.context(describe()))?;
                 }
-                Source::Missing => {}
+                ColumnOrigin::Missing => {}
             }
             outputs.push(Output { column: column.clone(), ty, source });
         }
-        let whole = outputs.iter().any(|output| matches!(output.source, Source::WholeRow));
+        let whole = outputs.iter().any(|output| matches!(output.source, ColumnOrigin::WholeRow));
         let read: Vec<usize> = (0..columns.len())
             .filter(|i| {
-                whole || outputs.iter().any(|o| matches!(o.source, Source::Column(column) if column == *i))
+                whole
+                    || outputs
+                        .iter()
+                        .any(|o| matches!(o.source, ColumnOrigin::Column(column) if column == *i))
             })
             .collect();
         for (_, column) in columns.iter().enumerate().filter(|(i, _)| read.binary_search(i).is_err()) {
@@ -210,10 +213,10 @@ fn of_this_file(error: Error) -> Error {
     }
 }
 
-fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -> Result<Source> {
+fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -> Result<ColumnOrigin> {
     let name = match &column.source {
-        ColumnSource::WholeRow => return Ok(Source::WholeRow),
-        ColumnSource::Position(index) if *index < columns.len() => return Ok(Source::Column(*index)),
+        ColumnSource::WholeRow => return Ok(ColumnOrigin::WholeRow),
+        ColumnSource::Position(index) if *index < columns.len() => return Ok(ColumnOrigin::Column(*index)),
         ColumnSource::Position(index) => {
             return Err(Error::bad_data(format!(
                 "column {} is wanted, the file has {}",
@@ -237,13 +240,13 @@ fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -
         if names.len() > 50 { format!("{shown}, … ({} in all)", names.len()) } else { shown }
     };
     match found.as_slice() {
-        [one] => Ok(Source::Column(*one)),
+        [one] => Ok(ColumnOrigin::Column(*one)),
         [] if spec.is_required(column) => Err(Error::bad_data(format!(
             "column '{name}' is not in the file, which has: {}",
             list(&mut columns.iter())
         ))
         .hint("MISSING_FIELD_AS = FIELD_DEFAULT fills missing columns in")),
-        [] => Ok(Source::Missing),
+        [] => Ok(ColumnOrigin::Missing),
         several => Err(Error::bad_data(format!(
             "column '{name}' is ambiguous in the file, which has: {}",
             list(&mut several.iter().map(|i| &columns[*i]))

@@ -11,7 +11,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::calendar::to_gregorian;
 use super::layout::settle;
-use super::plan::{ColumnPlan, Output, Source, is_text};
+use super::plan::{ColumnOrigin, ColumnPlan, Output, is_text};
 use super::precision::{exceeds_double, rows_with_nanoseconds};
 use crate::cast::{self, CastContext};
 use crate::findings::Finding;
@@ -56,7 +56,7 @@ impl ColumnPlan {
             let values = self.column(batch, index, output, &mut rejected)?;
             self.reject_nanoseconds(batch, index, &values, &mut rejected)?;
             rejected[first..].sort_by_key(|(row, _, _)| *row);
-            let default = matches!(output.source, Source::Missing) && output.column.has_default;
+            let default = matches!(output.source, ColumnOrigin::Missing) && output.column.has_default;
             if !output.column.nullable && !default && values.logical_null_count() > 0 {
                 let known: Vec<usize> = rejected[first..].iter().map(|(row, _, _)| *row).collect();
                 let nulls = values.logical_nulls();
@@ -135,9 +135,9 @@ impl ColumnPlan {
     ) -> Result<()> {
         let output = &self.outputs[index];
         let columns = match output.source {
-            Source::Column(column) => column..column + 1,
-            Source::WholeRow => 0..self.columns.len(),
-            Source::Missing => 0..0,
+            ColumnOrigin::Column(column) => column..column + 1,
+            ColumnOrigin::WholeRow => 0..self.columns.len(),
+            ColumnOrigin::Missing => 0..0,
         };
         for column in columns {
             let Some(rows) = self.too_precise(self.raw(batch, column)?, column, index) else { continue };
@@ -224,12 +224,12 @@ impl ColumnPlan {
             Ok(result.values)
         };
         match &output.source {
-            Source::Missing => Ok(new_null_array(&output.ty.to_arrow(), batch.num_rows())),
-            Source::Column(column) => {
+            ColumnOrigin::Missing => Ok(new_null_array(&output.ty.to_arrow(), batch.num_rows())),
+            ColumnOrigin::Column(column) => {
                 let (array, from) = self.source(batch, *column)?;
                 convert(&array, &from, &output.ty, &output.column.name)
             }
-            Source::WholeRow => {
+            ColumnOrigin::WholeRow => {
                 let mut fields = Vec::with_capacity(self.columns.len());
                 let mut columns = Vec::with_capacity(self.columns.len());
                 for (number, column) in self.columns.iter().enumerate() {

@@ -12,7 +12,7 @@ use stevedore_types::file_format::BinaryFormat;
 
 use super::bitmap::Bitmap;
 use super::primitive::scalar_text;
-use super::{Builder, Marks, Room, ValueRules, text_of};
+use super::{Builder, Capacity, Marks, ValueRules, text_of};
 use crate::cells::{Cell, Cells};
 use crate::csv::cells::CsvCells;
 use crate::json::floats::{FLOATS_ONLY, is_float_word};
@@ -30,7 +30,7 @@ struct Slices {
 }
 
 impl Slices {
-    fn new(room: Room) -> Self {
+    fn new(room: Capacity) -> Self {
         let mut offsets = Vec::with_capacity(room.rows + 1);
         offsets.push(0);
         Self { offsets, values: Vec::with_capacity(room.bytes), valid: Bitmap::with_capacity(room.rows) }
@@ -92,20 +92,20 @@ pub(crate) struct StringColumn {
 }
 
 impl StringColumn {
-    pub(crate) fn new(room: Room) -> Self {
+    pub(crate) fn new(room: Capacity) -> Self {
         Self { slices: Slices::new(room), scratch: Vec::new() }
     }
 
     #[inline]
     fn append<C: Cells>(&mut self, cells: &C, marks: &mut Marks<'_>) {
         let Slices { offsets, values, valid } = &mut self.slices;
-        let (glance, before) = (cells.glance(), offsets.len());
+        let (peek, before) = (cells.peek(), offsets.len());
         offsets.resize(before + cells.rows(), 0);
         for (word, ends) in offsets[before..].chunks_mut(64).enumerate() {
             let mut has_text = 0;
             for (bit, end) in ends.iter_mut().enumerate() {
                 let row = 64 * word + bit;
-                if let Some(text) = text_of(cells, glance(row), row, &mut self.scratch, marks) {
+                if let Some(text) = text_of(cells, peek(row), row, &mut self.scratch, marks) {
                     text.append_to(values);
                     has_text |= 1 << bit;
                 }
@@ -170,7 +170,7 @@ pub(crate) struct VariantColumn {
 }
 
 impl VariantColumn {
-    pub(crate) fn new(rules: &ValueRules, room: Room) -> Self {
+    pub(crate) fn new(rules: &ValueRules, room: Capacity) -> Self {
         Self {
             slices: Slices::new(room),
             scratch: Vec::new(),
@@ -251,7 +251,7 @@ pub(crate) struct BinaryColumn {
 }
 
 impl BinaryColumn {
-    pub(crate) fn new(format: BinaryFormat, room: Room) -> Self {
+    pub(crate) fn new(format: BinaryFormat, room: Capacity) -> Self {
         Self { slices: Slices::new(room), scratch: Vec::new(), format }
     }
 

@@ -19,7 +19,7 @@ use stevedore_types::file_format::BinaryFormat;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use crate::cells::{Cell, Cells, Glance};
+use crate::cells::{Cell, Cells, PeekedField};
 use crate::csv::cells::CsvCells;
 use crate::findings::Findings;
 use crate::ndjson::cells::JsonCells;
@@ -34,15 +34,15 @@ use crate::{Padded, errors};
 #[inline(always)]
 fn text_of<'s, C: Cells>(
     cells: &'s C,
-    glance: Glance<'s>,
+    peek: PeekedField<'s>,
     row: usize,
     scratch: &'s mut Vec<u8>,
     marks: &mut Marks<'_>,
 ) -> Option<Padded<'s>> {
-    match glance {
-        Glance::Text(text) => Some(text),
-        Glance::Null if marks.column.nullable => None,
-        Glance::Null | Glance::Other => other_text(cells, row, scratch, marks).map(Padded::from),
+    match peek {
+        PeekedField::Text(text) => Some(text),
+        PeekedField::Null if marks.column.nullable => None,
+        PeekedField::Null | PeekedField::Other => other_text(cells, row, scratch, marks).map(Padded::from),
     }
 }
 
@@ -279,7 +279,7 @@ impl ValueRules {
 
 /// What a builder makes room for at once.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Room {
+pub(crate) struct Capacity {
     pub(crate) rows: usize,
     /// Of values without a fixed width, all together.
     pub(crate) bytes: usize,
@@ -303,7 +303,7 @@ impl WithParser for Column<'_> {
 ///
 /// # Errors
 /// Unsupported, for a MAP whose keys are not scalars.
-pub(crate) fn builder(ty: &SqlType, rules: &ValueRules, room: Room) -> Result<Box<dyn Builder>> {
+pub(crate) fn builder(ty: &SqlType, rules: &ValueRules, room: Capacity) -> Result<Box<dyn Builder>> {
     if let Some(column) = with_parser(ty, &rules.text, Column { ty, rows: room.rows }) {
         return Ok(column);
     }

@@ -15,7 +15,7 @@ use arrow::datatypes::{DataType, Field, Fields};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::{Builder, Marks, Room, ValueRules, builder};
+use super::{Builder, Capacity, Marks, ValueRules, builder};
 use crate::cells::{Cell, Cells};
 use crate::csv::cells::CsvCells;
 use crate::findings::Finding;
@@ -232,7 +232,7 @@ impl ListColumn {
             field,
             offsets: vec![0],
             nulls: NullBufferBuilder::new(0),
-            element: builder(element, &rules.nested(), Room::default())?,
+            element: builder(element, &rules.nested(), Capacity::default())?,
             max_nesting: rules.max_nesting,
         })
     }
@@ -294,7 +294,7 @@ impl StructColumn {
         let nested = |name: &str| ValueRules { path: format!("{}.{name}", rules.path), ..rules.nested() };
         let children = fields
             .iter()
-            .map(|(name, ty)| builder(ty, &nested(name), Room::default()))
+            .map(|(name, ty)| builder(ty, &nested(name), Capacity::default()))
             .collect::<Result<_>>()?;
         Ok(Self {
             ty: ty.clone(),
@@ -440,8 +440,8 @@ impl MapColumn {
             entries,
             offsets: vec![0],
             nulls: NullBufferBuilder::new(0),
-            key: builder(key, &rules.nested(), Room::default())?,
-            value: builder(value, &rules.nested(), Room::default())?,
+            key: builder(key, &rules.nested(), Capacity::default())?,
+            value: builder(value, &rules.nested(), Capacity::default())?,
             max_nesting: rules.max_nesting,
             quoted: Vec::new(),
         })

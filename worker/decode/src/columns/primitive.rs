@@ -54,13 +54,13 @@ impl<P: ValueText> PrimitiveColumn<P> {
 
     #[inline]
     fn append<C: Cells>(&mut self, cells: &C, marks: &mut Marks<'_>) {
-        let (glance, before) = (cells.glance(), self.values.len());
+        let (peek, before) = (cells.peek(), self.values.len());
         self.values.resize(before + cells.rows(), Default::default());
         for (word, values) in self.values[before..].chunks_mut(64).enumerate() {
             let mut valid = 0;
             for (bit, value) in values.iter_mut().enumerate() {
                 let row = 64 * word + bit;
-                let Some(text) = text_of(cells, glance(row), row, &mut self.scratch, marks) else { continue };
+                let Some(text) = text_of(cells, peek(row), row, &mut self.scratch, marks) else { continue };
                 match self.parser.parse_padded(text) {
                     Ok(parsed) => (*value, valid) = (parsed, valid | 1 << bit),
                     Err(reason) => refuse::<C, P>(&self.parser, row, text.bytes(), reason, marks),
@@ -145,12 +145,12 @@ impl BooleanColumn {
 
     #[inline]
     fn append<C: Cells>(&mut self, cells: &C, marks: &mut Marks<'_>) {
-        let glance = cells.glance();
+        let peek = cells.peek();
         for first in (0..cells.rows()).step_by(64) {
             let (mut values, mut valid, bits) = (0, 0, 64.min(cells.rows() - first));
             for bit in 0..bits {
                 let row = first + bit;
-                let Some(text) = text_of(cells, glance(row), row, &mut self.scratch, marks) else { continue };
+                let Some(text) = text_of(cells, peek(row), row, &mut self.scratch, marks) else { continue };
                 match short::boolean(text).map_or_else(|| parse_boolean(text.bytes()), Ok) {
                     Ok(value) => (values, valid) = (values | u64::from(value) << bit, valid | 1 << bit),
                     Err(reason) => marks.bad(row, text.bytes(), reason),

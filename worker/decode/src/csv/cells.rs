@@ -7,7 +7,7 @@ use stevedore_types::file_format::{EmptyFieldAs, FileFormat};
 use super::dialect::Dialect;
 use super::tokens::{MISSING, Tokens};
 use crate::Padded;
-use crate::cells::{Cell, Cells, Glance};
+use crate::cells::{Cell, Cells, PeekedField};
 
 /// What fields mean, from the options of the format.
 #[derive(Debug, Clone)]
@@ -195,7 +195,7 @@ impl Cells for CsvCells<'_> {
     const JSON_IS_VALID: bool = false;
 
     #[inline(always)]
-    fn glance<'s>(&'s self) -> impl Fn(usize) -> Glance<'s> {
+    fn peek<'s>(&'s self) -> impl Fn(usize) -> PeekedField<'s> {
         let Self { bytes, dialect, tokens, rules, .. } = *self;
         let is_rewritten = dialect.trim || dialect.backslash && tokens.some_escapes;
         let is_special = if is_rewritten { &[true; 256] } else { &rules.begins_null };
@@ -206,11 +206,11 @@ impl Cells for CsvCells<'_> {
         move |row| {
             let (start, end) = field(row);
             match bytes.get(start..end as usize) {
-                Some([]) if empty_is_null => Glance::Null,
+                Some([]) if empty_is_null => PeekedField::Null,
                 Some([first, ..]) if *first != quote && !is_special[usize::from(*first)] => {
-                    Glance::Text(Padded::new(bytes, start..end as usize))
+                    PeekedField::Text(Padded::new(bytes, start..end as usize))
                 }
-                _ => Glance::Other,
+                _ => PeekedField::Other,
             }
         }
     }

@@ -18,7 +18,7 @@ use crate::errors::some_names;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT};
 
 /// The most fields of a header.
-const MOST_FIELDS: usize = 100_000;
+const MAX_FIELDS: usize = 100_000;
 
 /// The names that a file gives its columns.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,9 +39,9 @@ impl Header {
     pub(crate) fn parse(dialect: &Dialect, record: &[u8], line: u64, next_line: u64) -> Result<Self> {
         let mut count = 0;
         dialect.walk(record, 0, |_| count += 1);
-        if count > MOST_FIELDS {
+        if count > MAX_FIELDS {
             return Err(Error::bad_data(format!(
-                "line {line}: the header has {count} fields; at most {MOST_FIELDS} are read"
+                "line {line}: the header has {count} fields; at most {MAX_FIELDS} are read"
             )));
         }
         let mut tokens = Tokens::new(count, None, 1);
@@ -133,7 +133,7 @@ impl Layout {
     ///
     /// # Errors
     /// Invalid input for columns that have no position.
-    pub(crate) fn of_places(spec: &DecodeSpec) -> Result<Self> {
+    pub(crate) fn by_position(spec: &DecodeSpec) -> Result<Self> {
         let position = |column: &crate::spec::OutputColumn| match &column.source {
             ColumnSource::Position(position) => Ok(Some(*position)),
             _ => Err(Error::invalid(format!(

@@ -11,10 +11,10 @@ const DIRECTORY_END: [u8; 4] = *b"PK\x05\x06";
 /// The flag of an entry whose sizes stand behind its content.
 const HAS_DESCRIPTOR: u16 = 8;
 /// More than a directory of one file with a few folders needs.
-const MOST_TAIL: usize = 1 << 20;
+const MAX_TAIL: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Place {
+enum ZipState {
     #[default]
     Before,
     File,
@@ -24,7 +24,7 @@ enum Place {
 /// The envelope of the file.
 #[derive(Debug, Default)]
 pub(super) struct ZipEnvelope {
-    place: Place,
+    place: ZipState,
     header: Vec<u8>,
     /// Something, empty once unpacked, stands behind the header of a folder: the next header is looked for.
     seeking: bool,
@@ -55,8 +55,8 @@ fn bad(what: &str) -> Error {
 impl ZipEnvelope {
     /// Takes bytes outside of the file; answers how many. It stops where the file begins.
     pub(super) fn push(&mut self, input: &[u8]) -> Result<usize> {
-        if self.place == Place::After {
-            if self.tail.len() + input.len() > MOST_TAIL {
+        if self.place == ZipState::After {
+            if self.tail.len() + input.len() > MAX_TAIL {
                 return Err(bad("its directory is too large for an archive of one file"));
             }
             self.tail.extend_from_slice(input);
@@ -75,7 +75,7 @@ impl ZipEnvelope {
                 continue;
             }
             if self.header_is_whole()? && self.header_is_of_a_file()? {
-                self.place = Place::File;
+                self.place = ZipState::File;
                 return Ok(i + 1);
             }
         }
@@ -130,7 +130,7 @@ impl ZipEnvelope {
 
     /// Whether the file has begun and not ended.
     pub(super) fn in_file(&self) -> bool {
-        self.place == Place::File
+        self.place == ZipState::File
     }
 
     /// The file's size, where it is stored.
@@ -145,16 +145,16 @@ impl ZipEnvelope {
 
     /// The file's content ends here.
     pub(super) fn file_ends(&mut self) {
-        self.place = Place::After;
+        self.place = ZipState::After;
     }
 
     /// Checks what is around the file, of `written` bytes, once all is read.
     pub(super) fn finish(&self, read: u64, written: u64) -> Result<()> {
         let truncated = || Error::bad_data(format!("zip stream is truncated after {read} bytes"));
         match self.place {
-            Place::Before if read == 0 => return Ok(()),
-            Place::Before | Place::File => return Err(truncated()),
-            Place::After => {}
+            ZipState::Before if read == 0 => return Ok(()),
+            ZipState::Before | ZipState::File => return Err(truncated()),
+            ZipState::After => {}
         }
         let tail = &self.tail[..];
         let find = |what: &[u8]| memchr::memmem::find(tail, what);

@@ -5,7 +5,7 @@ use stevedore_types::sql_type::SqlType;
 use super::records::{Records, Span};
 use super::whole_row::{write_record, write_sorted};
 use crate::Padded;
-use crate::cells::{Cell, Cells, Glance};
+use crate::cells::{Cell, Cells, PeekedField};
 use crate::json::floats::is_float_word;
 use crate::json::scan::validate;
 use crate::json::unescape::unescape;
@@ -159,19 +159,19 @@ impl Cells for JsonCells<'_> {
     const JSON_IS_VALID: bool = true;
 
     #[inline(always)]
-    fn glance<'s>(&'s self) -> impl Fn(usize) -> Glance<'s> {
+    fn peek<'s>(&'s self) -> impl Fn(usize) -> PeekedField<'s> {
         let Self { bytes, records, missing_is_default, null_is_default, .. } = *self;
         let slot = self.slot.filter(|_| self.sampled.is_none() && self.null_if.is_empty());
-        let null_unless = |is_default: bool| if is_default { Glance::Other } else { Glance::Null };
+        let null_unless = |is_default: bool| if is_default { PeekedField::Other } else { PeekedField::Null };
         #[inline(always)]
         move |row| {
-            let Some(slot) = slot else { return Glance::Other };
+            let Some(slot) = slot else { return PeekedField::Other };
             let Some(span) = records.value(row, slot) else { return null_unless(missing_is_default) };
             match bytes[span.start] {
-                b'"' if span.escapes => Glance::Other,
-                b'"' => Glance::Text(Padded::new(bytes, span.start + 1..span.end - 1)),
+                b'"' if span.escapes => PeekedField::Other,
+                b'"' => PeekedField::Text(Padded::new(bytes, span.start + 1..span.end - 1)),
                 b'n' => null_unless(null_is_default),
-                _ => Glance::Text(Padded::new(bytes, span.start..span.end)),
+                _ => PeekedField::Text(Padded::new(bytes, span.start..span.end)),
             }
         }
     }

@@ -32,7 +32,7 @@ pub(crate) struct Names {
 
 /// What a name in a file stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Target {
+enum FieldTarget {
     Unknown,
     Exact(usize),
     /// Wanted names that differ from it in case only.
@@ -68,23 +68,23 @@ impl Names {
         &self.names[slot]
     }
 
-    fn target(&self, name: &[u8]) -> Target {
+    fn target(&self, name: &[u8]) -> FieldTarget {
         // Wanted names that differ in case only are each served by their own.
         if let Some(slot) = self.exact.get(name) {
-            return Target::Exact(*slot);
+            return FieldTarget::Exact(*slot);
         }
         if name.is_empty() {
             // The last of its names is one that it got because another field has the first.
             let slot = UNNAMED_FIELD.iter().rev().find_map(|name| self.exact.get(name.as_bytes()));
-            return slot.map_or(Target::Unknown, |slot| Target::AnyCase(vec![*slot]));
+            return slot.map_or(FieldTarget::Unknown, |slot| FieldTarget::AnyCase(vec![*slot]));
         }
         let lower = std::str::from_utf8(name).ok().map(str::to_lowercase);
         match lower.and_then(|lower| self.any_case.get(lower.as_bytes())) {
             Some(slots) => match self.numbered.get(name) {
-                Some(slot) => Target::Numbered(*slot, slots.clone()),
-                None => Target::AnyCase(slots.clone()),
+                Some(slot) => FieldTarget::Numbered(*slot, slots.clone()),
+                None => FieldTarget::AnyCase(slots.clone()),
             },
-            None => Target::Unknown,
+            None => FieldTarget::Unknown,
         }
     }
 }
@@ -119,7 +119,7 @@ pub(crate) struct Span {
 #[derive(Debug)]
 struct Known {
     text: Vec<u8>,
-    target: Target,
+    target: FieldTarget,
     /// Whether its value went to no column in some record.
     is_unmatched: bool,
 }
@@ -424,39 +424,39 @@ impl<'a> Records<'a> {
                     Some(index) => {
                         next = index + 1;
                         match &self.order[index].target {
-                            Target::Exact(slot) => {
+                            FieldTarget::Exact(slot) => {
                                 let span = &mut self.spans[row + slot];
                                 missing -= usize::from(span.1 == MISSING);
                                 *span = (start as u32, end);
                             }
-                            Target::Unknown if self.tell_unknown => self.note_unknown(index),
-                            Target::Unknown => {}
-                            Target::AnyCase(slots) => {
+                            FieldTarget::Unknown if self.tell_unknown => self.note_unknown(index),
+                            FieldTarget::Unknown => {}
+                            FieldTarget::AnyCase(slots) => {
                                 for slot in slots {
                                     missing -= other_case(&mut self.spans[row + slot], start, end);
                                 }
                                 self.inexact.push((index, start as u32, end));
                             }
-                            Target::Numbered(..) => self.inexact.push((index, start as u32, end)),
+                            FieldTarget::Numbered(..) => self.inexact.push((index, start as u32, end)),
                         }
                     }
                     // Too many names to remember: `name_at` left it in `scratch`.
                     None => match self.names.target(&self.scratch) {
-                        Target::Exact(slot) => {
+                        FieldTarget::Exact(slot) => {
                             let span = &mut self.spans[row + slot];
                             missing -= usize::from(span.1 == MISSING);
                             *span = (start as u32, end);
                         }
-                        Target::Unknown if self.tell_unknown || self.unremembered.is_none() => {
+                        FieldTarget::Unknown if self.tell_unknown || self.unremembered.is_none() => {
                             let name = String::from_utf8_lossy(&self.scratch).into_owned();
                             self.unknown.extend(self.tell_unknown.then(|| (self.lines.len(), name.clone())));
                             self.unremembered.get_or_insert(name);
                         }
-                        Target::Unknown => {}
-                        Target::Numbered(slot, _) => {
+                        FieldTarget::Unknown => {}
+                        FieldTarget::Numbered(slot, _) => {
                             missing -= other_case(&mut self.spans[row + slot], start, end)
                         }
-                        Target::AnyCase(slots) => {
+                        FieldTarget::AnyCase(slots) => {
                             for slot in slots {
                                 missing -= other_case(&mut self.spans[row + slot], start, end);
                             }
@@ -489,7 +489,7 @@ impl<'a> Records<'a> {
     fn settle_inexact(&mut self, row: usize) -> usize {
         let mut filled = 0;
         for (index, start, end) in &self.inexact {
-            if let Target::Numbered(own, others) = &self.order[*index].target {
+            if let FieldTarget::Numbered(own, others) = &self.order[*index].target {
                 let (first, last) = self.spans[row + own];
                 let is_free = last == MISSING || first & OTHER_CASE != 0;
                 for slot in if is_free { std::slice::from_ref(own) } else { others } {
@@ -501,9 +501,9 @@ impl<'a> Records<'a> {
             let (index, start, _) = self.inexact[field];
             let has_it = |slot: &usize| self.spans[row + slot].0 == start | OTHER_CASE;
             let is_taken = match &self.order[index].target {
-                Target::AnyCase(slots) => slots.iter().any(has_it),
-                Target::Numbered(own, others) => has_it(own) || others.iter().any(has_it),
-                Target::Exact(_) | Target::Unknown => true,
+                FieldTarget::AnyCase(slots) => slots.iter().any(has_it),
+                FieldTarget::Numbered(own, others) => has_it(own) || others.iter().any(has_it),
+                FieldTarget::Exact(_) | FieldTarget::Unknown => true,
             };
             // Of equal names the last one counts.
             if !is_taken && self.inexact[field + 1..].iter().all(|(later, ..)| *later != index) {
@@ -570,7 +570,7 @@ impl<'a> Records<'a> {
         text.extend_from_slice(b"\":");
         let target = self.names.target(&self.scratch);
         self.by_name.insert(self.scratch.clone(), self.order.len());
-        self.order.push(Known { text, is_unmatched: target == Target::Unknown, target });
+        self.order.push(Known { text, is_unmatched: target == FieldTarget::Unknown, target });
         Ok((colon + 1, Some(self.order.len() - 1)))
     }
 }

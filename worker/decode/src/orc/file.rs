@@ -199,7 +199,7 @@ impl OrcFile {
                 let start = info.footer_offset();
                 let footer = reader.get_bytes(start, info.footer_length());
                 let footer = footer.map_err(|error| damaged(task, &error))?;
-                let mended = timezone::mended(&footer, file.compression());
+                let mended = timezone::repaired(&footer, file.compression());
                 let footer = mended.map_err(|what| damaged(task, &what))?.unwrap_or(footer);
                 let mut reader = WithFooter { reader, start, footer };
                 Stripe::new(&mut reader, file, &self.root, info).map_err(|error| damaged(task, &error))

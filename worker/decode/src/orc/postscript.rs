@@ -18,7 +18,7 @@ const COMPRESSION_BLOCK: u64 = 3;
 const METADATA_LENGTH: u64 = 5;
 const MAGIC_TEXT: u64 = 8000;
 /// The longest block that is stored as it is: its length has 23 bits.
-const LONGEST_BLOCK: usize = (1 << 23) - 1;
+const MAX_BLOCK: usize = (1 << 23) - 1;
 /// A footer of one type, a struct without fields, in a file of no rows.
 const EMPTY_FOOTER: &[u8] = &[34, 2, 8, 12, 48, 0];
 
@@ -86,7 +86,7 @@ pub(super) fn stored(section: &[u8], in_blocks: bool) -> Vec<u8> {
         return section.to_vec();
     }
     let mut stored = Vec::with_capacity(section.len() + 8);
-    for block in section.chunks(LONGEST_BLOCK) {
+    for block in section.chunks(MAX_BLOCK) {
         let head = (block.len() as u32) << 1 | 1;
         stored.extend_from_slice(&head.to_le_bytes()[..3]);
         stored.extend_from_slice(block);

@@ -163,7 +163,7 @@ fn rows_of_batch(
         (*rows > 1).then_some((*rows / SHORTER).max(1))
     })
     .collect();
-    let mut weight = Weight { counts: &counts, bytes: vec![0; counts.len()], largest: 0 };
+    let mut weight = SizeEstimate { counts: &counts, bytes: vec![0; counts.len()], largest: 0 };
     // Each with how many values it has in a row, in the mean.
     let mut columns: Vec<_> = stripe.columns().iter().map(|column| (column.clone(), 1)).collect();
     while let Some((column, in_row)) = columns.pop() {
@@ -198,7 +198,7 @@ fn rows_of_batch(
 }
 
 /// What batches take.
-struct Weight<'a> {
+struct SizeEstimate<'a> {
     /// Rows of a batch.
     counts: &'a [usize],
     /// For each of these what a batch takes.
@@ -207,7 +207,7 @@ struct Weight<'a> {
     largest: u128,
 }
 
-impl Weight<'_> {
+impl SizeEstimate<'_> {
     fn add(&mut self, of: impl Fn(usize, u128) -> u128) {
         for (n, (rows, bytes)) in self.counts.iter().zip(&mut self.bytes).enumerate() {
             *bytes = bytes.saturating_add(of(n, *rows as u128));
@@ -229,7 +229,7 @@ struct Claims<'a> {
 
 impl Claims<'_> {
     /// Adds what the values take; answers how many values of its children a row has, in the mean.
-    fn weigh(&self, rows: u64, largest: usize, weight: &mut Weight<'_>) -> Result<u64, String> {
+    fn weigh(&self, rows: u64, largest: usize, weight: &mut SizeEstimate<'_>) -> Result<u64, String> {
         let Self { name, encoding, entries, in_row, stream, .. } = *self;
         if entries > MAX_DICTIONARY {
             return Err(format!("column '{name}' claims a dictionary of {entries} entries"));

@@ -27,7 +27,7 @@ const TODAY: [i64; 2] = [1_736_899_200, 1_752_537_600];
 ///
 /// # Errors
 /// What is wrong with the footer, or with the time zone.
-pub(super) fn mended(footer: &Bytes, codec: Option<Compression>) -> Result<Option<Bytes>, String> {
+pub(super) fn repaired(footer: &Bytes, codec: Option<Compression>) -> Result<Option<Bytes>, String> {
     let plain = plain(footer, codec, MAX_FOOTER)?;
     let mut known = None;
     let mut rest = &plain[..];
@@ -159,12 +159,12 @@ mod tests {
     #[test]
     fn zones_of_java_get_names_that_the_library_knows() {
         for zone in ["UTC", "GMT", "America/Los_Angeles", "EST5EDT"] {
-            assert_eq!(mended(&footer(zone), None), Ok(None), "{zone}");
+            assert_eq!(repaired(&footer(zone), None), Ok(None), "{zone}");
         }
         for (zone, known) in [("GMT+08:00", "UTC"), ("PST", "America/Los_Angeles"), ("", "UTC")] {
-            assert_eq!(mended(&footer(zone), None), Ok(Some(footer(known))), "{zone}");
+            assert_eq!(repaired(&footer(zone), None), Ok(Some(footer(known))), "{zone}");
         }
-        let error = mended(&footer("Moon/Sea"), None).unwrap_err();
+        let error = repaired(&footer("Moon/Sea"), None).unwrap_err();
         assert_eq!(error, "its time zone 'Moon/Sea' is unknown");
     }
 

@@ -77,7 +77,7 @@ impl BatchMeter {
 
 /// What the pages of one leaf take.
 #[derive(Debug)]
-pub(super) struct LeafWeight {
+pub(super) struct LeafSize {
     meter: Arc<BatchMeter>,
     /// Bytes of a value without those that it points to.
     entry: u64,
@@ -89,7 +89,7 @@ pub(super) struct LeafWeight {
     page: u64,
 }
 
-impl LeafWeight {
+impl LeafSize {
     pub(super) fn new(meter: Arc<BatchMeter>, column: &ColumnDescriptor) -> Self {
         let (entry, is_text) = match column.physical_type() {
             Type::BOOLEAN => (1, false),

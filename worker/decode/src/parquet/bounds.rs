@@ -19,7 +19,7 @@ use arrow::datatypes::{DataType, Field, Schema};
 use super::file::ParquetFile;
 use super::page_index::{LeafPages, PageBounds};
 use crate::cast;
-use crate::columnar::{FileColumn, Output, Source, guarded, is_text, to_gregorian};
+use crate::columnar::{ColumnOrigin, FileColumn, Output, guarded, is_text, to_gregorian};
 
 /// What is known of the values in parts of a file.
 pub trait PartBounds {
@@ -62,7 +62,7 @@ pub(super) struct Comparable<'a> {
 impl<'a> Comparable<'a> {
     pub(super) fn of(file: &'a ParquetFile, column: usize) -> Option<Self> {
         let output = file.columns.outputs.get(column)?;
-        let Source::Column(place) = output.source else { return None };
+        let ColumnOrigin::Column(place) = output.source else { return None };
         let leaves = file.leaves.get(place)?.clone();
         let column = file.columns.columns.get(place)?;
         let leaf = leaves.start;
@@ -208,7 +208,7 @@ impl PartBounds for Footers<'_> {
 }
 
 /// What the bounds of all runs of a row group may take; columns for which there is no room are not pruned by.
-const MOST_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = 16 << 20;
 /// What bounds take beside the values of texts and bytes.
 const FIXED_BYTES: usize = 40;
 
@@ -243,7 +243,7 @@ impl Segments {
         borders.insert(group.num_rows().unsigned_abs());
         let borders: Vec<u64> = borders.into_iter().collect();
         let mut columns = Vec::with_capacity(known.len());
-        let mut room = MOST_BYTES;
+        let mut room = MAX_BYTES;
         for (output, pages, bounds, sizes) in known {
             let firsts = firsts(pages);
             let starts = borders.get(..borders.len() - 1)?;

@@ -35,12 +35,12 @@ pub trait BlockingRanges: Send + Sync {
 /// The bytes of a row group. Reading anything else is an error. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct GroupBytes {
-    place: Place,
+    place: ChunkLocation,
     quirks: PageQuirks,
 }
 
 #[derive(Debug, Clone)]
-enum Place {
+enum ChunkLocation {
     Memory(Arc<Vec<(u64, Bytes)>>),
     Store(Arc<Windows>),
 }
@@ -51,7 +51,7 @@ impl GroupBytes {
         let mut chunks: Vec<(u64, Bytes)> =
             fetched.into_iter().map(|(range, bytes)| (range.start, bytes)).collect();
         chunks.sort_by_key(|(start, _)| *start);
-        Self { place: Place::Memory(Arc::new(chunks)), quirks: PageQuirks::default() }
+        Self { place: ChunkLocation::Memory(Arc::new(chunks)), quirks: PageQuirks::default() }
     }
 
     /// Reads the columns that lie in these ranges as they are needed.
@@ -61,7 +61,7 @@ impl GroupBytes {
         let windows = columns.iter().map(|_| Mutex::default()).collect();
         let window = window.clamp(WINDOW_BYTES.start, WINDOW_BYTES.end);
         let windows = Windows { store, columns, windows, window, failure: Mutex::default() };
-        Self { place: Place::Store(Arc::new(windows)), quirks: PageQuirks::default() }
+        Self { place: ChunkLocation::Store(Arc::new(windows)), quirks: PageQuirks::default() }
     }
 
     /// The same bytes, to be read as their writer wrote them.
@@ -71,7 +71,7 @@ impl GroupBytes {
 
     /// A whole chunk, if it is in memory and can be read as it is.
     pub(super) fn held(&self, chunk: &ColumnChunkMetaData) -> Option<Bytes> {
-        if matches!(self.place, Place::Store(_)) || self.quirks != PageQuirks::default() {
+        if matches!(self.place, ChunkLocation::Store(_)) || self.quirks != PageQuirks::default() {
             return None;
         }
         let (start, length) = chunk.byte_range();
@@ -81,8 +81,8 @@ impl GroupBytes {
     /// The header of the page that begins there, where it has to be mended.
     fn mended_header(&self, start: u64) -> Option<Bytes> {
         let head = match &self.place {
-            Place::Memory(_) => self.from(start, 0).ok()?,
-            Place::Store(windows) => windows.head(start)?,
+            ChunkLocation::Memory(_) => self.from(start, 0).ok()?,
+            ChunkLocation::Store(windows) => windows.head(start)?,
         };
         let header = PageHeader::read(&head)?;
         let at = header.compressed_at.filter(|_| !header.is_compressed)?;
@@ -96,8 +96,10 @@ impl GroupBytes {
     /// What the store said, if it failed: an error of the library is none of the file then.
     pub(super) fn failure(&self) -> Option<Error> {
         match &self.place {
-            Place::Memory(_) => None,
-            Place::Store(windows) => windows.failure.lock().unwrap_or_else(PoisonError::into_inner).take(),
+            ChunkLocation::Memory(_) => None,
+            ChunkLocation::Store(windows) => {
+                windows.failure.lock().unwrap_or_else(PoisonError::into_inner).take()
+            }
         }
     }
 
@@ -114,11 +116,11 @@ impl GroupBytes {
         let (start, length) = chunk.byte_range();
         let limits = PageLimits::of(chunk, largest, self.quirks.ends_by_values);
         let checked = match &self.place {
-            Place::Memory(_) => {
+            ChunkLocation::Memory(_) => {
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
                 self.get_bytes(start, length).map(|bytes| page_headers::check(&bytes, limits))
             }
-            Place::Store(_) => {
+            ChunkLocation::Store(_) => {
                 let least = usize::try_from(length.min(LARGEST_HEADER)).unwrap_or(usize::MAX);
                 self.from(start, least).map(|bytes| PageHeader::first(&bytes, limits).map(drop))
             }
@@ -133,8 +135,8 @@ impl GroupBytes {
             ParquetError::EOF(format!("{least} bytes from byte {start} on lie outside of the column's range"))
         };
         let chunks = match &self.place {
-            Place::Memory(chunks) => chunks,
-            Place::Store(windows) => return windows.from(start, least).ok_or_else(outside),
+            ChunkLocation::Memory(chunks) => chunks,
+            ChunkLocation::Store(windows) => return windows.from(start, least).ok_or_else(outside),
         };
         let after = chunks.partition_point(|(first, _)| *first <= start);
         // Ranges that were joined over a gap may hold one that was fetched by itself.
@@ -196,8 +198,10 @@ impl Windows {
 impl Length for GroupBytes {
     fn len(&self) -> u64 {
         match &self.place {
-            Place::Memory(chunks) => chunks.last().map_or(0, |(start, bytes)| start + bytes.len() as u64),
-            Place::Store(windows) => windows.columns.last().map_or(0, |column| column.end),
+            ChunkLocation::Memory(chunks) => {
+                chunks.last().map_or(0, |(start, bytes)| start + bytes.len() as u64)
+            }
+            ChunkLocation::Store(windows) => windows.columns.last().map_or(0, |column| column.end),
         }
     }
 }
@@ -210,11 +214,11 @@ impl ChunkReader for GroupBytes {
         if self.quirks.always_compressed
             && let Some(header) = self.mended_header(start)
         {
-            return Ok(ChunkRead(Source::Memory(header.reader())));
+            return Ok(ChunkRead(ChunkSource::Memory(header.reader())));
         }
         Ok(match &self.place {
-            Place::Memory(_) => ChunkRead(Source::Memory(self.from(start, 0)?.reader())),
-            Place::Store(windows) => ChunkRead(Source::Store(Arc::clone(windows), start)),
+            ChunkLocation::Memory(_) => ChunkRead(ChunkSource::Memory(self.from(start, 0)?.reader())),
+            ChunkLocation::Store(windows) => ChunkRead(ChunkSource::Store(Arc::clone(windows), start)),
         })
     }
 
@@ -227,9 +231,9 @@ impl ChunkReader for GroupBytes {
 }
 
 /// Reads on from a position.
-pub struct ChunkRead(Source);
+pub struct ChunkRead(ChunkSource);
 
-enum Source {
+enum ChunkSource {
     Memory(Reader<Bytes>),
     Store(Arc<Windows>, u64),
 }
@@ -237,8 +241,8 @@ enum Source {
 impl Read for ChunkRead {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         match &mut self.0 {
-            Source::Memory(bytes) => bytes.read(buffer),
-            Source::Store(windows, position) => {
+            ChunkSource::Memory(bytes) => bytes.read(buffer),
+            ChunkSource::Store(windows, position) => {
                 let Some(bytes) = windows.from(*position, 1) else { return Ok(0) };
                 let length = bytes.len().min(buffer.len());
                 buffer[..length].copy_from_slice(&bytes[..length]);

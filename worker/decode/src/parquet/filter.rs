@@ -37,7 +37,7 @@ use super::reader::Reading;
 use super::row_group::RowGroupDecoder;
 use super::writer::PageQuirks;
 use crate::cast;
-use crate::columnar::{Source, guarded};
+use crate::columnar::{ColumnOrigin, guarded};
 use crate::parse::datetime::Zone;
 
 /// Rows that are not wanted, between others that are, and are decoded all the same where pages are skipped: the
@@ -102,13 +102,15 @@ impl ParquetFile {
         self.columns.outputs.iter().all(|output| {
             output.may_be_null()
                 && match output.source {
-                    Source::Missing => true,
-                    Source::WholeRow => self.columns.columns.iter().enumerate().all(|(place, column)| {
-                        let natural = column.natural_type();
-                        natural.is_ok_and(|ty| always_casts(&column.source, &ty, utc))
-                            && self.has_years_of_sql(place)
-                    }),
-                    Source::Column(place) => {
+                    ColumnOrigin::Missing => true,
+                    ColumnOrigin::WholeRow => {
+                        self.columns.columns.iter().enumerate().all(|(place, column)| {
+                            let natural = column.natural_type();
+                            natural.is_ok_and(|ty| always_casts(&column.source, &ty, utc))
+                                && self.has_years_of_sql(place)
+                        })
+                    }
+                    ColumnOrigin::Column(place) => {
                         let column = self.columns.columns.get(place);
                         column.is_some_and(|column| always_casts(&column.source, &output.ty, utc))
                             && self.has_years_of_sql(place)
@@ -283,9 +285,9 @@ impl ParquetFile {
         let mut columns = Vec::new();
         for output in filter.columns() {
             match self.columns.outputs.get(*output)?.source {
-                Source::Column(column) => columns.push(column),
-                Source::Missing => {}
-                Source::WholeRow => return None,
+                ColumnOrigin::Column(column) => columns.push(column),
+                ColumnOrigin::Missing => {}
+                ColumnOrigin::WholeRow => return None,
             }
         }
         columns.sort_unstable();
@@ -348,7 +350,7 @@ impl ParquetFile {
         for index in filter.columns() {
             let output = self.columns.outputs.get(*index).ok_or_else(lost)?;
             arrays.push(match output.source {
-                Source::Column(column) => {
+                ColumnOrigin::Column(column) => {
                     let position = columns.binary_search(&column).map_err(|_| lost())?;
                     let array = batch.columns().get(position).ok_or_else(lost)?;
                     let values = self.columns.good_values(array, column, *index)?;

@@ -66,10 +66,12 @@ pub fn read_footer(file_size: u64, tail: &Bytes) -> Result<Footer> {
         return Ok(Footer::Need(length + END_BYTES as u64));
     };
     let damaged = |what: &dyn std::fmt::Display| not_parquet(format!("the footer is damaged ({what})"));
-    let footer = footer_shape::mend(&head[start..]).map_err(|what| damaged(&what))?;
+    let footer = footer_shape::repair(&head[start..]).map_err(|what| damaged(&what))?;
     let decode = |footer: &[u8]| {
         let decoded = ParquetMetaDataReader::decode_metadata(footer);
-        decoded.and_then(|metadata| writer::mend_places(metadata, file_size)).map_err(|error| damaged(&error))
+        decoded
+            .and_then(|metadata| writer::repair_offsets(metadata, file_size))
+            .map_err(|error| damaged(&error))
     };
     let part = || "not a Parquet file: the footer".to_owned();
     let metadata = guarded(part, || decode(&footer)).or_else(|error| {

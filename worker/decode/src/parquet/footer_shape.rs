@@ -16,7 +16,7 @@ const MAX_DEPTH: usize = 100;
 /// Structures within structures that nobody knows.
 const MAX_NESTING: usize = 32;
 /// The least bytes of an item that is a structure: a field and the end.
-const LEAST_STRUCT: usize = 3;
+const MIN_STRUCT: usize = 3;
 
 /// Types of values in the compact protocol.
 pub(super) mod kind {
@@ -166,19 +166,19 @@ impl Shape {
 ///
 /// # Errors
 /// What is wrong with them.
-pub(super) fn mend(metadata: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
-    mended(metadata, true)
+pub(super) fn repair(metadata: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
+    repaired(metadata, true)
 }
 
-/// As [`mend`], without the statistics of columns.
+/// As [`repair`], without the statistics of columns.
 ///
 /// # Errors
 /// As there.
 pub(super) fn without_statistics(metadata: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
-    mended(metadata, false)
+    repaired(metadata, false)
 }
 
-fn mended(metadata: &[u8], with_statistics: bool) -> Result<Cow<'_, [u8]>, &'static str> {
+fn repaired(metadata: &[u8], with_statistics: bool) -> Result<Cow<'_, [u8]>, &'static str> {
     let mut walk = Walk::new(metadata);
     walk.with_statistics = with_statistics;
     walk.fields(FILE)?;
@@ -373,7 +373,7 @@ impl<'a> Walk<'a> {
             15 => self.varint()?,
             size => u64::from(size),
         };
-        let least = if kind == kind::STRUCT { LEAST_STRUCT } else { 1 };
+        let least = if kind == kind::STRUCT { MIN_STRUCT } else { 1 };
         if size > (self.rest.len() / least) as u64 {
             return Err("a list claims more items than there are bytes");
         }
@@ -483,13 +483,13 @@ mod tests {
     }
 
     fn check(metadata: &[u8]) -> Result<(), &'static str> {
-        mend(metadata).map(drop)
+        repair(metadata).map(drop)
     }
 
     #[test]
     fn what_a_writer_wrote_is_sound_and_every_part_of_it_is_cut_off() {
         let footer = footer();
-        assert_eq!(mend(&footer), Ok(Cow::Borrowed(&footer[..])));
+        assert_eq!(repair(&footer), Ok(Cow::Borrowed(&footer[..])));
         for length in 0..footer.len() {
             assert!(check(&footer[..length]).is_err(), "{length} bytes");
         }
@@ -506,15 +506,18 @@ mod tests {
 
     #[test]
     fn what_is_known_and_not_of_its_type_is_taken_out() {
-        let mended = |metadata: &[u8]| mend(metadata).map(Cow::into_owned);
+        let repaired = |metadata: &[u8]| repair(metadata).map(Cow::into_owned);
         // The library would read a list from field 5, whatever it says that it is: found by fuzzing.
-        assert_eq!(mended(&[0x55, 2, 0]), Ok(vec![0]));
+        assert_eq!(repaired(&[0x55, 2, 0]), Ok(vec![0]));
         // Field 2, a list of one integer; then field 3, and field 6, a text.
-        assert_eq!(mended(&[0x29, 0x15, 2, 0x16, 8, 0x38, 1, b'x', 0]), Ok(vec![6, 6, 8, 0x38, 1, b'x', 0]));
+        assert_eq!(
+            repaired(&[0x29, 0x15, 2, 0x16, 8, 0x38, 1, b'x', 0]),
+            Ok(vec![6, 6, 8, 0x38, 1, b'x', 0])
+        );
         // Field 15 is unknown.
-        assert_eq!(mended(&[0xf5, 2, 0]), Ok(vec![0xf5, 2, 0]));
+        assert_eq!(repaired(&[0xf5, 2, 0]), Ok(vec![0xf5, 2, 0]));
         // An empty list says nothing of its items.
-        assert_eq!(mended(&[0x59, 0, 0]), Ok(vec![0x59, 0, 0]));
+        assert_eq!(repaired(&[0x59, 0, 0]), Ok(vec![0x59, 0, 0]));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use ::parquet::schema::types::ColumnDescPtr;
 use stevedore_types::Error;
 
 use super::value_counts::{page_encoding, values_of};
-use crate::columnar::{ColumnPlan, Source};
+use crate::columnar::{ColumnOrigin, ColumnPlan};
 use crate::findings::{Finding, Findings};
 
 /// How the error begins that passes through the library.
@@ -31,8 +31,8 @@ pub(super) fn checked(
     };
     let root = schema.get_column_root_idx(leaf);
     let lossless = plan.outputs.iter().enumerate().any(|(index, output)| {
-        let reads_it = matches!(output.source, Source::Column(column) if column == root);
-        (reads_it || matches!(output.source, Source::WholeRow)) && plan.spec.cast_of(index).lossless
+        let reads_it = matches!(output.source, ColumnOrigin::Column(column) if column == root);
+        (reads_it || matches!(output.source, ColumnOrigin::WholeRow)) && plan.spec.cast_of(index).lossless
     });
     let findings = plan.spec.findings.clone();
     if !lossless && findings.is_none() {

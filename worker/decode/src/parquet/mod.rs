@@ -32,10 +32,10 @@ mod joined;
 mod mini_blocks;
 mod page_headers;
 mod page_index;
+mod passthrough;
 mod reader;
 mod row_group;
 mod runs;
-mod stored;
 mod value_counts;
 mod writer;
 mod years;
@@ -47,13 +47,14 @@ pub use file::{ParquetFile, RowGroupTask};
 pub use filter::{PassedRows, PrunedPages, RowFilter, SelectedRows};
 pub use footer::{Footer, TAIL_BYTES, read_footer};
 pub use joined::decode_joined;
-pub use row_group::RowGroupDecoder;
-pub use stored::{
-    ColumnDefaults, ColumnEncoder, ColumnEncoders, EncodedChunk, EncodedColumn, Extremes, Facts, LEAST_ROWS,
-    StoredChunk, StoredColumn, StoredGroup, StoredLayout, StoredPlan, StoredTarget,
+pub use passthrough::{
+    ColumnDefaults, ColumnEncoder, ColumnEncoders, ColumnStats, EncodedChunk, EncodedColumn, EncodedRowGroup,
+    Extremes, MIN_ROWS, ParquetLayout, PassthroughTarget, RowGroupColumn, SourceChunk, StoredPlan,
 };
+pub use row_group::RowGroupDecoder;
 
 pub use crate::columnar::FileColumn;
+pub use crate::compat::in_parquet::*;
 
 #[cfg(test)]
 mod tests;

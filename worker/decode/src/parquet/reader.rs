@@ -16,7 +16,7 @@ use ::parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMe
 use ::parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type};
 use arrow::datatypes::Fields;
 
-use super::batch_memory::{BatchMeter, LeafWeight};
+use super::batch_memory::{BatchMeter, LeafSize};
 use super::chunk_pages::chunk_pages;
 use super::chunks::GroupBytes;
 use super::file::ParquetFile;
@@ -114,7 +114,7 @@ impl Groups<'_> {
     fn pages(&self, group: &Group<'_>, leaf: usize) -> Result<CheckedPages> {
         let chunk = group.metadata.columns().get(leaf).ok_or_else(|| gone("column"))?;
         let located = group.index.and_then(|index| index.of(leaf));
-        let weight = LeafWeight::new(Arc::clone(self.meter), chunk.column_descr());
+        let weight = LeafSize::new(Arc::clone(self.meter), chunk.column_descr());
         let rows = rows_in(group.metadata);
         let mut pages = CheckedPages::new(chunk, &group.bytes, rows, located, weight)?;
         pages.left = self.file.quirks.ends_by_values.then(|| chunk.num_values());
@@ -167,7 +167,7 @@ struct CheckedPages {
     pages: Box<dyn PageReader>,
     column: ColumnDescPtr,
     located: Option<Located>,
-    weight: LeafWeight,
+    weight: LeafSize,
     /// Values to come, where the chunk ends with the last one.
     left: Option<i64>,
     /// Rows to come, where it is one of several chunks: the library would fill up missing ones from the next.
@@ -191,7 +191,7 @@ impl CheckedPages {
         bytes: &GroupBytes,
         rows: usize,
         located: Option<&Arc<LeafPages>>,
-        weight: LeafWeight,
+        weight: LeafSize,
     ) -> Result<Self> {
         let locations = located.map(|pages| pages.locations().to_vec());
         let pages = chunk_pages(chunk, bytes, rows, locations)?;

@@ -50,7 +50,7 @@ fn created_by(text: &str) -> (&str, [u32; 3]) {
 ///
 /// # Errors
 /// Where the library cannot put them together again.
-pub(super) fn mend_places(metadata: ParquetMetaData, file_size: u64) -> Result<ParquetMetaData> {
+pub(super) fn repair_offsets(metadata: ParquetMetaData, file_size: u64) -> Result<ParquetMetaData> {
     let short = PageQuirks::of(metadata.file_metadata()).ends_by_values;
     let is_wrong = |chunk: &ColumnChunkMetaData| short || has_no_dictionary(chunk);
     if !metadata.row_groups().iter().flat_map(RowGroupMetaData::columns).any(is_wrong) {

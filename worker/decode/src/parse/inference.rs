@@ -2,7 +2,7 @@
 //! type was inferred from.
 
 use stevedore_types::file_format::DecimalSeparator;
-use stevedore_types::merged_type::MOST_DIGITS;
+use stevedore_types::merged_type::MAX_DIGITS;
 use stevedore_types::sql_type::SqlType;
 
 use super::datetime::Zone;
@@ -85,8 +85,8 @@ impl Numbers {
             _ if self.has_code && !self.has_float => SqlType::String,
             _ if self.are_integers && self.fit_bigint => SqlType::Int64,
             _ if !self.are_integers && self.fit_double => SqlType::Float64,
-            Some((whole, scale)) if whole.saturating_add(scale) <= u32::from(MOST_DIGITS) => {
-                SqlType::Decimal(MOST_DIGITS, scale as u8)
+            Some((whole, scale)) if whole.saturating_add(scale) <= u32::from(MAX_DIGITS) => {
+                SqlType::Decimal(MAX_DIGITS, scale as u8)
             }
             _ => SqlType::String,
         }

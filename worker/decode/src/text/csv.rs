@@ -17,7 +17,7 @@ use crate::spec::DecodeSpec;
 use crate::text::{BlockDecoder, EachBatch};
 
 /// Fields whose offsets are held at once: they stay in the cache while their columns are parsed.
-const FIELDS_AT_ONCE: usize = 1 << 15;
+const FIELD_BATCH_SIZE: usize = 1 << 15;
 
 /// Decodes blocks of CSV or TSV.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl CsvDecoder {
         Ok(Self {
             dialect: Dialect::new(format),
             fields: FieldRules::new(format),
-            places: if format.parse_header { None } else { Some(Arc::new(Layout::of_places(&spec)?)) },
+            places: if format.parse_header { None } else { Some(Arc::new(Layout::by_position(&spec)?)) },
             by_header: Mutex::default(),
             plan: BatchPlan::new(spec)?,
         })
@@ -85,7 +85,7 @@ impl BlockDecoder for CsvDecoder {
         let width = layout.width;
         let has_several_fields = layout.expected.map_or(width, |expected| expected.fields) > 1;
         let mut tokeniser = Tokeniser::new(&self.dialect, bytes, block.first_line, has_several_fields);
-        let rows_at_once = (FIELDS_AT_ONCE / (width + 1)).min(block.most_records()).clamp(1, 256);
+        let rows_at_once = (FIELD_BATCH_SIZE / (width + 1)).min(block.max_records()).clamp(1, 256);
         let mut tokens = Tokens::new(width, layout.expected, rows_at_once);
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;
         loop {

@@ -20,8 +20,8 @@ use stevedore_types::{Error, Result};
 
 pub use self::joined::decode_joined;
 use self::utf8_check::Utf8Check;
-use crate::blocks::elements::ElementCutter;
-use crate::blocks::{BlockCutter, TextBlock};
+use crate::blocks::elements::ElementSplitter;
+use crate::blocks::{BlockSplitter, TextBlock};
 use crate::charset::Transcoder;
 use crate::csv::header::Header;
 use crate::decompress::Decompressor;
@@ -121,17 +121,17 @@ pub struct TextInput {
     tar: TarCheck,
     utf8: Utf8Check,
     transcoder: Transcoder,
-    cutter: Cutter,
+    cutter: TextSplitter,
 }
 
 /// What cuts a format's text.
 #[derive(Debug)]
-enum Cutter {
-    Records(Box<BlockCutter>),
-    Elements(Box<ElementCutter>),
+enum TextSplitter {
+    Records(Box<BlockSplitter>),
+    Elements(Box<ElementSplitter>),
 }
 
-impl Cutter {
+impl TextSplitter {
     fn count_input(&mut self, bytes: u64) {
         match self {
             Self::Records(cutter) => cutter.count_input(bytes),
@@ -195,8 +195,8 @@ impl TextInput {
             utf8: Utf8Check::default(),
             transcoder: Transcoder::new(&format.encoding, format.encoding_error_mode)?,
             cutter: match format.kind {
-                FormatKind::Json => Cutter::Elements(Box::new(ElementCutter::new(text))),
-                _ => Cutter::Records(Box::new(BlockCutter::new(format, text))),
+                FormatKind::Json => TextSplitter::Elements(Box::new(ElementSplitter::new(text))),
+                _ => TextSplitter::Records(Box::new(BlockSplitter::new(format, text))),
             },
         })
     }

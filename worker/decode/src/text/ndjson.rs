@@ -17,7 +17,7 @@ use crate::spec::{ColumnSource, DecodeSpec};
 use crate::text::{BlockDecoder, EachBatch};
 
 /// Spans that are held at once, as many as stay in the cache.
-const SPANS_AT_ONCE: usize = 1 << 14;
+const SPAN_BATCH_SIZE: usize = 1 << 14;
 
 /// Decodes blocks of NDJSON or JSON.
 #[derive(Debug)]
@@ -115,7 +115,7 @@ impl BlockDecoder for NdjsonDecoder {
     fn decode_each(&self, block: TextBlock, each: &mut EachBatch<'_>) -> Result<Option<TextBlock>> {
         let bytes = &block.bytes[..];
         let spec = &self.plan.spec;
-        let rows_at_once = (SPANS_AT_ONCE / (2 * self.names.len() + 1)).clamp(1, 256);
+        let rows_at_once = (SPAN_BATCH_SIZE / (2 * self.names.len() + 1)).clamp(1, 256);
         let unit = if spec.format.kind == FormatKind::Json { "element" } else { "line" };
         let missing_is_default: Vec<bool> =
             spec.columns.iter().map(|column| spec.missing_is_default(column)).collect();

@@ -22,9 +22,9 @@ use crate::text::{BlockDecoder, EachBatch};
 /// The name of the one column.
 const FIELDS: &str = "fields";
 /// The most fields of a record; more are an error of the row.
-const MOST_FIELDS: usize = 10_000;
+const MAX_FIELDS: usize = 10_000;
 /// Records taken apart at once.
-const RECORDS_AT_ONCE: usize = 64;
+const RECORD_BATCH_SIZE: usize = 64;
 /// Matches no number of fields, so that the number of each record is told.
 const ANY_OTHER: usize = usize::MAX;
 
@@ -58,7 +58,7 @@ impl RecordDecoder {
         elements: &[(u32, u32)],
         each: &mut EachBatch<'_>,
     ) -> Result<Option<TextBlock>> {
-        let mut rows = Rows::new(block.input_bytes);
+        let mut rows = RecordBuffer::new(block.input_bytes);
         let (mut line, mut counted) = (block.first_line, 0);
         for (n, (start, end)) in elements.iter().enumerate() {
             let (start, end) = (*start as usize, *end as usize);
@@ -77,7 +77,7 @@ impl RecordDecoder {
 
     /// The lines of a block that hold something.
     fn decode_lines(&self, block: &TextBlock, each: &mut EachBatch<'_>) -> Result<Option<TextBlock>> {
-        let mut rows = Rows::new(block.input_bytes);
+        let mut rows = RecordBuffer::new(block.input_bytes);
         let mut position = 0;
         for (line, bytes) in (block.first_line..).zip(block.bytes.split(|byte| *byte == b'\n')) {
             position += bytes.len() + 1;
@@ -106,11 +106,11 @@ impl BlockDecoder for RecordDecoder {
             return self.decode_lines(&block, each);
         }
         let bytes = &block.bytes[..];
-        let at_once = RECORDS_AT_ONCE.min(self.batch_rows);
+        let at_once = RECORD_BATCH_SIZE.min(self.batch_rows);
         let mut counting = Tokeniser::new(&self.dialect, bytes, block.first_line, true);
         let mut counts = Tokens::new(0, Some(FieldCount::exactly(ANY_OTHER)), at_once);
         let mut tokeniser = Tokeniser::new(&self.dialect, bytes, block.first_line, true);
-        let mut rows = Rows::new(block.input_bytes);
+        let mut rows = RecordBuffer::new(block.input_bytes);
         if let Some(header) = block.header.as_ref().filter(|header| header.is_before(block.first_line)) {
             rows.begin(header.line);
             header.fields().iter().for_each(|name| rows.field(Some(name.as_bytes())));
@@ -130,7 +130,7 @@ impl BlockDecoder for RecordDecoder {
                 Problem::FieldCount(fields) => Some(*fields),
                 _ => None,
             });
-            let width = widest.max().unwrap_or_default().min(MOST_FIELDS);
+            let width = widest.max().unwrap_or_default().min(MAX_FIELDS);
             let mut tokens = Tokens::new(width, None, at_once);
             tokeniser.fill(&mut tokens, counts.rows());
             for row in 0..tokens.rows() {
@@ -138,8 +138,8 @@ impl BlockDecoder for RecordDecoder {
                 let wrong =
                     counts.problems.iter().filter(|(at, _)| *at == row).find_map(
                         |(_, problem)| match problem {
-                            Problem::FieldCount(fields) if *fields > MOST_FIELDS => Some(format!(
-                                "the record has {fields} fields; at most {MOST_FIELDS} are looked at"
+                            Problem::FieldCount(fields) if *fields > MAX_FIELDS => Some(format!(
+                                "the record has {fields} fields; at most {MAX_FIELDS} are looked at"
                             )),
                             Problem::FieldCount(_) => None,
                             other => Some(other.describe()),
@@ -179,7 +179,7 @@ impl BlockDecoder for RecordDecoder {
 }
 
 /// Records on their way into a batch.
-struct Rows {
+struct RecordBuffer {
     fields: ListBuilder<StringBuilder>,
     row: u64,
     row_numbers: Vec<u64>,
@@ -188,7 +188,7 @@ struct Rows {
     input_bytes: u64,
 }
 
-impl Rows {
+impl RecordBuffer {
     fn new(input_bytes: u64) -> Self {
         Self {
             fields: ListBuilder::new(StringBuilder::new()),

@@ -896,7 +896,7 @@ fn decode_parts(spec: &DecodeSpec, input: &[u8], cuts: &[u64], piece: usize) -> 
     let mut rows = Vec::new();
     for part in bounds.windows(2) {
         let limits = TextLimits { block_bytes: 16, ..TextLimits::default() };
-        let mut cutter = BlockCutter::for_range(&spec.format, limits, part[0], part[1]).unwrap();
+        let mut cutter = BlockSplitter::for_range(&spec.format, limits, part[0], part[1]).unwrap();
         let mut blocks = Vec::new();
         let mut each = |block| {
             blocks.push(block);

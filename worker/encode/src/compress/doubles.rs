@@ -13,7 +13,7 @@ const BLOCK_WORDS: usize = BLOCK_BYTES / WORD;
 const KEY_BYTES: u32 = 6;
 const SLOTS: usize = 1 << 16;
 /// The largest page: the places of its words have 16 bits.
-pub(super) const MOST_BYTES: usize = WORD << u16::BITS;
+pub(super) const MAX_BYTES: usize = WORD << u16::BITS;
 
 #[derive(Default)]
 pub(super) struct Matcher {

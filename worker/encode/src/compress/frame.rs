@@ -7,14 +7,14 @@ use super::fse::{BitWriter, Table};
 /// What a block may hold.
 pub(super) const BLOCK_BYTES: usize = 128 << 10;
 /// Fewer would not pay for their tables. From here on their number takes two bytes.
-const LEAST_SEQUENCES: usize = 128;
+const MIN_SEQUENCES: usize = 128;
 /// Tables are fitted to one of so many sequences.
 const SAMPLE_STEP: usize = 13;
 /// More than three tables and the last states take, and than a sequence does.
 const TABLES_BYTES: usize = 256;
 const SEQUENCE_BYTES: usize = 10;
 const SHORTEST_MATCH: u8 = 3;
-const LONGEST_MATCH: u8 = 8;
+const MAX_MATCH: u8 = 8;
 /// Offsets are written so much higher: the numbers up to it stand for recent ones.
 const RECENT_OFFSETS: u32 = 3;
 
@@ -23,7 +23,7 @@ const RECENT_OFFSETS: u32 = 3;
 pub(super) struct Sequence {
     pub(super) literals: u32,
     pub(super) offset: u32,
-    /// From 5, so that two bytes can count those of a block, to [`LONGEST_MATCH`].
+    /// From 5, so that two bytes can count those of a block, to [`MAX_MATCH`].
     pub(super) length: u8,
 }
 
@@ -119,7 +119,7 @@ impl Frame {
         const RAW_AND_SIZE_OF_20_BITS: usize = 0b1100;
         const THREE_TABLES: u8 = 0b1010_1000;
         const HEADERS_BYTES: usize = 6;
-        if sequences.len() < LEAST_SEQUENCES {
+        if sequences.len() < MIN_SEQUENCES {
             return self.add_raw(content);
         }
         let coded = self.code(sequences);
@@ -155,7 +155,7 @@ impl Frame {
         );
         offsets
             .fit(Code::of_offset(farthest).symbol, sample().map(|next| Code::of_offset(next.offset).symbol));
-        lengths.fit(LONGEST_MATCH - SHORTEST_MATCH, sample().map(|next| next.length - SHORTEST_MATCH));
+        lengths.fit(MAX_MATCH - SHORTEST_MATCH, sample().map(|next| next.length - SHORTEST_MATCH));
 
         self.coded.resize(self.coded.len().max(TABLES_BYTES + SEQUENCE_BYTES * sequences.len()), 0);
         let mut out = BitWriter::new(&mut self.coded);

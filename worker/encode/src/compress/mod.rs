@@ -11,13 +11,13 @@ use zstd::zstd_safe::{CParameter, Strategy};
 
 use self::doubles::Matcher;
 use self::frame::Frame;
+use self::trials::CompressionPath;
 pub(crate) use self::trials::Trials;
-use self::trials::Way;
 
 /// Higher levels cost more time than the space is worth.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 /// Smaller pages are not worth a trial.
-const LEAST_TRIED_BYTES: usize = 1 << 10;
+const MIN_TRIED_BYTES: usize = 1 << 10;
 
 /// What a page holds, which says how matches are best looked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,20 +46,21 @@ impl Compressor {
     /// `trials` are those of the page's column.
     pub(crate) fn compress(&mut self, page: &[u8], content: Content, trials: &Trials) -> io::Result<&[u8]> {
         let has_shortcut = matches!(content, Content::Doubles | Content::Packed)
-            && (LEAST_TRIED_BYTES..=doubles::MOST_BYTES).contains(&page.len());
-        let chosen = if has_shortcut { trials.chosen(content, page.len()) } else { Some(Way::Library) };
-        if chosen != Some(Way::Library) {
+            && (MIN_TRIED_BYTES..=doubles::MAX_BYTES).contains(&page.len());
+        let chosen =
+            if has_shortcut { trials.chosen(content, page.len()) } else { Some(CompressionPath::Library) };
+        if chosen != Some(CompressionPath::Library) {
             self.by_shortcut(page, content);
         }
-        if chosen != Some(Way::Shortcut) {
+        if chosen != Some(CompressionPath::Shortcut) {
             self.by_library(page, content)?;
         }
         let (shortcut, library) = (self.frame.bytes(), self.output.as_slice());
         Ok(
             match chosen.unwrap_or_else(|| trials.decide(content, page.len(), shortcut.len(), library.len()))
             {
-                Way::Shortcut => shortcut,
-                Way::Library => library,
+                CompressionPath::Shortcut => shortcut,
+                CompressionPath::Library => library,
             },
         )
     }

@@ -49,7 +49,7 @@ proptest! {
             page.extend(fractions(seed, 1 << bits, places).take(8 * values).chain(noise.by_ref().take(8 * unmatched)));
         }
         let mut compressor = Compressor::default();
-        for page in page.rchunks(doubles::MOST_BYTES) {
+        for page in page.rchunks(doubles::MAX_BYTES) {
             by_shortcut(&mut compressor, page, Content::Doubles);
             by_shortcut(&mut compressor, page, Content::Packed);
         }
@@ -63,7 +63,7 @@ fn the_farthest_match_may_follow_the_most_literals() {
     // Each number of matches behind it leaves another number of bits unwritten.
     for matches in 250..270 {
         let mut page = far.clone();
-        page.resize(doubles::MOST_BYTES - frame::BLOCK_BYTES + 80, 0);
+        page.resize(doubles::MAX_BYTES - frame::BLOCK_BYTES + 80, 0);
         page.extend(noise(2).take(8 * 16_000).chain(far[..8 * matches].iter().copied()));
         assert!(by_shortcut(&mut compressor, &page, Content::Doubles) < 8 * (16_000 + 300) + 24_000);
     }
@@ -75,7 +75,11 @@ fn decimal_fractions_take_the_shortcut() {
         let page: Vec<u8> = fractions(1, below, places).take(8 * PAGE_VALUES).collect();
         let (mut compressor, trials) = (Compressor::default(), Trials::default());
         assert_holds(compressor.compress(&page, Content::Doubles, &trials).unwrap(), &page);
-        assert_eq!(trials.chosen(Content::Doubles, page.len()), Some(Way::Shortcut), "{places} places");
+        assert_eq!(
+            trials.chosen(Content::Doubles, page.len()),
+            Some(CompressionPath::Shortcut),
+            "{places} places"
+        );
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) const PAGES_DECIDED: usize = 31;
 const TOLERATED_PART: usize = 50;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum CompressionPath {
     Shortcut,
     Library,
 }
@@ -22,7 +22,7 @@ pub(crate) struct Trials(Mutex<Option<Verdict>>);
 
 #[derive(Debug)]
 struct Verdict {
-    way: Way,
+    way: CompressionPath,
     content: Content,
     page_bytes: usize,
     bytes_left: usize,
@@ -30,7 +30,7 @@ struct Verdict {
 
 impl Trials {
     /// The way for a page; `None`: it is to be tried. Much larger pages have other matches.
-    pub(super) fn chosen(&self, content: Content, page_bytes: usize) -> Option<Way> {
+    pub(super) fn chosen(&self, content: Content, page_bytes: usize) -> Option<CompressionPath> {
         let mut last = self.0.lock();
         let last =
             last.as_mut().filter(|last| last.content == content && page_bytes <= 2 * last.page_bytes)?;
@@ -39,8 +39,18 @@ impl Trials {
     }
 
     /// The way for a page that became so many bytes on each, and for the next ones.
-    pub(super) fn decide(&self, content: Content, page_bytes: usize, shortcut: usize, library: usize) -> Way {
-        let way = if shortcut <= library + library / TOLERATED_PART { Way::Shortcut } else { Way::Library };
+    pub(super) fn decide(
+        &self,
+        content: Content,
+        page_bytes: usize,
+        shortcut: usize,
+        library: usize,
+    ) -> CompressionPath {
+        let way = if shortcut <= library + library / TOLERATED_PART {
+            CompressionPath::Shortcut
+        } else {
+            CompressionPath::Library
+        };
         *self.0.lock() = Some(Verdict { way, content, page_bytes, bytes_left: PAGES_DECIDED * page_bytes });
         way
     }

@@ -36,11 +36,11 @@ const ELEMENT_BYTES: usize = 8;
 const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
 
 /// How large the results for the rows at hand would be.
-type Weigh = fn(&Arguments<'_>) -> DfResult<usize>;
+type SizeEstimator = fn(&Arguments<'_>) -> DfResult<usize>;
 
 /// The function, bounded if it is one of those that must be.
 pub(crate) fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    let weigh: Weigh = match function.name() {
+    let weigh: SizeEstimator = match function.name() {
         "repeat" => repeated_text,
         "lpad" | "rpad" | "space" => padded,
         "replace" => replaced,
@@ -296,7 +296,7 @@ fn counts(lengths: &ArrayRef) -> DfResult<Vec<usize>> {
 #[derive(Debug)]
 struct Bounded {
     function: Arc<ScalarUDF>,
-    weigh: Weigh,
+    weigh: SizeEstimator,
 }
 
 // How a function is weighed follows from what it is.

@@ -306,22 +306,22 @@ impl Resolver<'_> {
         for scope in self.scopes.iter().rev() {
             let names: Vec<&str> = scope.iter().flat_map(|table| self.columns_of(table)).collect();
             match find_name(names.iter().copied(), &ident.value) {
-                Found::Exact => return,
-                Found::Other(name) => return replace(ident, name),
-                Found::Nothing => {}
+                FoundNames::Exact => return,
+                FoundNames::Other(name) => return replace(ident, name),
+                FoundNames::Nothing => {}
             }
         }
         match find_name(self.aliases.columns.iter().map(String::as_str), &ident.value) {
-            Found::Exact => return,
-            Found::Other(name) => return replace(ident, name),
-            Found::Nothing => {}
+            FoundNames::Exact => return,
+            FoundNames::Other(name) => return replace(ident, name),
+            FoundNames::Nothing => {}
         }
         let all: BTreeSet<&str> = self
             .relations
             .values()
             .flat_map(|relation| relation.columns.iter().map(String::as_str))
             .collect();
-        if let Found::Other(name) = find_name(all.into_iter(), &ident.value) {
+        if let FoundNames::Other(name) = find_name(all.into_iter(), &ident.value) {
             replace(ident, name);
         }
     }
@@ -332,9 +332,9 @@ impl Resolver<'_> {
         let Some(table) = table else {
             // Perhaps a struct column and its field.
             match find_name(self.aliases.tables.iter().map(String::as_str), &qualifier.value) {
-                Found::Other(name) => replace(qualifier, name),
-                Found::Exact => {}
-                Found::Nothing => return self.column(qualifier),
+                FoundNames::Other(name) => replace(qualifier, name),
+                FoundNames::Exact => {}
+                FoundNames::Nothing => return self.column(qualifier),
             }
             if let Some(first) = rest.first_mut() {
                 self.column(first);
@@ -348,7 +348,7 @@ impl Resolver<'_> {
         if table.relation.is_none() {
             return self.column(first);
         }
-        if let Found::Other(name) = find_name(self.columns_of(table).into_iter(), &first.value) {
+        if let FoundNames::Other(name) = find_name(self.columns_of(table).into_iter(), &first.value) {
             replace(first, name);
         }
     }
@@ -433,25 +433,25 @@ fn find_table<'t>(scope: &'t [ScopeTable], name: &str) -> Option<&'t ScopeTable>
         .or_else(|| scope.iter().find(|table| table.alias.eq_ignore_ascii_case(name)))
 }
 
-enum Found<'n> {
+enum FoundNames<'n> {
     Exact,
     Other(&'n str),
     Nothing,
 }
 
 /// The first name that equals the wanted one in another case, unless one equals it exactly.
-fn find_name<'n>(names: impl Iterator<Item = &'n str>, wanted: &str) -> Found<'n> {
+fn find_name<'n>(names: impl Iterator<Item = &'n str>, wanted: &str) -> FoundNames<'n> {
     let folded = wanted.to_lowercase();
     let mut other: Option<&str> = None;
     for name in names {
         if name == wanted {
-            return Found::Exact;
+            return FoundNames::Exact;
         }
         if other.is_none() && name.to_lowercase() == folded {
             other = Some(name);
         }
     }
-    other.map_or(Found::Nothing, Found::Other)
+    other.map_or(FoundNames::Nothing, FoundNames::Other)
 }
 
 fn replace(ident: &mut Ident, name: &str) {

@@ -95,11 +95,11 @@ impl TextCoercion {
         (self.read(left, to_left), self.read(right, to_right), changed)
     }
 
-    fn read(&self, expr: Expr, target: Option<Target>) -> Expr {
+    fn read(&self, expr: Expr, target: Option<CoercedType>) -> Expr {
         match target {
             None => expr,
-            Some(Target::Number) => self.as_number(expr),
-            Some(Target::Type(ty)) => self.as_type(expr, &ty),
+            Some(CoercedType::Number) => self.as_number(expr),
+            Some(CoercedType::Type(ty)) => self.as_type(expr, &ty),
         }
     }
 
@@ -111,24 +111,24 @@ impl TextCoercion {
         expr: &Expr,
         ty: &TextType,
         other: &TextType,
-    ) -> Option<Target> {
+    ) -> Option<CoercedType> {
         let TextType::Text { of_file } = *ty else { return None };
         match (used, other) {
-            (Use::Compute, TextType::Text { .. } | TextType::Number(_)) => Some(Target::Number),
-            (Use::Compute, TextType::Date) if op == Operator::Minus => Some(Target::Type(SqlType::Date)),
+            (Use::Compute, TextType::Text { .. } | TextType::Number(_)) => Some(CoercedType::Number),
+            (Use::Compute, TextType::Date) if op == Operator::Minus => Some(CoercedType::Type(SqlType::Date)),
             (Use::Compute, TextType::Timestamp | TextType::Interval) => {
-                Some(Target::Type(SqlType::Timestamp))
+                Some(CoercedType::Type(SqlType::Timestamp))
             }
-            (Use::Order, TextType::Number(number)) => Some(Target::Type(compared_as(number))),
+            (Use::Order, TextType::Number(number)) => Some(CoercedType::Type(compared_as(number))),
             (Use::Equate, TextType::Number(number)) if of_file || is_number(expr) => {
-                Some(Target::Type(compared_as(number)))
+                Some(CoercedType::Type(compared_as(number)))
             }
-            (Use::Order | Use::Equate, TextType::Date) if of_file => Some(Target::Type(SqlType::Date)),
+            (Use::Order | Use::Equate, TextType::Date) if of_file => Some(CoercedType::Type(SqlType::Date)),
             (Use::Order | Use::Equate, TextType::Timestamp) if of_file => {
-                Some(Target::Type(SqlType::Timestamp))
+                Some(CoercedType::Type(SqlType::Timestamp))
             }
             (Use::Order | Use::Equate | Use::Decide, TextType::Boolean) => {
-                Some(Target::Type(SqlType::Boolean))
+                Some(CoercedType::Type(SqlType::Boolean))
             }
             _ => None,
         }
@@ -151,7 +151,7 @@ impl TextCoercion {
     }
 }
 
-enum Target {
+enum CoercedType {
     Number,
     Type(SqlType),
 }

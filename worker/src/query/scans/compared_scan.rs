@@ -129,7 +129,7 @@ struct ComparedScanExec {
     new: Arc<dyn ExecutionPlan>,
     since: i64,
     /// What the later files hold, once it is known.
-    standing: Arc<OnceCell<Arc<Standing>>>,
+    standing: Arc<OnceCell<Arc<RowsByOrigin>>>,
     /// Columns of what is read; `None` is [`IS_UPDATED`].
     output: Vec<Option<usize>>,
     /// Where the origin of a row and its position there are.
@@ -193,7 +193,7 @@ impl ExecutionPlan for ComparedScanExec {
         let (new, since, standing) = (Arc::clone(&self.new), self.since, Arc::clone(&self.standing));
         let (output, keys, schema) = (self.output.clone(), self.keys, Arc::clone(&self.schema));
         let compared = async move {
-            let standing = standing.get_or_try_init(|| Standing::read(&new, since, context)).await?;
+            let standing = standing.get_or_try_init(|| RowsByOrigin::read(&new, since, context)).await?;
             let standing = Arc::clone(standing);
             Ok::<_, DataFusionError>(
                 rows.map(move |batch| standing.compare(&batch?, keys, &output, &schema))
@@ -207,20 +207,20 @@ impl ExecutionPlan for ComparedScanExec {
 
 /// Rows of one origin.
 #[derive(Debug, Default)]
-struct Rows {
+struct OriginRows {
     as_they_were: RowSet,
     updated: RowSet,
 }
 
 /// Which rows files hold, by origin.
 #[derive(Debug)]
-struct Standing {
-    origins: HashMap<i64, Rows>,
+struct RowsByOrigin {
+    origins: HashMap<i64, OriginRows>,
     bytes: u64,
     memory: MemoryReservation,
 }
 
-impl Standing {
+impl RowsByOrigin {
     /// Reads the numbers of all rows.
     async fn read(
         files: &Arc<dyn ExecutionPlan>,
@@ -285,14 +285,14 @@ impl Standing {
     ) -> DfResult<RecordBatch> {
         let [origins, rows]: [&Int64Array; 2] = keys.map(|key| batch.column(key).as_primitive());
         let (mut changed, mut updated) = (Vec::new(), Vec::new());
-        let mut last: Option<(i64, Option<&Rows>)> = None;
+        let mut last: Option<(i64, Option<&OriginRows>)> = None;
         for (origin, row) in origins.values().iter().zip(rows.values()) {
             let known = match last {
                 Some((known, rows)) if known == *origin => rows,
                 _ => self.origins.get(origin),
             };
             last = Some((*origin, known));
-            let is_in = |set: fn(&Rows) -> &RowSet| {
+            let is_in = |set: fn(&OriginRows) -> &RowSet| {
                 known.is_some_and(|known| set(known).contains(row.cast_unsigned()))
             };
             changed.push(!is_in(|rows| &rows.as_they_were));

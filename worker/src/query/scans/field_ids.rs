@@ -26,7 +26,7 @@ use stevedore_types::{Error, Result};
 use super::literals::initial_value;
 use super::storage_types;
 use super::stored_fields::{Names, Parts, arranged, field_id, parts_of, place_of};
-use super::table_files::file_place;
+use super::table_files::file_column_index;
 use crate::query::error::to_datafusion;
 
 /// The column of a field id in a file's schema.
@@ -56,9 +56,9 @@ impl PhysicalExprAdapterFactory for FieldIdAdapterFactory {
     ) -> DfResult<Arc<dyn PhysicalExprAdapter>> {
         let constants = match self.constants.is_empty() {
             true => None,
-            false => file_place(&physical_file_schema).and_then(|place| self.constants.get(&place)),
+            false => file_column_index(&physical_file_schema).and_then(|place| self.constants.get(&place)),
         };
-        let source = |field: &FieldRef| -> Result<Source> {
+        let source = |field: &FieldRef| -> Result<FieldSource> {
             let column = self
                 .columns
                 .get(field.name())
@@ -69,13 +69,16 @@ impl PhysicalExprAdapterFactory for FieldIdAdapterFactory {
             };
             let Some(place) = place else {
                 let constant = constants.and_then(|constants| constants.get(&column.id)).cloned();
-                return Ok(Source::Missing(match constant {
+                return Ok(FieldSource::Missing(match constant {
                     Some(value) => value,
                     None => initial_value(column, field.data_type())?,
                 }));
             };
             let stored = physical_file_schema.field(place).data_type();
-            Ok(Source::Stored(place, parts_of(&column.field_type, stored, field.data_type(), &self.names)?))
+            Ok(FieldSource::Stored(
+                place,
+                parts_of(&column.field_type, stored, field.data_type(), &self.names)?,
+            ))
         };
         let columns = logical_file_schema
             .fields()
@@ -90,14 +93,14 @@ impl PhysicalExprAdapterFactory for FieldIdAdapterFactory {
 
 /// Where a column is in a file.
 #[derive(Debug)]
-enum Source {
+enum FieldSource {
     Stored(usize, Parts),
     Missing(ScalarValue),
 }
 
 #[derive(Debug)]
 struct FieldIdAdapter {
-    columns: HashMap<String, (FieldRef, Source)>,
+    columns: HashMap<String, (FieldRef, FieldSource)>,
     physical: SchemaRef,
 }
 
@@ -112,8 +115,8 @@ impl PhysicalExprAdapter for FieldIdAdapter {
                 return Ok(Transformed::no(expr));
             };
             let (index, parts) = match source {
-                Source::Stored(index, parts) => (*index, parts),
-                Source::Missing(value) => {
+                FieldSource::Stored(index, parts) => (*index, parts),
+                FieldSource::Missing(value) => {
                     return Ok(Transformed::new(lit(value.clone()), true, TreeNodeRecursion::Jump));
                 }
             };

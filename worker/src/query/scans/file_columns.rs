@@ -16,7 +16,7 @@ use stevedore_decode::spec::CastOptions;
 use stevedore_types::Result;
 use stevedore_types::sql_type::SqlType;
 
-use super::folder_columns::{FolderColumn, FolderValues};
+use super::hive_partitions::{HivePartitionColumn, HivePartitionValues};
 use super::stage_scan::StageFile;
 
 /// A column that says where a row comes from.
@@ -75,7 +75,7 @@ impl Metadata {
 #[derive(Debug, Clone)]
 pub(crate) enum FileColumn {
     Metadata(Metadata),
-    Folder(FolderColumn),
+    Folder(HivePartitionColumn),
 }
 
 impl FileColumn {
@@ -93,9 +93,11 @@ impl FileColumn {
         rows: &[u64],
         scan_start_us: i64,
         cast: &CastOptions,
-    ) -> Result<FolderValues> {
+    ) -> Result<HivePartitionValues> {
         match self {
-            Self::Metadata(metadata) => Ok(FolderValues::Said(metadata.values(file, rows, scan_start_us))),
+            Self::Metadata(metadata) => {
+                Ok(HivePartitionValues::Said(metadata.values(file, rows, scan_start_us)))
+            }
             Self::Folder(column) => column.values(file, rows.len(), cast),
         }
     }

@@ -5,7 +5,7 @@ pub(super) mod deletes;
 pub(super) mod extremes;
 pub(super) mod field_ids;
 pub(crate) mod file_columns;
-pub(crate) mod folder_columns;
+pub(crate) mod hive_partitions;
 pub(super) mod literals;
 pub(super) mod manifests;
 pub(crate) mod numbered_scan;

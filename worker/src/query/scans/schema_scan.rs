@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::stage_scan::{StageReader, with_format};
-use crate::infer::{FileDetection, InferredColumn, ParquetFacts};
+use crate::infer::{FileDetection, InferredColumn, ParquetInfo};
 use crate::query::error::{from_datafusion, to_datafusion};
 
 /// The columns of `infer_schema`.
@@ -88,13 +88,13 @@ pub(crate) fn provider(
     let max_records = usize::try_from(scan.max_records_per_file).unwrap_or(usize::MAX).max(1);
     let files = scan.scan.ok_or_else(|| Error::internal("a question about files came without the files"))?;
     let answer =
-        Answer { files: Arc::new(files), question, max_records, schema: Arc::clone(&schema), reader, io };
+        LazyRows { files: Arc::new(files), question, max_records, schema: Arc::clone(&schema), reader, io };
     let table = StreamingTable::try_new(schema, vec![Arc::new(answer)]).map_err(|e| from_datafusion(&e))?;
     Ok(Arc::new(table))
 }
 
 /// The rows, made when they are wanted.
-struct Answer {
+struct LazyRows {
     files: Arc<StageScan>,
     question: SchemaQuestion,
     max_records: usize,
@@ -103,13 +103,13 @@ struct Answer {
     io: Handle,
 }
 
-impl fmt::Debug for Answer {
+impl fmt::Debug for LazyRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}({} files)", self.question.as_str_name(), self.files.files.len())
     }
 }
 
-impl PartitionStream for Answer {
+impl PartitionStream for LazyRows {
     fn schema(&self) -> &SchemaRef {
         &self.schema
     }
@@ -170,8 +170,8 @@ fn formats_batch(looks: &[FileDetection]) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new(Arc::clone(&FORMATS), arrays)?)
 }
 
-fn facts_batch(facts: &[ParquetFacts]) -> Result<RecordBatch> {
-    let numbers = |number: &dyn Fn(&ParquetFacts) -> u64| -> ArrayRef {
+fn facts_batch(facts: &[ParquetInfo]) -> Result<RecordBatch> {
+    let numbers = |number: &dyn Fn(&ParquetInfo) -> u64| -> ArrayRef {
         let number = |facts| i64::try_from(number(facts)).unwrap_or(i64::MAX);
         Arc::new(Int64Array::from_iter_values(facts.iter().map(number)))
     };

@@ -39,17 +39,18 @@ use stevedore_decode::spec::{
 };
 use stevedore_proto::v1::{FileTask, StageScan};
 use stevedore_types::file_format::{FileFormat, FormatKind, MissingFieldAs};
-use stevedore_types::location::folders::FolderValue;
+use stevedore_types::location::hive_partitions::HivePartitionValue;
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
 
 use super::file_columns::{FileColumn, Metadata, wanted_files};
-use super::folder_columns::{self, FolderColumn, FolderValues, is_same_name};
+use super::hive_partitions;
+use super::hive_partitions::{HivePartitionColumn, HivePartitionValues, is_same_name};
 use super::relations::Mentions;
 use super::row_filter::row_filter;
 use super::scan::{Scan, ScanResult, scan_of};
-use crate::infer::{FileDetection, FileLook, InferredColumn, ParquetFacts};
+use crate::infer::{FileDetection, FormatDetection, InferredColumn, ParquetInfo};
 use crate::query::error::to_datafusion;
 use crate::query::execution::progress::ScanProgress;
 use crate::query::planning::names::RelationColumns;
@@ -59,7 +60,7 @@ use crate::query::planning::text_coercion::of_text_file;
 /// The largest `$n` of a CSV or TSV file.
 pub(crate) const MAX_POSITION: usize = 10_000;
 /// Columns that a * stands for, at most: planning takes the square of their number.
-const MOST_SHOWN: usize = 10_000;
+const MAX_DISPLAYED: usize = 10_000;
 /// The whole row of a named format.
 pub(crate) const WHOLE_ROW: &str = "$1";
 
@@ -71,7 +72,7 @@ pub struct StageFile {
     /// Milliseconds since 1970.
     pub last_modified_ms: i64,
     /// What the folders of its path say.
-    pub folders: Vec<FolderValue>,
+    pub folders: Vec<HivePartitionValue>,
 }
 
 impl StageFile {
@@ -80,7 +81,7 @@ impl StageFile {
         Self {
             name: task.name.clone(),
             last_modified_ms: task.last_modified_ms,
-            folders: folder_columns::said_by(scan, task),
+            folders: hive_partitions::path_values(scan, task),
         }
     }
 }
@@ -117,14 +118,15 @@ pub trait StageReader: Send + Sync + 'static {
     ///
     /// # Errors
     /// Where a file cannot be read or is no table.
-    async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FileLook>>;
+    async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FormatDetection>>;
 
     /// As [`StageReader::look`], with the first record of each file where the reader reports it.
     ///
     /// # Errors
     /// As there.
     async fn detect(&self, scan: &StageScan, files: usize) -> Result<Vec<FileDetection>> {
-        let detection = |file: FileLook| FileDetection { name: file.name, detection: file.look.into() };
+        let detection =
+            |file: FormatDetection| FileDetection { name: file.name, detection: file.look.into() };
         Ok(self.look(scan, files).await?.into_iter().map(detection).collect())
     }
 
@@ -132,7 +134,7 @@ pub trait StageReader: Send + Sync + 'static {
     ///
     /// # Errors
     /// Where a file cannot be read or is no Parquet file.
-    async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetFacts>>;
+    async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetInfo>>;
 
     /// The rows of the files, in their order, of Parquet files only those that pass the filter, as far as
     /// that is possible. Dropping the stream stops the reads.
@@ -185,7 +187,7 @@ pub(crate) fn position(name: &str) -> Option<usize> {
 
 /// What a column of the relation is made of.
 #[derive(Debug, Clone)]
-enum Source {
+enum StageColumnSource {
     Decoded(Box<OutputColumn>),
     File(FileColumn),
 }
@@ -198,7 +200,7 @@ pub struct StageTable {
     /// What the columns of each file are held against.
     expected: Option<Arc<ExpectedColumns>>,
     schema: SchemaRef,
-    sources: Vec<Source>,
+    sources: Vec<StageColumnSource>,
     reader: Arc<dyn StageReader>,
     scan_start_us: i64,
     io: Handle,
@@ -225,18 +227,18 @@ impl StageTable {
         let mut fields = Vec::new();
         let mut sources = Vec::new();
         let mut expected = None;
-        let mut add = |name: String, ty: SqlType, source: Source, hidden: bool| {
+        let mut add = |name: String, ty: SqlType, source: StageColumnSource, hidden: bool| {
             if hidden {
                 columns.hidden.insert(name.clone());
             }
             columns.columns.push(name.clone());
             let field = ty.to_field(&name, true);
-            let is_text = format.kind.is_delimited() && matches!(source, Source::Decoded(_));
+            let is_text = format.kind.is_delimited() && matches!(source, StageColumnSource::Decoded(_));
             fields.push(if is_text { of_text_file(field) } else { field });
             sources.push(source);
         };
         let decoded = |name: &str, ty: Option<SqlType>, source: ColumnSource| {
-            Source::Decoded(Box::new(OutputColumn {
+            StageColumnSource::Decoded(Box::new(OutputColumn {
                 name: name.to_owned(),
                 ty,
                 source,
@@ -268,10 +270,10 @@ impl StageTable {
             let named = mentions.star || mentions.names.iter().any(is_named);
             if named && !scan.files.is_empty() {
                 let found = reader.infer(&scan).await?;
-                if mentions.star && found.len() > MOST_SHOWN {
+                if mentions.star && found.len() > MAX_DISPLAYED {
                     let files: Vec<&str> = scan.files.iter().take(1).map(|file| file.name.as_str()).collect();
                     return Err(Error::exhausted(format!(
-                        "file '{}' has {} columns; * shows {MOST_SHOWN} at most",
+                        "file '{}' has {} columns; * shows {MAX_DISPLAYED} at most",
                         files.concat(),
                         found.len()
                     ))
@@ -300,19 +302,20 @@ impl StageTable {
         }
         for (name, metadata) in Metadata::ALL {
             if mentions.names.iter().any(|mentioned| mentioned.eq_ignore_ascii_case(name)) {
-                let source = Source::File(FileColumn::Metadata(metadata));
+                let source = StageColumnSource::File(FileColumn::Metadata(metadata));
                 add(name.to_owned(), metadata.sql_type(), source, true);
             }
         }
         let is_mentioned =
             |name: &str| mentions.star || mentions.names.iter().any(|other| is_same_name(other, name));
-        for (name, ty) in folder_columns::columns_of(&scan) {
+        for (name, ty) in hive_partitions::columns_of(&scan) {
             let planned = name.to_lowercase();
             // What the files say themselves goes first.
             if is_mentioned(&name) && !columns.columns.contains(&planned) {
                 fields.push(ty.to_field(&planned, true));
                 columns.columns.push(planned);
-                sources.push(Source::File(FileColumn::Folder(FolderColumn::new(&name, ty))));
+                sources
+                    .push(StageColumnSource::File(FileColumn::Folder(HivePartitionColumn::new(&name, ty))));
             }
         }
         // A preview shows the rows that lack a field, unless the format says that they are errors.
@@ -338,9 +341,9 @@ impl StageTable {
     /// The planned names of the columns and how the files spell them.
     pub(crate) fn spelling(&self) -> Vec<(String, String)> {
         let spelt = self.sources.iter().zip(self.schema.fields()).map(|(source, field)| match source {
-            Source::Decoded(column) => column.name.clone(),
-            Source::File(FileColumn::Metadata(_)) => field.name().clone(),
-            Source::File(FileColumn::Folder(column)) => column.folder.clone(),
+            StageColumnSource::Decoded(column) => column.name.clone(),
+            StageColumnSource::File(FileColumn::Metadata(_)) => field.name().clone(),
+            StageColumnSource::File(FileColumn::Folder(column)) => column.folder.clone(),
         });
         self.schema.fields().iter().map(|field| field.name().clone()).zip(spelt).collect()
     }
@@ -361,14 +364,14 @@ impl Scan for StageTable {
         if files.is_empty() {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
-        let sources: Vec<Source> =
+        let sources: Vec<StageColumnSource> =
             wanted.iter().filter_map(|index| self.sources.get(*index)).cloned().collect();
         let filter = self.filter(state, filters, &sources, &schema);
         let columns = sources
             .iter()
             .filter_map(|source| match source {
-                Source::Decoded(column) => Some(column.as_ref().clone()),
-                Source::File(_) => None,
+                StageColumnSource::Decoded(column) => Some(column.as_ref().clone()),
+                StageColumnSource::File(_) => None,
             })
             .collect();
         let mut spec = DecodeSpec::new(self.format.clone(), columns);
@@ -425,7 +428,7 @@ impl TableProvider for StageTable {
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
         let is_of_file = |name: &str| {
             let source = self.schema.index_of(name).ok().and_then(|index| self.sources.get(index));
-            matches!(source, Some(Source::File(_)))
+            matches!(source, Some(StageColumnSource::File(_)))
         };
         let pushdown = |filter: &&Expr| match self.format.kind {
             FormatKind::Parquet => TableProviderFilterPushDown::Inexact,
@@ -444,8 +447,8 @@ impl StageTable {
         let columns: Vec<(usize, &FileColumn)> = (0..)
             .zip(&self.sources)
             .filter_map(|(place, source)| match source {
-                Source::File(column) => Some((place, column)),
-                Source::Decoded(_) => None,
+                StageColumnSource::File(column) => Some((place, column)),
+                StageColumnSource::Decoded(_) => None,
             })
             .collect();
         let judged = || {
@@ -471,7 +474,7 @@ impl StageTable {
         &self,
         state: &dyn Session,
         filters: &[Expr],
-        sources: &[Source],
+        sources: &[StageColumnSource],
         schema: &SchemaRef,
     ) -> Option<Arc<dyn RowFilter>> {
         let condition =
@@ -482,8 +485,8 @@ impl StageTable {
         let decoded: Vec<Option<usize>> = sources
             .iter()
             .map(|source| match source {
-                Source::Decoded(_) => decoded.next(),
-                Source::File(_) => None,
+                StageColumnSource::Decoded(_) => decoded.next(),
+                StageColumnSource::File(_) => None,
             })
             .collect();
         row_filter(&condition, schema, &decoded)
@@ -521,7 +524,7 @@ pub(crate) struct StageExec {
     begun: Mutex<Option<Batches>>,
     spec: DecodeSpec,
     filter: Option<Arc<dyn RowFilter>>,
-    sources: Vec<Source>,
+    sources: Vec<StageColumnSource>,
     cast: CastOptions,
     schema: SchemaRef,
     reader: Arc<dyn StageReader>,
@@ -627,7 +630,7 @@ impl ExecutionPlan for StageExec {
 
 fn assemble(
     batch: &StageBatch,
-    sources: &[Source],
+    sources: &[StageColumnSource],
     schema: &SchemaRef,
     scan_start_us: i64,
     cast: &CastOptions,
@@ -651,17 +654,17 @@ fn assemble(
         .iter()
         .zip(schema.fields())
         .map(|(source, field)| match source {
-            Source::File(column) => {
+            StageColumnSource::File(column) => {
                 let rows = &batch.rows.row_numbers;
                 match column.values(&batch.file, rows, scan_start_us, cast)? {
-                    FolderValues::Said(values) => Ok(values),
-                    FolderValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
-                    FolderValues::Unfit(why) => {
+                    HivePartitionValues::Said(values) => Ok(values),
+                    HivePartitionValues::Absent => Ok(new_null_array(field.data_type(), rows.len())),
+                    HivePartitionValues::Unfit(why) => {
                         Err(Error::bad_data(why).context(format!("file '{}'", batch.file.name)))
                     }
                 }
             }
-            Source::Decoded(_) => {
+            StageColumnSource::Decoded(_) => {
                 let column = decoded.next().ok_or_else(|| Error::internal("a decoder left a column out"))?;
                 if column.data_type() == field.data_type() || *field.data_type() == DataType::Null {
                     return Ok(Arc::clone(column));

@@ -186,7 +186,7 @@ fn with_place(metadata: ParquetMetaData, place: usize) -> ParquetMetaData {
 }
 
 /// The place of a file that says it, by its schema.
-pub(crate) fn file_place(schema: &Schema) -> Option<usize> {
+pub(crate) fn file_column_index(schema: &Schema) -> Option<usize> {
     schema.metadata().get(FILE_PLACE)?.parse().ok()
 }
 
@@ -209,7 +209,7 @@ fn merge_ranges(ranges: &[Range<u64>], gap: u64) -> Vec<Range<u64>> {
 pub(crate) struct ReaderFactory {
     pub(crate) files: ParquetFiles,
     pub(crate) locations: Vec<String>,
-    /// Whether files say their places, see [`file_place`].
+    /// Whether files say their places, see [`file_column_index`].
     pub(crate) names_files: bool,
     pub(crate) progress: Arc<ScanProgress>,
 }

@@ -265,12 +265,12 @@ impl IcebergTable {
     }
 
     /// The data files of this share in their order, by which `scan_each` names them.
-    pub(crate) async fn file_list(&self) -> Result<Vec<DataFileFacts>> {
+    pub(crate) async fn file_list(&self) -> Result<Vec<DataFileInfo>> {
         let all = self.live_files().await?;
         let facts = |file: TableFile| {
             let applicable = deletes::applicable(&file, &all.deletes, &self.metadata);
             let data_file = file.entry.data_file();
-            DataFileFacts {
+            DataFileInfo {
                 location: data_file.file_path().to_owned(),
                 rows: data_file.record_count(),
                 has_deletes: applicable != Applicable::default(),
@@ -544,7 +544,7 @@ fn leaf_ids(field: &NestedField, ids: &mut Vec<i32>) {
 
 /// A data file of a table.
 #[derive(Debug, Clone)]
-pub(crate) struct DataFileFacts {
+pub(crate) struct DataFileInfo {
     /// Where it is.
     pub(crate) location: String,
     /// Its rows, those that were deleted beside it too.

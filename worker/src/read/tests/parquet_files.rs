@@ -88,7 +88,7 @@ async fn rows_that_do_not_pass_are_left_out_and_counted() {
     spec.columns.push(b);
     // Nine row groups cannot pass; of the last one a tenth does.
     let filter = Arc::new(AtLeast(9900, AtomicUsize::new(0)));
-    let consumer = Consumer { filter: Some(filter.clone()), ..Consumer::default() };
+    let consumer = ReadOptions { filter: Some(filter.clone()), ..ReadOptions::default() };
     let mut events = read_files_for(vec![whole], store, Arc::new(spec), resources(64 << 20), consumer);
     let (mut rows, mut numbers, mut totals) = (Vec::new(), Vec::new(), None);
     while let Some(FileRead { event, .. }) = events.next().await {
@@ -142,7 +142,7 @@ async fn at_least(content: Vec<u8>, least: i64, columns: &[&str]) -> Result<(Vec
     };
     spec.columns = columns.iter().map(named).collect();
     let filter = Arc::new(AtLeast(least, AtomicUsize::new(0)));
-    let consumer = Consumer { filter: Some(filter.clone()), ..Consumer::default() };
+    let consumer = ReadOptions { filter: Some(filter.clone()), ..ReadOptions::default() };
     let resources = resources(64 << 20);
     let mut events = read_files_for(vec![whole], store, Arc::new(spec), resources.clone(), consumer);
     let (mut rows, mut total) = (Vec::new(), 0);

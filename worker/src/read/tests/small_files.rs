@@ -61,8 +61,10 @@ async fn read_joining(
     store: Store,
     kind: FormatKind,
 ) -> (Vec<i64>, Vec<FileTotals>, Vec<usize>) {
-    let consumer =
-        Consumer { joining: Some(Joining::new(|rows| Some(rows.batch.clone()))), ..Consumer::default() };
+    let consumer = ReadOptions {
+        joining: Some(Joining::new(|rows| Some(rows.batch.clone()))),
+        ..ReadOptions::default()
+    };
     let resources = resources(64 << 20);
     let mut events = read_files_for(tasks.to_vec(), store, spec(kind), resources.clone(), consumer);
     let (mut rows, mut ends, mut alone) = (Vec::<i64>::new(), Vec::new(), Vec::new());

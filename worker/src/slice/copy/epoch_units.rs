@@ -16,7 +16,7 @@ use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
 use super::{Input, Ready};
-use crate::read::{Consumer, FileEvent, read_files};
+use crate::read::{FileEvent, ReadOptions, read_files};
 
 /// Counted from the first batch that has a number.
 const SAMPLE_ROWS: usize = 8192;
@@ -27,7 +27,7 @@ const SAMPLE_FILES: usize = 16;
 type Events = BoxStream<'static, (usize, Result<Ready>)>;
 
 /// The events of some files, in which each column has one unit.
-pub(super) fn read(input: &Input, files: Range<usize>, consumer: Consumer) -> Events {
+pub(super) fn read(input: &Input, files: Range<usize>, consumer: ReadOptions) -> Events {
     let events = input.read_by_columns(files.clone(), consumer);
     let reading = Reading { input: input.clone(), end: files.end, events, delivered: None };
     stream::unfold(reading, |mut reading| async move { Some((reading.next().await?, reading)) }).boxed()
@@ -61,7 +61,7 @@ impl Reading {
                     return Some((index, Ok(Ready::Other(FileEvent::Failed(error)))));
                 }
                 // Decoded again, the rows with other units are rejected.
-                Some(_) => self.events = self.input.read_by_columns(index..self.end, Consumer::default()),
+                Some(_) => self.events = self.input.read_by_columns(index..self.end, ReadOptions::default()),
             }
         }
     }

@@ -6,26 +6,26 @@ use super::super::copy::Input;
 use super::super::errors::{FileState, SkipRule};
 use super::super::whole_files::load_again;
 use super::*;
-use crate::transform::{Folders, Transform, TransformRequest};
+use crate::transform::{HivePartitions, Transform, TransformRequest};
 
 const MANY: usize = 30_000;
 
 /// How the rows of a file are kept until it is judged.
 #[derive(Debug, Clone, Copy)]
-struct Room {
+struct BufferMode {
     held_bytes: u64,
     memory: u64,
 }
 
 /// All of a file, nothing of it, some of it, and all but for the budget.
-const ROOMS: [Room; 4] = [
-    Room { held_bytes: 64 << 20, memory: 64 << 20 },
-    Room { held_bytes: 0, memory: 64 << 20 },
-    Room { held_bytes: 300 << 10, memory: 64 << 20 },
-    Room { held_bytes: 64 << 20, memory: 1 << 20 },
+const ROOMS: [BufferMode; 4] = [
+    BufferMode { held_bytes: 64 << 20, memory: 64 << 20 },
+    BufferMode { held_bytes: 0, memory: 64 << 20 },
+    BufferMode { held_bytes: 300 << 10, memory: 64 << 20 },
+    BufferMode { held_bytes: 64 << 20, memory: 1 << 20 },
 ];
 
-fn fixture(room: Room) -> Fixture {
+fn fixture(room: BufferMode) -> Fixture {
     let mut fixture = Fixture::with_memory(room.memory);
     fixture.runner.resources.settings.held_bytes = room.held_bytes;
     // So that a file that breaks has given rows before.
@@ -72,7 +72,7 @@ fn spec(fixture: &Fixture, files: Vec<FileTask>, sql: &str, mode: ErrorMode, lim
 /// Outcome, rows, errors and line of each file, and how many rows of each kind are in the table.
 type Seen = (Vec<(FileOutcome, u64, u64, u64)>, Vec<(String, usize)>);
 
-async fn load(room: Room, sql: &str, mode: ErrorMode, limit: u64) -> Seen {
+async fn load(room: BufferMode, sql: &str, mode: ErrorMode, limit: u64) -> Seen {
     let fixture = fixture(room);
     let spec = spec(&fixture, files(&fixture), sql, mode, limit);
     let report = fixture.run(spec).await.unwrap();
@@ -281,7 +281,7 @@ async fn a_file_that_is_judged_otherwise_when_it_is_loaded_ends_the_attempt_for_
         disable_variant_check: false,
         lossless: false,
         evolves: false,
-        folders: &Folders::default(),
+        folders: &HivePartitions::default(),
     };
     let transform = Transform::compile(&fixture.runner.engine, request).await.unwrap();
     let input = input(&fixture, &spec, transform);

@@ -80,7 +80,7 @@ async fn rows_in_any_order_make_one_file_a_partition_within_the_memory() {
         let encoders = encoders(memory);
         let (files, most_held) = go_round(partitions, encoders.clone(), folder.path()).await;
         assert_eq!(files as i64, partitions);
-        assert!(most_held <= memory + encoders.least_share(), "{most_held} for {partitions} partitions");
+        assert!(most_held <= memory + encoders.min_share(), "{most_held} for {partitions} partitions");
     }
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }

@@ -8,7 +8,7 @@ use parquet::file::metadata::{KeyValue, ParquetMetaData, ParquetMetaDataWriter};
 use parquet::file::properties::{WriterProperties, WriterVersion};
 use parquet::schema::types::ColumnPath;
 use stevedore_decode::parquet::{
-    ColumnDefaults, Footer, ParquetFile, RowGroupTask, StoredColumn, StoredTarget, read_footer,
+    ColumnDefaults, Footer, ParquetFile, PassthroughTarget, RowGroupColumn, RowGroupTask, read_footer,
 };
 use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind};
@@ -45,11 +45,11 @@ impl ColumnDefaults for Sevens {
 struct Load {
     bytes: Bytes,
     parquet: Arc<ParquetFile>,
-    target: StoredTarget,
+    target: PassthroughTarget,
 }
 
 impl Table {
-    fn load(&self, bytes: &Bytes, layout: Arc<StoredLayout>, change: impl Fn(&mut DecodeSpec)) -> Load {
+    fn load(&self, bytes: &Bytes, layout: Arc<ParquetLayout>, change: impl Fn(&mut DecodeSpec)) -> Load {
         let Footer::Ready(metadata) = read_footer(bytes.len() as u64, bytes).unwrap() else { panic!("cut") };
         let columns = self.schema.columns.iter().map(|column| OutputColumn {
             name: column.name.clone(),
@@ -63,12 +63,12 @@ impl Table {
         let parquet = Arc::new(ParquetFile::open(metadata, &spec).unwrap());
         let defaults = Sevens(self.schema.columns.iter().map(|column| column.ty.clone()).collect());
         let columns = (0..self.schema.columns.len()).map(Some).collect();
-        let target = StoredTarget { layout, columns, defaults: Arc::new(defaults), least_rows: 1 };
+        let target = PassthroughTarget { layout, columns, defaults: Arc::new(defaults), least_rows: 1 };
         Load { bytes: bytes.clone(), parquet, target }
     }
 
     /// The groups of a file, all of which have to come column by column.
-    fn groups(&self, file: &Bytes, layout: Arc<StoredLayout>) -> Vec<StoredGroup> {
+    fn groups(&self, file: &Bytes, layout: Arc<ParquetLayout>) -> Vec<EncodedRowGroup> {
         let load = self.load(file, layout, |_| ());
         load.tasks().iter().map(|task| load.group(task).unwrap()).collect()
     }
@@ -84,19 +84,19 @@ impl Load {
         ranges.map(|range| self.bytes.slice(range.start as usize..range.end as usize)).collect()
     }
 
-    fn group(&self, task: &RowGroupTask) -> Option<StoredGroup> {
+    fn group(&self, task: &RowGroupTask) -> Option<EncodedRowGroup> {
         let plan = self.parquet.stored_plan(task.row_group, &self.target)?;
         let bytes = task.fetched(self.fetch(task)).unwrap();
         let column = |index| self.parquet.stored_column(task, &bytes, &plan, &self.target, index);
         let columns = (0..plan.len()).map(column).collect::<Option<Vec<_>>>()?;
-        Some(StoredGroup { rows: task.rows, columns, input_bytes: task.input_bytes() })
+        Some(EncodedRowGroup { rows: task.rows, columns, input_bytes: task.input_bytes() })
     }
 
     /// Which columns of the first row group are copied: `c` copied, `e` encoded, nothing for row by row.
     fn ways(&self) -> String {
         let columns = self.group(&self.tasks()[0]).map(|group| group.columns).unwrap_or_default();
         let letter =
-            |column: &StoredColumn| if matches!(column, StoredColumn::Copied(_)) { 'c' } else { 'e' };
+            |column: &RowGroupColumn| if matches!(column, RowGroupColumn::Copied(_)) { 'c' } else { 'e' };
         columns.iter().map(letter).collect()
     }
 
@@ -150,7 +150,7 @@ async fn row_groups_are_taken_as_they_are_stored_between_rows_that_are_encoded()
         assert_eq!(groups.iter().map(|group| group.rows).collect::<Vec<_>>(), [6_000]);
         writer.write(before.clone()).await.unwrap();
         for group in groups {
-            assert!(group.columns.iter().all(|column| matches!(column, StoredColumn::Copied(_))));
+            assert!(group.columns.iter().all(|column| matches!(column, RowGroupColumn::Copied(_))));
             writer.write_stored(group).await.unwrap();
         }
         writer.write(after.clone()).await.unwrap();
@@ -571,7 +571,7 @@ async fn columns_that_cannot_be_null_are_given_levels() {
             let file = file_of(&rows, properties.build());
             let mut writer = table.writer(0);
             for group in table.groups(&file, writer.stored_layout().unwrap()) {
-                assert!(group.columns.iter().all(|column| matches!(column, StoredColumn::Copied(_))));
+                assert!(group.columns.iter().all(|column| matches!(column, RowGroupColumn::Copied(_))));
                 writer.write_stored(group).await.unwrap();
             }
             let files = writer.finish().await.unwrap();
@@ -658,7 +658,7 @@ proptest! {
             let load = table.load(&bytes.into(), writer.stored_layout().unwrap(), |_| ());
             let [task] = <[RowGroupTask; 1]>::try_from(load.tasks()).unwrap();
             let Some(group) = load.group(&task) else { return Ok(()) };
-            let copied: Vec<bool> = group.columns.iter().map(|c| matches!(c, StoredColumn::Copied(_))).collect();
+            let copied: Vec<bool> = group.columns.iter().map(|c| matches!(c, RowGroupColumn::Copied(_))).collect();
             writer.write_stored(group).await.unwrap();
             let files = writer.finish().await.unwrap();
             let read = table.read(&files[0]).await;

@@ -24,7 +24,7 @@ use stevedore_walk::{walk, walk_mut};
 
 use super::names::{fold, fold_alias, fold_joins, fold_wildcard, quoted};
 use super::prepare::Prepared;
-use super::suffix::{Found, Suffix};
+use super::suffix::{FoundSuffix, Suffix};
 use super::{numbers, values};
 use crate::ast::{ObjectRef, RelationRef, StageSource};
 
@@ -34,7 +34,7 @@ pub(super) struct Rewriter {
     paths: Vec<String>,
     stages: Vec<Option<StageSource>>,
     /// Those whose table was not met yet.
-    suffixes: Vec<Found>,
+    suffixes: Vec<FoundSuffix>,
     pub(super) parameters: usize,
     pub(super) relations: Vec<RelationRef>,
     /// What stands for the table that the statement changes, until it is met.

@@ -12,7 +12,7 @@ use crate::ast::{FunctionArg, ObjectRef, RelationRef, RelationTarget, TableFunct
 use crate::query::mutation::TARGET;
 use crate::query::names::{fold, fold_alias, place_of, quoted};
 use crate::query::prepare::STAGE;
-use crate::query::suffix::{Found, Suffix};
+use crate::query::suffix::{FoundSuffix, Suffix};
 use crate::query::{read_by, table_functions};
 
 /// Table functions of the dialect.
@@ -138,7 +138,7 @@ impl Rewriter {
         let place = place_of(&last);
         let suffix = self.suffix_of(&last);
         let no_suffix = |what: &str| match &suffix {
-            Some(Found { suffix, place: (line, column), .. }) => {
+            Some(FoundSuffix { suffix, place: (line, column), .. }) => {
                 let (why, hint) = match suffix {
                     Suffix::At(_) => ("it has no snapshots", "AT (…) follows the name of a table"),
                     Suffix::With(_) => ("it is not consumed", "WITH … follows the name of a stream"),
@@ -305,7 +305,7 @@ impl Rewriter {
     }
 
     /// What stands behind a name, before its alias.
-    fn suffix_of(&mut self, name: &Ident) -> Option<Found> {
+    fn suffix_of(&mut self, name: &Ident) -> Option<FoundSuffix> {
         let start = name.span.start;
         let found = self.suffixes.iter().position(|found| found.after == (start.line, start.column))?;
         Some(self.suffixes.remove(found))

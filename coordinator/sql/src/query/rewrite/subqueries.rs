@@ -16,7 +16,7 @@ use super::call;
 use crate::query::names::quoted;
 
 /// How many values `(a, b, …) IN (SELECT …)` may compare: each makes the tree one deeper.
-const MOST_VALUES: usize = 100;
+const MAX_VALUES: usize = 100;
 
 /// Rewrites the SELECTs of one query, without the queries within them.
 pub(super) fn rewrite(query: &mut Query) -> Result<()> {
@@ -93,9 +93,9 @@ fn rows_in(condition: &mut Expr) -> Result<()> {
         }
         Expr::InSubquery { expr, subquery, negated: false } => {
             let Expr::Tuple(values) = expr.as_mut() else { return Ok(()) };
-            if values.len() > MOST_VALUES {
+            if values.len() > MAX_VALUES {
                 return Err(Error::exhausted(format!(
-                    "(…) IN (SELECT …) compares more than {MOST_VALUES} values"
+                    "(…) IN (SELECT …) compares more than {MAX_VALUES} values"
                 ))
                 .hint("write a join"));
             }

@@ -21,8 +21,8 @@ use stevedore_types::{Error, Result};
 
 use super::bind::{BoundCopy, copy_plan};
 use super::evolution::evolution_plan;
-use crate::cluster::workers::Fleet;
-use crate::engine::columns::answers::EXPLAIN_COPY;
+use crate::cluster::workers::WorkerCapacity;
+use crate::engine::columns::statements::EXPLAIN_COPY;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::formats::copy_options_of;
 use crate::engine::names::target_columns;
@@ -36,16 +36,16 @@ use crate::jobs::planner::screening::{Screened, Screening, fingerprint};
 use crate::jobs::planner::slices::{PackFile, pack};
 use crate::jobs::planner::slots;
 use crate::jobs::planner::splitting::can_split;
-use crate::tables::stores::{PlacePlan, SourcePlan};
+use crate::tables::stores::{LocationPlan, SourcePlan};
 
 /// Files that are listed at most.
-const MOST_LISTED: usize = 1_000_000;
+const MAX_LISTED: usize = 1_000_000;
 /// Files of a status that are shown by name.
-const MOST_SHOWN: usize = 100;
+const MAX_DISPLAYED: usize = 100;
 /// Files that are looked into.
-const LOOKED_INTO: usize = 8;
+const SAMPLED_FILES: usize = 8;
 /// Files that are looked into for columns that the table lacks.
-const LOOKED_INTO_FOR_COLUMNS: usize = 10_000;
+const MAX_EVOLUTION_FILES: usize = 10_000;
 
 /// The statuses of files, in the order in which they are shown.
 const STATUSES: &[(&str, &str)] = &[
@@ -96,13 +96,13 @@ impl Report {
 }
 
 /// A file that is shown: its name, its size, and what there is to say of it.
-type ShownFile = (String, u64, Option<String>);
+type ListedFileRow = (String, u64, Option<String>);
 
 /// What a listing holds, by what would become of it.
 #[derive(Debug, Default)]
-struct Found {
+struct ListingSummary {
     counts: BTreeMap<&'static str, (u64, u64)>,
-    shown: BTreeMap<&'static str, Vec<ShownFile>>,
+    shown: BTreeMap<&'static str, Vec<ListedFileRow>>,
     packed: Vec<PackFile>,
     first: Vec<FileEntry>,
     notes: Vec<String>,
@@ -182,18 +182,18 @@ impl Engine {
         report.finish()
     }
 
-    async fn listed(&self, bound: &BoundCopy, schema: &TableSchema) -> Result<Found> {
+    async fn listed(&self, bound: &BoundCopy, schema: &TableSchema) -> Result<ListingSummary> {
         let source = self.stores.resolve(&*self.replica.read().await?, &bound.plan.source)?;
         let rule = ClaimRule { force: bound.options.force(), max_files: bound.options.max_files };
         let fingerprint = async { fingerprint(&bound.plan, schema).map(Some) };
         let mut screening = Screening::open(&self.replica, &bound.table, &source, rule, fingerprint).await?;
-        let (mut found, mut taken, mut listed) = (Found::default(), 0u32, 0usize);
-        let looked_into = if bound.plan.evolution.is_some() { LOOKED_INTO_FOR_COLUMNS } else { LOOKED_INTO };
+        let (mut found, mut taken, mut listed) = (ListingSummary::default(), 0u32, 0usize);
+        let looked_into = if bound.plan.evolution.is_some() { MAX_EVOLUTION_FILES } else { SAMPLED_FILES };
         let mut listing = source.data_files()?;
         while let Some(file) = listing.next().await? {
             listed += 1;
-            if listed > MOST_LISTED {
-                return Err(Error::exhausted(format!("more than {MOST_LISTED} files match"))
+            if listed > MAX_LISTED {
+                return Err(Error::exhausted(format!("more than {MAX_LISTED} files match"))
                     .hint("EXPLAIN looks at no more; narrow the path, or add PATTERN or FILES"));
             }
             let Screened { outcome, skip, .. } = screening.screen(&file, taken).await?;
@@ -205,7 +205,7 @@ impl Engine {
             let (count, bytes) = found.counts.entry(status).or_default();
             (*count, *bytes) = (*count + 1, bytes.saturating_add(file.version.size));
             let shown = found.shown.entry(status).or_default();
-            if shown.len() < MOST_SHOWN {
+            if shown.len() < MAX_DISPLAYED {
                 shown.push((source.name_of(&file.path).to_owned(), file.version.size, detail));
             }
             if is_new {
@@ -227,9 +227,9 @@ impl Engine {
     async fn files_section(
         &self,
         report: &mut Report,
-        found: &Found,
+        found: &ListingSummary,
         group: &WorkerGroup,
-        for_load: impl FnOnce(Fleet) -> Fleet,
+        for_load: impl FnOnce(WorkerCapacity) -> WorkerCapacity,
     ) {
         let (files, bytes) = found.counts.get("new").copied().unwrap_or_default();
         report.fact("files", Some(files), Some("to load".to_owned()));
@@ -241,7 +241,7 @@ impl Engine {
                 (0, 0)
             }
         };
-        let fleet = for_load(Fleet { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots });
+        let fleet = for_load(WorkerCapacity { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots });
         let slices = pack(&found.packed, pack_rule(&self.scheduling, fleet)).len();
         report.fact("slices", Some(slices as u64), Some("units of work that a worker takes".to_owned()));
         let of_group = if group.is_default() { String::new() } else { format!(", warehouse {group}") };
@@ -302,7 +302,7 @@ impl Engine {
             CopySource::Location(_) => CopyQuestion::Columns,
         };
         let new = report.check("columns", self.new_columns(bound, files).await).unwrap_or_default();
-        let files = files.get(..LOOKED_INTO).unwrap_or(files);
+        let files = files.get(..SAMPLED_FILES).unwrap_or(files);
         let asked = async {
             let spec = self.check_of(bound, files, &new, question).await?;
             let (_, batches) = self.workers.run(&group_of(&bound.plan.settings)?, &spec).await?;
@@ -413,9 +413,9 @@ fn default_of(column: &Column) -> String {
 
 fn place_text(source: &SourcePlan) -> String {
     let place = match &source.place {
-        PlacePlan::Internal(_) => "internal stage: ".to_owned(),
-        PlacePlan::User(user) | PlacePlan::LaterUser { user, .. } => format!("stage of user {user}: "),
-        PlacePlan::Connection { url, .. } | PlacePlan::Inline { url, .. } => url.clone(),
+        LocationPlan::Internal(_) => "internal stage: ".to_owned(),
+        LocationPlan::User(user) | LocationPlan::LaterUser { user, .. } => format!("stage of user {user}: "),
+        LocationPlan::Connection { url, .. } | LocationPlan::Inline { url, .. } => url.clone(),
     };
     let mut text = format!("{place}{}", source.path);
     if let Some(files) = &source.files {

@@ -13,7 +13,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 
 use self::bind::BoundCopy;
-use crate::engine::columns::answers::INSERT;
+use crate::engine::columns::statements::INSERT;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::recorded_text;
 use crate::engine::session::handle::StatementHandle;

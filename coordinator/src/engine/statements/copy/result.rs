@@ -7,9 +7,9 @@ use stevedore_types::ids::FileIndex;
 use stevedore_types::{Error, Result};
 
 use crate::cluster::replica::Replica;
-use crate::engine::columns::answers::COPY_INTO;
+use crate::engine::columns::statements::COPY_INTO;
 use crate::engine::core::{Engine, Execution};
-use crate::engine::listing::files::MOST_SORTED;
+use crate::engine::listing::files::MAX_SORTED;
 use crate::engine::results::{Value, batch_of, schema_of};
 use crate::jobs::planner::plan::JobPlan;
 
@@ -23,13 +23,13 @@ impl Engine {
         let spec = jobs::job_spec(&*self.replica.local(), job.id)?
             .ok_or_else(|| Error::not_found(format!("job {} is not remembered", job.id)))?;
         let plan = JobPlan::load(&spec.plan, self.stores.warehouse().store()).await?;
-        let told = ToldFiles {
+        let told = ReportedFiles {
             failed_only: matches!(&plan, JobPlan::Copy(plan) if plan.return_failed_only),
             tolerated: spec.on_error.mode == ErrorMode::AbortN,
         };
         let affected = job.rows as i64;
         let mut pages = pages_of_files(self.replica.clone(), job.clone());
-        if job.files as usize <= MOST_SORTED {
+        if job.files as usize <= MAX_SORTED {
             let mut rows: Vec<(String, Vec<Value>)> = Vec::new();
             while let Some(page) = pages.try_next().await? {
                 rows.extend(page.into_iter().filter_map(|file| told.row(file)));
@@ -53,13 +53,13 @@ impl Engine {
 
 /// Which files of a COPY its answer tells, and how.
 #[derive(Clone, Copy)]
-struct ToldFiles {
+struct ReportedFiles {
     failed_only: bool,
     /// Errors that were tolerated are not told.
     tolerated: bool,
 }
 
-impl ToldFiles {
+impl ReportedFiles {
     /// The name of a file and its row, if it has one.
     fn row(self, file: FileStatus) -> Option<(String, Vec<Value>)> {
         let reported = matches!(

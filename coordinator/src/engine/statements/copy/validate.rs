@@ -17,7 +17,7 @@ use super::bind::BoundCopy;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::copy_questions::{CopyQuestion, copy_check};
-use crate::jobs::planner::relations::MOST_QUERY_FILES;
+use crate::jobs::planner::relations::MAX_QUERY_FILES;
 use crate::jobs::planner::screening::Screening;
 
 fn question_of(mode: ValidationMode) -> CopyQuestion {
@@ -85,8 +85,8 @@ impl Engine {
                 _ => continue,
             }
             files.push(file);
-            if files.len() > MOST_QUERY_FILES {
-                return Err(Error::exhausted(format!("more than {MOST_QUERY_FILES} files match"))
+            if files.len() > MAX_QUERY_FILES {
+                return Err(Error::exhausted(format!("more than {MAX_QUERY_FILES} files match"))
                     .hint("narrow the path, add PATTERN or FILES, or set MAX_FILES"));
             }
         }

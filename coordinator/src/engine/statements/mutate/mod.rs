@@ -24,20 +24,20 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::timeout;
 
 use self::changes_sql::{SourceRows, changes_sql};
-use crate::engine::columns::answers::mutation_columns;
+use crate::engine::columns::statements::mutation_columns;
 use crate::engine::core::{Engine, Execution};
-use crate::engine::jobs::{MOST_RUNS, job_of_run, query_job};
+use crate::engine::jobs::{MAX_RUNS, job_of_run, query_job};
 use crate::engine::query::streams::consumed;
 use crate::engine::query::{check_parameters, query_plan};
 use crate::engine::results::Value;
 use crate::engine::session::handle::{Description, StatementHandle, StatementKind};
 use crate::jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
 use crate::jobs::planner::spec::number_target;
-use crate::tables::table_turns;
-use crate::tables::table_turns::Turn;
+use crate::tables::locks;
+use crate::tables::locks::TableLock;
 
 /// How often somebody who waits for a table looks what for.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 fn kind_of(change: &Change) -> JobKind {
     match change {
@@ -86,16 +86,16 @@ struct Changes {
 impl Engine {
     /// Waits until no other statement changes rows of a table, so that each finds them as the one before has left them;
     /// the turn lasts until the answer is dropped. Statements of transactions have versions of their own to change.
-    async fn turn(&self, handle: &StatementHandle, table: &ObjectRef) -> Result<Option<Turn>> {
+    async fn turn(&self, handle: &StatementHandle, table: &ObjectRef) -> Result<Option<TableLock>> {
         if handle.transaction_id().is_some() {
             return Ok(None);
         }
         let table = self.require_table(&*self.replica.read().await?, handle, table)?.id;
         let context = self.context();
-        let turn = table_turns::to_change_rows(&context, table).await;
+        let turn = locks::to_change_rows(&context, table).await;
         // Jobs without a turn: submitted ones, and those whose coordinator or leader is gone.
-        while let Some(job) = table_turns::row_change(&context, table).await? {
-            let _ = timeout(LOOK_EVERY, self.replica.wait_for_job(job)).await;
+        while let Some(job) = locks::row_change(&context, table).await? {
+            let _ = timeout(POLL_INTERVAL, self.replica.wait_for_job(job)).await;
         }
         Ok(Some(turn))
     }
@@ -115,7 +115,7 @@ impl Engine {
             }
             match self.job_result(id).await {
                 // Of two who consume a stream one is told so, and may try again.
-                Err(error) if error.is_lost_race() && run + 1 < MOST_RUNS && !self.has_lost_stream(id)? => {
+                Err(error) if error.is_lost_race() && run + 1 < MAX_RUNS && !self.has_lost_stream(id)? => {
                     tracing::info!(job = %id, %error, "run again on the rows as they are now");
                     run += 1;
                 }

@@ -11,7 +11,7 @@ use super::Issued;
 use crate::config::IssuerConfig;
 
 /// The longest token, bytes: it stands in a header.
-const MOST_TOKEN: usize = 16 << 10;
+const MAX_TOKEN: usize = 16 << 10;
 /// How much the clocks of issuer and coordinator may differ, seconds.
 const LEEWAY: u64 = 30;
 /// What a token must say of itself.
@@ -26,20 +26,20 @@ pub(super) struct Claims {
 
 /// Why a token is refused.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct TokenError {
     pub(super) error: Error,
     /// The issuer has made it, so nobody is guessing: it has expired, or is for another service.
     pub(super) is_genuine: bool,
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for TokenError {
     fn from(error: Error) -> Self {
         Self { error, is_genuine: false }
     }
 }
 
-fn genuine(error: Error) -> Refusal {
-    Refusal { error, is_genuine: true }
+fn genuine(error: Error) -> TokenError {
+    TokenError { error, is_genuine: true }
 }
 
 fn unreadable() -> Error {
@@ -56,7 +56,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
 
 /// The user whom a token names, whoever has made it; empty: none.
 pub(super) fn claimed_user(token: &str, config: &IssuerConfig) -> String {
-    if token.len() > MOST_TOKEN {
+    if token.len() > MAX_TOKEN {
         return String::new();
     }
     let claims = dangerous::insecure_decode(token).map(|token| token.claims).unwrap_or_default();
@@ -66,9 +66,9 @@ pub(super) fn claimed_user(token: &str, config: &IssuerConfig) -> String {
 
 /// What a token says of its signature. One of another issuer goes no further: its keys are not looked for.
 pub(super) fn header(token: &str, config: &IssuerConfig) -> Result<Header, Error> {
-    if token.len() > MOST_TOKEN {
+    if token.len() > MAX_TOKEN {
         return Err(Error::unauthenticated(format!(
-            "the token has {} bytes, and {MOST_TOKEN} at most are taken",
+            "the token has {} bytes, and {MAX_TOKEN} at most are taken",
             token.len()
         )));
     }
@@ -91,7 +91,7 @@ pub(super) fn signed(
     header: &Header,
     keys: &[DecodingKey],
     config: &IssuerConfig,
-) -> Result<Claims, Refusal> {
+) -> Result<Claims, TokenError> {
     let mut validation = Validation::new(header.alg);
     validation.leeway = LEEWAY;
     validation.validate_nbf = true;
@@ -110,7 +110,7 @@ pub(super) fn signed(
     Err(Error::unauthenticated("the token's signature is wrong").into())
 }
 
-fn refusal(kind: &ErrorKind, config: &IssuerConfig) -> Refusal {
+fn refusal(kind: &ErrorKind, config: &IssuerConfig) -> TokenError {
     let audience = &config.audience;
     genuine(match kind {
         ErrorKind::ExpiredSignature => {
@@ -217,7 +217,7 @@ mod tests {
         format!("{message}.{}", BASE64.encode(signature))
     }
 
-    fn check(token: &str, keys: &[DecodingKey]) -> Result<Claims, Refusal> {
+    fn check(token: &str, keys: &[DecodingKey]) -> Result<Claims, TokenError> {
         signed(token, &header(token, &config())?, keys, &config())
     }
 
@@ -277,7 +277,7 @@ mod tests {
             (header(json!({"alg": "ES384"})), "signature is wrong"),
             (token(&pair, &es256, &claims(json!({"iss": "https://id.example.com"}))), "not from issuer"),
             ("a.b.c".to_owned(), "cannot be read"),
-            ("ey".repeat(MOST_TOKEN), "at most are taken"),
+            ("ey".repeat(MAX_TOKEN), "at most are taken"),
         ] {
             let refusal = check(&token, &[public(&pair)]).unwrap_err();
             assert!(!refusal.is_genuine, "{text}");

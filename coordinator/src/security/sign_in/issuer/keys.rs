@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
-use super::source::{PublicKey, Source};
+use super::source::{KeySource, PublicKey};
 
 /// Keys of this age are fetched again: the issuer may have withdrawn one.
 const OLD_AFTER_MS: i64 = 3_600_000;
@@ -28,14 +28,14 @@ struct Known {
 
 #[derive(Debug)]
 pub(super) struct Keys {
-    source: Source,
+    source: KeySource,
     known: Mutex<Known>,
     /// Held by whoever fetches them.
     fetching: tokio::sync::Mutex<()>,
 }
 
 impl Keys {
-    pub(super) fn new(source: Source) -> Arc<Self> {
+    pub(super) fn new(source: KeySource) -> Arc<Self> {
         Arc::new(Self { source, known: Mutex::default(), fetching: tokio::sync::Mutex::default() })
     }
 
@@ -162,7 +162,7 @@ mod tests {
     fn keys(known: &[&str]) -> (File, Arc<Keys>) {
         let file = File(tempfile::NamedTempFile::new().unwrap());
         file.write(known);
-        let keys = Keys::new(Source::File(file.0.path().to_owned()));
+        let keys = Keys::new(KeySource::File(file.0.path().to_owned()));
         (file, keys)
     }
 

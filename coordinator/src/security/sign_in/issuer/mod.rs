@@ -19,9 +19,9 @@ use stevedore_state::accounts;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, ErrorKind, Result};
 
-use self::claims::{Claims, Refusal};
+use self::claims::{Claims, TokenError};
 use self::keys::Keys;
-use self::source::Source;
+use self::source::KeySource;
 use super::{Caller, Credential, SignIn, enabled};
 use crate::config::IssuerConfig;
 
@@ -47,12 +47,12 @@ impl Issuer {
     /// Invalid input; not found.
     pub fn new(config: IssuerConfig) -> Result<Self> {
         signatures::install();
-        let keys = Keys::new(Source::new(&config)?);
+        let keys = Keys::new(KeySource::new(&config)?);
         Ok(Self { config, keys })
     }
 
     /// What a token says, if it is a good one.
-    async fn check(&self, token: &str, now_ms: UnixMillis) -> std::result::Result<Claims, Refusal> {
+    async fn check(&self, token: &str, now_ms: UnixMillis) -> std::result::Result<Claims, TokenError> {
         let header = claims::header(token, &self.config)?;
         let keys = self.keys.of(&header, now_ms).await?;
         match claims::signed(token, &header, &keys, &self.config) {
@@ -88,7 +88,7 @@ impl SignIn {
         let now_ms = self.replica.now_ms();
         match issuer.check(token, now_ms).await {
             Ok(claims) => self.user_of(claims, named),
-            Err(Refusal { error, is_genuine }) => {
+            Err(TokenError { error, is_genuine }) => {
                 if error.kind() == ErrorKind::Unauthenticated {
                     metrics::counter!("stevedore_failed_sign_ins_total").increment(1);
                     let user = claims::claimed_user(token, &issuer.config);

@@ -14,9 +14,9 @@ use url::{Host, Url};
 use crate::config::IssuerConfig;
 
 /// The longest answer that is read, bytes.
-const MOST_ANSWER: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// For a whole answer: somebody waits to be let in.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A key that an issuer publishes.
 #[derive(Debug, Clone)]
@@ -62,7 +62,7 @@ struct KeySet {
 }
 
 #[derive(Debug)]
-pub(super) enum Source {
+pub(super) enum KeySource {
     File(PathBuf),
     Issuer { client: reqwest::Client, name: String, discovery: Url },
 }
@@ -87,7 +87,7 @@ fn check_transport(url: &Url) -> Result<()> {
     }
 }
 
-impl Source {
+impl KeySource {
     pub(super) fn new(config: &IssuerConfig) -> Result<Self> {
         if let Some(file) = &config.jwks_file {
             // A mistake in it is told now, and not by the first user.
@@ -152,14 +152,14 @@ fn keys_in(text: &[u8]) -> Result<Vec<PublicKey>> {
 
 async fn get(client: &reqwest::Client, url: &Url) -> Result<Vec<u8>> {
     let failed = |e: reqwest::Error| Error::unavailable(format!("{url} does not answer: {}", root_cause(&e)));
-    let mut answer = client.get(url.clone()).timeout(ANSWER_WITHIN).send().await.map_err(failed)?;
+    let mut answer = client.get(url.clone()).timeout(RESPONSE_TIMEOUT).send().await.map_err(failed)?;
     if !answer.status().is_success() {
         return Err(Error::unavailable(format!("{url} answers {}", answer.status())));
     }
     let mut text = Vec::new();
     while let Some(piece) = answer.chunk().await.map_err(failed)? {
-        if text.len() + piece.len() > MOST_ANSWER {
-            return Err(Error::invalid(format!("{url} answers more than {MOST_ANSWER} bytes")));
+        if text.len() + piece.len() > MAX_RESPONSE_BYTES {
+            return Err(Error::invalid(format!("{url} answers more than {MAX_RESPONSE_BYTES} bytes")));
         }
         text.extend_from_slice(&piece);
     }

@@ -51,7 +51,7 @@ impl Entries {
     }
 
     /// So many rows fit a batch, whichever entries they refer to.
-    pub(super) fn most_rows(&self) -> usize {
+    pub(super) fn max_rows(&self) -> usize {
         match self {
             Self::Array(_) => usize::MAX,
             Self::Bytes(values) => (DecodeSpec::BATCH_BYTES / values.longest.max(1)).max(1),

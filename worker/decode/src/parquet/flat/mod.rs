@@ -27,7 +27,7 @@ use super::runs::{are_below, read_bits, read_runs};
 use crate::spec::DecodeSpec;
 
 /// A page is decoded whole, and a few bytes may claim any number of rows.
-pub(super) const MOST_PAGE_ROWS: usize = 1 << 20;
+pub(super) const MAX_PAGE_ROWS: usize = 1 << 20;
 
 /// Whether a chunk can be read here as a type, as far as the footer tells.
 pub(super) fn can_read(chunk: &ColumnChunkMetaData, ty: &DataType) -> bool {
@@ -107,7 +107,7 @@ impl FlatReader {
 
     fn decode(&mut self, page: DataPage) -> Option<Page> {
         let DataPage { rows, levels, encoding, values, count } = page;
-        if rows > MOST_PAGE_ROWS {
+        if rows > MAX_PAGE_ROWS {
             return None;
         }
         let (entries, mut places) = match encoding {
@@ -147,7 +147,7 @@ impl FlatReader {
     fn next_batch(&mut self) -> Option<ArrayRef> {
         let page = self.page.as_mut()?;
         let entries = page.entries.as_ref().or(self.dictionary.as_ref())?;
-        let (first, rows) = (page.left.start, page.left.len().min(self.batch_rows).min(entries.most_rows()));
+        let (first, rows) = (page.left.start, page.left.len().min(self.batch_rows).min(entries.max_rows()));
         page.left.start += rows;
         let places = match (&page.places, entries) {
             (Some(places), _) => places.slice(first, rows),

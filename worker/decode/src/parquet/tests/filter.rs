@@ -29,13 +29,13 @@ impl RowFilter for AtLeast {
 
 /// What was read of a file for a filter.
 #[derive(Debug, Default)]
-struct Found {
+struct FilterResult {
     batches: Vec<DecodedBatch>,
     /// Bytes fetched of the columns.
     bytes: u64,
 }
 
-impl Found {
+impl FilterResult {
     fn numbers(&self) -> Vec<u64> {
         self.batches.iter().flat_map(|batch| batch.row_numbers.clone()).collect()
     }
@@ -59,10 +59,10 @@ fn index_of(
 }
 
 /// The rows that pass; `index`: with the index of the pages, where it helps.
-fn selected(file: &Bytes, spec: &DecodeSpec, filter: &dyn RowFilter, index: bool) -> Result<Found> {
+fn selected(file: &Bytes, spec: &DecodeSpec, filter: &dyn RowFilter, index: bool) -> Result<FilterResult> {
     let parquet = Arc::new(ParquetFile::open(metadata(file)?, spec)?);
     assert!(parquet.can_filter());
-    let mut found = Found::default();
+    let mut found = FilterResult::default();
     for task in parquet.without_hopeless(parquet.plan(None), filter) {
         let pages = if index { index_of(file, &parquet, &task, filter) } else { None };
         let pages = pages.as_ref();

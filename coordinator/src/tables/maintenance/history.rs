@@ -1,0 +1,192 @@
+//! Snapshots that go, and the files that only they had.
+
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::command::{Command, TableChange, TableChangeKind};
+use stevedore_state::result::{CommandResult, TableCommitOutcome};
+use stevedore_state::view::ReadView;
+use stevedore_state::{jobs, streams, transactions};
+use stevedore_types::{Error, Result};
+
+use crate::cluster::supervisor::propagate_panic;
+use crate::context::Context;
+use crate::tables::committer::{ExpiredFiles, Moment, last_expiry_ms, load_record, options, sweep};
+use crate::tables::locks;
+
+/// A statement is planned on a version of a table, and begins to read it so long after at the latest.
+const PLANNING_MS: i64 = 30_000;
+/// How often the version is built anew where others commit from elsewhere.
+const MAX_REBASES: u32 = 20;
+
+/// Since when what was replaced may still be read: by queries and jobs that began before, by open transactions.
+///
+/// # Errors
+/// Unavailable.
+pub async fn moment(context: &Context) -> Result<Moment> {
+    let now_ms = context.replica.now_ms();
+    let view = context.replica.read().await?;
+    let mut unread_ms = now_ms;
+    for id in jobs::live_jobs(&*view)? {
+        // Loads read no table.
+        if let Some(job) = jobs::job(&*view, id)?.filter(|job| job.kind != jobs::JobKind::Copy) {
+            unread_ms = unread_ms.min(job.created_on_ms);
+        }
+    }
+    for transaction in transactions::open_transactions(&*view)? {
+        unread_ms = unread_ms.min(transaction.begun_on_ms);
+    }
+    drop(view);
+    for worker in context.directory.listed().await? {
+        if worker.feature_level == 0 {
+            // An older version, which does not say what it reads.
+            return Ok(Moment { now_ms, unread_ms: 0 });
+        }
+        let oldest = i64::try_from(worker.oldest_read_ms).unwrap_or(i64::MAX);
+        unread_ms = unread_ms.min(worker.last_heartbeat_ms.saturating_sub(oldest));
+    }
+    Ok(Moment { now_ms, unread_ms: unread_ms - PLANNING_MS })
+}
+
+/// Where the streams on a table are.
+fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
+    let mut offsets = Vec::new();
+    for database in catalog::databases(view)? {
+        let streams = streams::streams_of(view, database.id)?;
+        offsets.extend(streams.iter().filter(|stream| stream.table == table.id).map(|stream| stream.offset));
+    }
+    Ok(offsets)
+}
+
+/// The snapshots of a table that are kept no longer.
+///
+/// # Errors
+/// Storage.
+pub async fn expired(context: &Context, table: &Table, moment: Moment) -> Result<Vec<i64>> {
+    let metadata = context.committer.load(&table.metadata_location).await?;
+    let offsets = offsets(&*context.replica.local(), table)?;
+    let retention = options::retention(&table.options);
+    blocking(move || retention.expired(&metadata, moment, &offsets)).await
+}
+
+/// Whether a table has more snapshots than it keeps, apart from those that tags and branches retain.
+pub(super) async fn has_excess(context: &Context, table: &Table, now_ms: i64) -> Result<bool> {
+    let metadata = context.committer.load(&table.metadata_location).await?;
+    let retention = options::retention(&table.options);
+    blocking(move || retention.has_excess(&metadata, now_ms)).await
+}
+
+/// For work that reads a table's refs, which takes milliseconds.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    propagate_panic(tokio::task::spawn_blocking(work).await)
+        .ok_or_else(|| Error::unavailable("the coordinator is shutting down"))
+}
+
+/// Takes snapshots out of a table's history; answers the files that only they had, which are nobody's then.
+///
+/// # Errors
+/// Conflict, where the table changes too often or an open transaction has changed its rows; storage.
+pub async fn expire(context: &Context, table: &Table, snapshots: &[i64]) -> Result<ExpiredFiles> {
+    for lost in 0..MAX_REBASES {
+        let turn = locks::to_commit(context, table.id, lost).await;
+        let current = catalog::table_by_id(&*context.replica.read().await?, table.id)?;
+        let Some(current) = current.filter(|current| current.uuid == table.uuid) else {
+            return Ok(ExpiredFiles::default());
+        };
+        let location = current.metadata_location;
+        let before = context.committer.load(&location).await?;
+        // A ref may have been added since the snapshots were chosen.
+        let (retention, now_ms) = (options::retention(&current.options), context.replica.now_ms());
+        let (metadata, chosen) = (before.clone(), snapshots.to_vec());
+        let snapshots = &blocking(move || retention.unreferenced(&metadata, now_ms, chosen)).await?;
+        let prepared = context.committer.expire(&location, snapshots).await?;
+        let command = Command::CommitTable(TableChange {
+            table: table.id,
+            uuid: table.uuid,
+            epoch: current.epoch,
+            expected_location: location,
+            new_location: prepared.metadata_location.clone(),
+            kind: TableChangeKind::Maintenance,
+            schema_id: prepared.schema_id,
+            spec_id: prepared.spec_id,
+            contents: prepared.contents(),
+            new_field_ids: None,
+        });
+        let proposal = context.replica.submit(command).await;
+        match context.committer.resolve([&prepared], proposal).await? {
+            CommandResult::TableCommit(TableCommitOutcome::Committed { .. }) => {
+                drop(turn);
+                context.committer.note_unused(context.replica.now_ms(), 0, prepared.outdated);
+                return context.committer.only_in(&before, snapshots).await;
+            }
+            CommandResult::TableCommit(TableCommitOutcome::Moved { .. }) => {}
+            other => {
+                return Err(Error::internal(format!("unexpected answer to a table change: {other:?}")));
+            }
+        }
+    }
+    Err(Error::conflict(format!("table '{}' changes too often", table.name)).retryable(true))
+}
+
+/// Schedules the files of expired snapshots for deletion. Data files wait longer, since other engines may be reading them.
+pub(crate) fn delete_later(context: &Context, files: ExpiredFiles) {
+    let now_ms = context.replica.now_ms();
+    context.committer.note_unused(now_ms, 0, files.metadata);
+    context.committer.note_unused(now_ms, context.scheduling.keep_unused_ms, files.data);
+}
+
+/// Deletes the files that [`orphans`] found. If snapshots expired recently, their files may be among these and still be
+/// read, so all of them are scheduled for deletion instead.
+pub(crate) async fn delete_orphans(context: &Context, table: &Table, paths: &[String]) -> Result<()> {
+    if paths.is_empty() {
+        return Ok(());
+    }
+    let Some(current) = catalog::table_by_id(&*context.replica.read().await?, table.id)? else {
+        return Ok(());
+    };
+    let metadata = context.committer.load(&current.metadata_location).await?;
+    let store = context.stores.warehouse().store();
+    if let Some(expired_ms) = last_expiry_ms(&metadata) {
+        let Moment { now_ms, unread_ms } = moment(context).await?;
+        if expired_ms >= unread_ms || expired_ms + context.scheduling.keep_unused_ms > now_ms {
+            let data = paths.iter().map(|path| store.uri(path)).collect();
+            delete_later(context, ExpiredFiles { metadata: Vec::new(), data });
+            return Ok(());
+        }
+    }
+    sweep::delete_files(store, paths).await
+}
+
+/// Files in a table's folder that no version of it names: what writers left that were lost. Only those are among them
+/// that are older than any writer takes, and none that a live job or an open transaction may have written.
+///
+/// # Errors
+/// Storage.
+pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
+    let older_than_ms = context.replica.now_ms() - context.scheduling.orphans_after_ms;
+    let store = context.stores.warehouse().store();
+    let metadata = context.committer.load(&table.metadata_location).await?;
+    let folder = store.path_of_uri(metadata.location())?;
+    let old = sweep::files_before(store, &folder, older_than_ms).await?;
+    if old.is_empty() {
+        return Ok(old);
+    }
+    let view = context.replica.read().await?;
+    if !transactions::open_transactions(&*view)?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let live: Vec<String> =
+        jobs::live_jobs_of_table(&*view, table.id)?.iter().map(ToString::to_string).collect();
+    // The table as it is after the list was made: what it names now is kept, whatever it named then.
+    let Some(current) = catalog::table_by_id(&*view, table.id)? else { return Ok(Vec::new()) };
+    drop(view);
+    let named = context.committer.named_files(&current.metadata_location).await?;
+    let scheduled = context.committer.scheduled_for_deletion(metadata.location());
+    let records_before_ms = context.replica.now_ms() - context.scheduling.keep_load_records_ms;
+    let is_kept = |path: &String| {
+        let name = sweep::file_name(path);
+        match load_record::written_ms_of_path(path) {
+            Some(written_ms) => written_ms >= records_before_ms,
+            None => named.contains(name) || live.iter().any(|job| name.starts_with(job.as_str())),
+        }
+    };
+    Ok(old.into_iter().filter(|path| !is_kept(path) && !scheduled.contains(&store.uri(path))).collect())
+}

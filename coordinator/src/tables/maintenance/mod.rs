@@ -1,0 +1,304 @@
+//! Tables that stay healthy by themselves: small files written together, old snapshots and their files gone.
+//!
+//! The leader looks at each table whose metadata changed, and at all of them from time to time. What it finds due
+//! becomes a job (`compaction`) or a small commit (`history`); neither makes a statement fail or run again: loads get the
+//! workers first, and a job that changes rows makes a compaction give way. Beside the metadata a hint is kept that leads
+//! readers of a table's folder to its current version.
+
+pub mod compaction;
+pub mod descriptions;
+pub mod history;
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::StreamExt;
+use parking_lot::Mutex;
+use stevedore_state::catalog::{self, Table};
+use stevedore_state::event::Event;
+use stevedore_types::Result;
+use stevedore_types::ids::TableId;
+use tokio::sync::broadcast::error::RecvError;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use self::compaction::Outcome;
+use self::descriptions::Description;
+use crate::cluster::pause_point::pause_point;
+use crate::cluster::supervisor::propagate_panic;
+use crate::context::Context;
+use crate::tables::committer::{Moment, Totals, UnusedJournal, options};
+
+/// How often the tables that changed are looked at.
+const EVERY: Duration = Duration::from_secs(1);
+/// How often all are.
+const ALL_EVERY_MS: i64 = 3_600_000;
+/// Between two compactions of a table, unless its files pile up.
+const COMPACT_EVERY_MS: i64 = 10_000;
+/// So often the time after a failed one doubles.
+const MAX_DOUBLINGS: u32 = 8;
+/// So many files more than after the last look are a pile.
+const PILE: u64 = 200;
+/// Snapshots go in lots of this size, so that not every commit is followed by another one.
+const LOT: usize = 50;
+/// Between two lots that are smaller.
+const EXPIRE_EVERY_MS: i64 = 600_000;
+/// Between two searches of a table's folder for files that no version names.
+const SWEEP_EVERY_MS: i64 = 24 * 3_600_000;
+/// Tables looked at together.
+const CONCURRENCY: usize = 4;
+
+/// Deletes what tables no longer need once nobody reads it: each coordinator what its own commits have left, which it
+/// remembers in a journal.
+pub(crate) async fn delete_unused(
+    context: Context,
+    journal: PathBuf,
+    shutdown: CancellationToken,
+) -> Result<()> {
+    let name = journal.display().to_string();
+    let mut journal = UnusedJournal::open(journal, &context.committer).await;
+    let mut rounds = tokio::time::interval(EVERY);
+    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = shutdown.cancelled() => return Ok(()),
+            _ = rounds.tick() => {}
+        }
+        if let Err(error) = journal.save(&context.committer).await {
+            tracing::warn!(%error, "'{name}' cannot be written: files that no table needs may stay for days");
+        }
+        if !context.committer.has_unused(context.replica.now_ms()) {
+            continue;
+        }
+        match history::moment(&context).await {
+            Ok(moment) => {
+                let deleted = context.committer.delete_unused(moment).await;
+                metrics::counter!("stevedore_unused_files_deleted_total").increment(deleted);
+            }
+            Err(error) => tracing::debug!(%error, "files that no table needs are deleted later"),
+        }
+    }
+}
+
+/// The upkeep of one term of leadership.
+pub(crate) struct TableMaintenance {
+    context: Context,
+    seen: Mutex<HashMap<TableId, Seen>>,
+}
+
+/// What was found at a table the last time.
+#[derive(Debug, Default)]
+struct Seen {
+    /// The version that the hint leads to.
+    hinted: String,
+    /// What the warehouse says of it.
+    described: Option<Description>,
+    /// Data and delete files when there was last nothing to compact.
+    files: u64,
+    delete_files: u64,
+    compacted_ms: i64,
+    /// The compaction under way, and the table as it found it.
+    compaction: Option<(AbortOnDropHandle<Outcome>, Totals)>,
+    /// How many failed one after the other, and whether the last one gave way.
+    failures: u32,
+    gave_way: bool,
+    expired_ms: i64,
+    swept_ms: i64,
+}
+
+impl TableMaintenance {
+    pub(crate) fn new(context: Context) -> Self {
+        Self { context, seen: Mutex::default() }
+    }
+
+    /// Runs until the term ends.
+    pub(crate) async fn run(self, term: CancellationToken) {
+        let mut events = self.context.replica.events();
+        let mut rounds = tokio::time::interval(EVERY);
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut changed = BTreeSet::new();
+        let mut all_at_ms = 0;
+        loop {
+            tokio::select! {
+                () = term.cancelled() => return,
+                event = events.recv() => match event {
+                    Ok(Event::TableChanged { table }) => drop(changed.insert(table)),
+                    Ok(_) | Err(RecvError::Closed) => {}
+                    Err(RecvError::Lagged(_)) => all_at_ms = 0,
+                },
+                _ = rounds.tick() => {
+                    let now_ms = self.context.replica.now_ms();
+                    if all_at_ms <= now_ms {
+                        all_at_ms = now_ms + ALL_EVERY_MS;
+                        changed.extend(self.all_tables().unwrap_or_default());
+                    }
+                    // Nothing is lost by a round that ends with the term.
+                    tokio::select! {
+                        () = term.cancelled() => return,
+                        () = self.round(&mut changed) => {}
+                    }
+                }
+            }
+        }
+    }
+
+    fn all_tables(&self) -> Result<Vec<TableId>> {
+        let view = self.context.replica.local();
+        let mut ids = Vec::new();
+        for database in catalog::databases(&*view)? {
+            ids.extend(catalog::tables(&*view, database.id)?.into_iter().map(|table| table.id));
+        }
+        Ok(ids)
+    }
+
+    /// Looks at the tables that changed; those at which something is to be done later stay among them.
+    async fn round(&self, changed: &mut BTreeSet<TableId>) {
+        pause_point("maintenance").await;
+        // Coordinators that know nothing of upkeep may yet come to lead.
+        if changed.is_empty() || self.context.replica.level().unwrap_or_default() == 0 {
+            return;
+        }
+        let moment = match history::moment(&self.context).await {
+            Ok(moment) => moment,
+            Err(error) => {
+                tracing::debug!(%error, "upkeep was put off");
+                return;
+            }
+        };
+        let looks =
+            std::mem::take(changed).into_iter().map(|id| async move { (id, self.look(id, moment).await) });
+        let looks: Vec<_> = looks.collect();
+        let mut looks = futures::stream::iter(looks).buffer_unordered(CONCURRENCY);
+        while let Some((id, result)) = looks.next().await {
+            match result {
+                Ok(false) => {}
+                Ok(true) => drop(changed.insert(id)),
+                Err(error) => tracing::info!(table = %id, %error, "the upkeep of a table was put off"),
+            }
+        }
+    }
+
+    /// Does what is due at a table; answers whether something will be soon.
+    async fn look(&self, id: TableId, moment: Moment) -> Result<bool> {
+        let view = self.context.replica.local();
+        let Some(table) = catalog::table_by_id(&*view, id)? else {
+            self.seen.lock().remove(&id);
+            return Ok(false);
+        };
+        let database = catalog::databases(&*view)?.into_iter().find(|database| database.id == table.database);
+        let database = database.map(|database| database.name).unwrap_or_default();
+        drop(view);
+        let mut seen = self.seen.lock().remove(&id).unwrap_or_default();
+        let is_pending = self.look_after(&table, &database, &mut seen, moment).await;
+        if table.dropped_on_ms.is_none() {
+            self.seen.lock().insert(id, seen);
+        }
+        is_pending
+    }
+
+    async fn look_after(
+        &self,
+        table: &Table,
+        database: &str,
+        seen: &mut Seen,
+        moment: Moment,
+    ) -> Result<bool> {
+        let description = Description::of(table, database);
+        if seen.described.as_ref() != Some(&description) {
+            description.write(self.context.stores.warehouse().store()).await?;
+            seen.described = Some(description);
+        }
+        if table.dropped_on_ms.is_some() {
+            return Ok(false);
+        }
+        if seen.hinted != table.metadata_location {
+            self.context.committer.write_hint(&table.metadata_location).await?;
+            seen.hinted.clone_from(&table.metadata_location);
+        }
+        let mut is_pending = false;
+        if options::is_automatic(&table.options) {
+            is_pending |= self.expire(table, seen, moment).await?;
+            is_pending |= self.compact(table, database, seen, moment.now_ms).await?;
+            self.sweep(table, seen, moment.now_ms).await?;
+        }
+        Ok(is_pending)
+    }
+
+    async fn expire(&self, table: &Table, seen: &mut Seen, moment: Moment) -> Result<bool> {
+        let context = &self.context;
+        let expired = history::expired(context, table, moment).await?;
+        let is_due = expired.len() >= LOT || seen.expired_ms + EXPIRE_EVERY_MS <= moment.now_ms;
+        if expired.is_empty() || !is_due {
+            // Some may wait only for their readers.
+            return history::has_excess(context, table, moment.now_ms).await;
+        }
+        seen.expired_ms = moment.now_ms;
+        let left = history::expire(context, table, &expired).await?;
+        tracing::info!(
+            table = table.name,
+            snapshots = expired.len(),
+            files = left.data.len(),
+            "old snapshots are gone"
+        );
+        metrics::counter!("stevedore_snapshots_expired_total").increment(expired.len() as u64);
+        history::delete_later(context, left);
+        Ok(true)
+    }
+
+    /// Deletes what writers left in the table's folder that were lost.
+    async fn sweep(&self, table: &Table, seen: &mut Seen, now_ms: i64) -> Result<()> {
+        if seen.swept_ms == 0 {
+            seen.swept_ms = now_ms;
+        }
+        if seen.swept_ms + SWEEP_EVERY_MS > now_ms {
+            return Ok(());
+        }
+        seen.swept_ms = now_ms;
+        let orphans = history::orphans(&self.context, table).await?;
+        history::delete_orphans(&self.context, table, &orphans).await?;
+        if !orphans.is_empty() {
+            tracing::info!(
+                table = table.name,
+                files = orphans.len(),
+                "deleted files that no version of the table names"
+            );
+        }
+        Ok(())
+    }
+
+    async fn compact(&self, table: &Table, database: &str, seen: &mut Seen, now_ms: i64) -> Result<bool> {
+        if let Some((compaction, found)) = seen.compaction.take_if(|(compaction, _)| compaction.is_finished())
+        {
+            let outcome = propagate_panic(compaction.await).unwrap_or(Outcome::Failed);
+            seen.failures = if outcome == Outcome::Failed { seen.failures + 1 } else { 0 };
+            seen.gave_way = outcome == Outcome::GaveWay;
+            // After any other outcome there may be more to do.
+            let settled = if outcome == Outcome::NothingToDo { found } else { Totals::default() };
+            (seen.files, seen.delete_files) = (settled.data_files, settled.delete_files);
+        }
+        let context = self.context.clone();
+        let metadata = context.committer.load(&table.metadata_location).await?;
+        let totals = context.committer.totals(&metadata).await?;
+        seen.files = seen.files.min(totals.data_files);
+        let more = totals.data_files - seen.files;
+        if more < compaction::FEWEST as u64 && totals.delete_files == seen.delete_files {
+            return Ok(false);
+        }
+        let pause = COMPACT_EVERY_MS << seen.failures.min(MAX_DOUBLINGS);
+        let is_pile = more >= PILE && seen.failures == 0 && !seen.gave_way;
+        if seen.compaction.is_some() || (!is_pile && seen.compacted_ms + pause > now_ms) {
+            return Ok(true);
+        }
+        seen.compacted_ms = now_ms;
+        let (id, name, gave_way) = (table.id, format!("{database}.{}", table.name), seen.gave_way);
+        let compaction = tokio::spawn(async move {
+            compaction::in_background(&context, id, &name, gave_way).await.unwrap_or_else(|error| {
+                tracing::info!(table = name, %error, "a compaction was put off");
+                Outcome::Failed
+            })
+        });
+        seen.compaction = Some((AbortOnDropHandle::new(compaction), totals));
+        Ok(true)
+    }
+}

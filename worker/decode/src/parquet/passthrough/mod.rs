@@ -1,0 +1,562 @@
+//! Row groups that a table can take column by column: what means the same there is verified and copied as
+//! it is stored, the other columns are cast and encoded again, and both stand in one row group.
+//!
+//! Comes in: how the table stores its columns ([`ParquetLayout`]), a row group's bytes. Goes out: chunks on
+//! the table's descriptors, with statistics of what was seen; what a source file claims of its values is
+//! never handed on. Every value of a copied column is decoded and looked at before. Anything that stands in
+//! the way (a rejected row, damage) only means that the row group is loaded the usual way, which says what
+//! is wrong. Held are the fetched bytes, one batch or page for each column under way, and the encoded chunks.
+
+mod chunks;
+mod copyable;
+mod encodings;
+mod levels;
+mod pages;
+mod stats;
+mod values;
+
+use std::cmp::Reverse;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ::parquet::basic::Encoding;
+use ::parquet::file::metadata::{ColumnChunkMetaData, ColumnChunkMetaDataBuilder, RowGroupMetaData};
+use ::parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, TypePtr};
+use arrow::array::{Array, ArrayRef, AsArray, make_array, new_null_array};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
+use arrow::datatypes::DataType;
+use stevedore_types::error::Result;
+
+pub use self::chunks::{EncodedChunk, EncodedColumn, EncodedRowGroup, RowGroupColumn, SourceChunk};
+use self::encodings::{allows_chunk, allows_page_version};
+use self::values::{encoded, sample};
+use super::chunks::GroupBytes;
+use super::file::{ParquetFile, RowGroupTask};
+use super::filter::PassedRows;
+use super::writer::PageQuirks;
+use crate::columnar::{ColumnOrigin, guarded};
+use crate::parquet::passthrough::copyable::{
+    CopyableColumn, Described, Verified, copyable_column, has_same_layout,
+};
+pub use crate::parquet::passthrough::stats::{ColumnStats, Extremes};
+
+/// Row groups of fewer rows and bytes are merged with others by encoding them again: the table's readers pay
+/// for each, and this many are what the common writers make on purpose (DuckDB 122,880, Polars 250,000).
+pub const MIN_ROWS: u64 = 64 * 1024;
+const MIN_BYTES: u64 = 8 << 20;
+
+/// Columns of fewer bytes are copied without asking what encoding them again would save.
+const MIN_RECOMPRESSED: u64 = 64 << 10;
+/// So many bytes of values are encoded to find that out: a full page, since shorter ones compress worse.
+const TRIED_BYTES: usize = 256 << 10;
+
+/// How a table stores its columns in Parquet.
+pub struct ParquetLayout {
+    columns: Vec<TableColumn>,
+    encoders: Arc<dyn ColumnEncoders>,
+}
+
+impl fmt::Debug for ParquetLayout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "StoredLayout({} columns)", self.columns.len())
+    }
+}
+
+/// A column of a table.
+struct TableColumn {
+    field: TypePtr,
+    leaves: Vec<ColumnDescPtr>,
+    /// What 1,000 rows took when it was last encoded; 0 until then.
+    bytes_of_1000: AtomicU64,
+}
+
+impl TableColumn {
+    fn note_size(&self, encoded: &RowGroupColumn, rows: u64) {
+        self.bytes_of_1000.store((encoded.bytes() * 1000).div_ceil(rows.max(1)), Ordering::Relaxed);
+    }
+}
+
+impl ParquetLayout {
+    /// The layout of a table, and what encodes columns for it.
+    pub fn new(schema: &SchemaDescriptor, encoders: Arc<dyn ColumnEncoders>) -> Self {
+        let fields = schema.root_schema().get_fields();
+        let mut columns: Vec<TableColumn> = fields
+            .iter()
+            .map(|field| TableColumn { field: field.clone(), leaves: Vec::new(), bytes_of_1000: 0.into() })
+            .collect();
+        for (leaf, descriptor) in schema.columns().iter().enumerate() {
+            if let Some(column) = columns.get_mut(schema.get_column_root_idx(leaf)) {
+                column.leaves.push(descriptor.clone());
+            }
+        }
+        Self { columns, encoders }
+    }
+
+    /// The chunk of a field as one of a flat column of the table, with its statistics, if the table would store it so.
+    /// For data files of other tables, whose values are of the column's type.
+    pub fn adopt(
+        &self,
+        column: usize,
+        group: &RowGroupMetaData,
+        field_id: i32,
+    ) -> Option<ColumnChunkMetaData> {
+        let leaf = self.columns.get(column).filter(|column| column.field.is_primitive())?.leaves.first()?;
+        let chunk = group.columns().iter().find(|chunk| {
+            let info = chunk.column_descr().self_type().get_basic_info();
+            info.has_id() && info.id() == field_id
+        })?;
+        // Only its pages tell of which version they are.
+        let is_allowed = self.encoders.allow_version_2() && allows_chunk(self.encoders.as_ref(), chunk);
+        let is_alike = has_same_layout(chunk.column_descr(), leaf, false)
+            && chunk.column_descr().logical_type_ref() == leaf.logical_type_ref();
+        let statistics = chunk.statistics().filter(|_| is_allowed && is_alike)?;
+        as_chunk_of(leaf, chunk).set_statistics(statistics.clone()).build().ok()
+    }
+}
+
+/// Encodes columns as a table stores them.
+pub trait ColumnEncoders: Send + Sync {
+    /// Whether the table's files may have pages in an encoding. RLE stands for levels: RLE values are never copied.
+    fn allow(&self, encoding: Encoding) -> bool;
+
+    /// Whether they may have data pages of version 2.
+    fn allow_version_2(&self) -> bool;
+
+    /// Whether columns that could be copied are encoded again where they would be more than a third larger.
+    fn recompress(&self) -> bool;
+
+    /// Begins a chunk of a column of the table; `sample` are its first values.
+    ///
+    /// # Errors
+    /// Where the column cannot be encoded.
+    fn begin(&self, column: usize, sample: &[ArrayRef]) -> Result<Box<dyn ColumnEncoder>>;
+}
+
+/// Encodes the values of one column of one row group. CPU work.
+pub trait ColumnEncoder: Send {
+    /// Takes the next values, of the column's type in SQL. Text may be in a dictionary with keys of 32 bits.
+    ///
+    /// # Errors
+    /// Where a value cannot be stored.
+    fn encode(&mut self, values: &ArrayRef) -> Result<()>;
+
+    /// Ends the chunk.
+    ///
+    /// # Errors
+    /// As [`ColumnEncoder::encode`].
+    fn finish(self: Box<Self>) -> Result<EncodedColumn>;
+}
+
+/// What the columns of a table are made of.
+#[derive(Clone)]
+pub struct PassthroughTarget {
+    /// How the table stores them.
+    pub layout: Arc<ParquetLayout>,
+    /// For each of them the wanted column that it is; `None`: its default.
+    pub columns: Vec<Option<usize>>,
+    /// The defaults.
+    pub defaults: Arc<dyn ColumnDefaults>,
+    /// Row groups of fewer rows go row by row, unless they are large.
+    pub least_rows: u64,
+}
+
+impl fmt::Debug for PassthroughTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoredTarget").field("columns", &self.columns).finish_non_exhaustive()
+    }
+}
+
+/// The defaults of a table's columns.
+pub trait ColumnDefaults: Send + Sync {
+    /// The default of a column for so many rows, of its type in SQL.
+    ///
+    /// # Errors
+    /// Where the default fails.
+    fn values(&self, column: usize, rows: usize) -> Result<ArrayRef>;
+}
+
+/// How the columns of a row group come to stand in the table.
+#[derive(Debug)]
+pub struct StoredPlan {
+    columns: Vec<ColumnStrategy>,
+    /// Their places, the largest first.
+    order: Vec<usize>,
+    /// Bytes of the columns that are made anew, about: decompressed where they are encoded again, as they are stored
+    /// where they are given levels.
+    encoded_bytes: u64,
+    recompress: bool,
+    /// The rows that go into the table, unless all do, and how many these are.
+    wanted: Option<BooleanBuffer>,
+    rows: u64,
+}
+
+impl StoredPlan {
+    /// Copies all that can be copied: what is encoded again has to be held in memory.
+    #[must_use]
+    pub fn without_recompressing(self) -> Self {
+        Self { recompress: false, ..self }
+    }
+
+    /// The places of the columns, in the order in which threads should take them so as to end together.
+    pub fn order(&self) -> &[usize] {
+        &self.order
+    }
+
+    /// How many rows go into the table.
+    pub fn rows(&self) -> u64 {
+        self.rows
+    }
+
+    /// How many columns the table has.
+    pub fn len(&self) -> usize {
+        self.columns.len()
+    }
+
+    /// Whether it has none.
+    pub fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    /// Bytes of the columns that are made anew, about, which are held beside those that were read.
+    pub fn encoded_bytes(&self) -> u64 {
+        self.encoded_bytes
+    }
+}
+
+/// How a column comes to stand in the table. Columns are those of the file, outputs those wanted of it.
+#[derive(Debug)]
+enum ColumnStrategy {
+    Copy {
+        column: usize,
+        output: usize,
+        alike: CopyableColumn,
+    },
+    Encode {
+        column: usize,
+        output: usize,
+    },
+    /// The file lacks it.
+    Null {
+        output: usize,
+    },
+    Default,
+}
+
+impl ColumnStrategy {
+    /// The column of the file that is read for it.
+    fn column(&self) -> Option<usize> {
+        match self {
+            Self::Copy { column, .. } | Self::Encode { column, .. } => Some(*column),
+            Self::Null { .. } | Self::Default => None,
+        }
+    }
+}
+
+impl ParquetFile {
+    /// How a row group may go into a table column by column, as far as metadata tell; `None` where it had
+    /// better go row by row: no column can be copied, or it is too small.
+    pub fn stored_plan(&self, row_group: usize, target: &PassthroughTarget) -> Option<StoredPlan> {
+        self.plan_for(row_group, target, None)
+    }
+
+    /// The same for the rows of it that passed a filter. Unless all did, every column is encoded again, and half of
+    /// [`PassthroughTarget::least_rows`] is enough.
+    pub fn filtered_plan(
+        &self,
+        row_group: usize,
+        target: &PassthroughTarget,
+        passed: &PassedRows,
+    ) -> Option<StoredPlan> {
+        let rows = self.metadata.row_groups().get(row_group)?.num_rows().unsigned_abs();
+        if passed.bits.len() as u64 != rows {
+            return None;
+        }
+        self.plan_for(row_group, target, Some(passed).filter(|passed| passed.count < rows))
+    }
+
+    fn plan_for(
+        &self,
+        row_group: usize,
+        target: &PassthroughTarget,
+        passed: Option<&PassedRows>,
+    ) -> Option<StoredPlan> {
+        let group = self.metadata.row_groups().get(row_group)?;
+        let all = group.num_rows().unsigned_abs();
+        let (rows, is_large) = match passed {
+            Some(passed) => (passed.count, passed.count > target.least_rows / 2),
+            None => (all, all >= target.least_rows || group.compressed_size().unsigned_abs() >= MIN_BYTES),
+        };
+        // Other readers need not know how these are read.
+        if self.quirks != PageQuirks::default()
+            || target.columns.len() != target.layout.columns.len()
+            || !is_large
+        {
+            return None;
+        }
+        let fields = self.metadata.file_metadata().schema_descr().root_schema().get_fields();
+        let mut encoded_bytes = 0;
+        let mut columns = Vec::with_capacity(target.columns.len());
+        for (wanted, table) in target.columns.iter().zip(&target.layout.columns) {
+            let Some(output) = *wanted else {
+                columns.push(ColumnStrategy::Default);
+                continue;
+            };
+            let wanted = self.columns.outputs.get(output)?;
+            columns.push(match wanted.source {
+                ColumnOrigin::WholeRow => return None,
+                ColumnOrigin::Missing if wanted.has_default() => ColumnStrategy::Default,
+                ColumnOrigin::Missing => ColumnStrategy::Null { output },
+                ColumnOrigin::Column(column) => {
+                    let described = Described {
+                        column: self.columns.columns.get(column)?,
+                        field: fields.get(column)?,
+                        leaves: self.leaves.get(column)?.clone(),
+                    };
+                    let chunks = group.columns().get(described.leaves.clone()).unwrap_or_default();
+                    let encoders = target.layout.encoders.as_ref();
+                    let allowed =
+                        passed.is_none() && chunks.iter().all(|chunk| allows_chunk(encoders, chunk));
+                    match copyable_column(&described, group, table, &wanted.ty, &self.columns.spec) {
+                        Some(alike) if allowed && !alike.adds_levels => {
+                            ColumnStrategy::Copy { column, output, alike }
+                        }
+                        Some(alike) if allowed && encoders.allow_version_2() => {
+                            let size = |chunk: &ColumnChunkMetaData| chunk.compressed_size().unsigned_abs();
+                            encoded_bytes += chunks.iter().map(size).sum::<u64>();
+                            ColumnStrategy::Copy { column, output, alike }
+                        }
+                        _ => {
+                            let size = |chunk: &ColumnChunkMetaData| chunk.uncompressed_size().unsigned_abs();
+                            encoded_bytes += chunks.iter().map(size).sum::<u64>();
+                            ColumnStrategy::Encode { column, output }
+                        }
+                    }
+                }
+            });
+        }
+        let copies = columns.iter().any(|way| matches!(way, ColumnStrategy::Copy { .. }));
+        let mut order: Vec<usize> = (0..columns.len()).collect();
+        order.sort_by_cached_key(|place| {
+            Reverse(columns[*place].column().and_then(|column| self.stored_bytes(row_group, column)))
+        });
+        (copies || passed.is_some()).then_some(StoredPlan {
+            wanted: passed.map(|passed| passed.bits.clone()),
+            rows,
+            order,
+            columns,
+            encoded_bytes,
+            recompress: target.layout.encoders.recompress(),
+        })
+    }
+
+    /// Makes one column of a row group for the table. `None`: a row is bad, or the column damaged; then the
+    /// row group has to go row by row. CPU work; columns can be made at the same time.
+    pub fn stored_column(
+        &self,
+        task: &RowGroupTask,
+        bytes: &GroupBytes,
+        plan: &StoredPlan,
+        target: &PassthroughTarget,
+        index: usize,
+    ) -> Option<RowGroupColumn> {
+        let what = || format!("row group {} of the Parquet file", task.row_group + 1);
+        let make = || match plan.columns.get(index) {
+            Some(ColumnStrategy::Copy { column, output, alike }) => {
+                let table = target.layout.columns.get(index)?;
+                let values = || self.values(task, bytes, *column, *output, None);
+                let stored_bytes = self.stored_bytes(task.row_group, *column)?;
+                if plan.recompress && stored_bytes >= MIN_RECOMPRESSED {
+                    let mut begun = None;
+                    if table.bytes_of_1000.load(Ordering::Relaxed) == 0 {
+                        let mut rest = values()?;
+                        let first = sample(&mut rest, TRIED_BYTES)?;
+                        let rows = first.iter().map(|array| array.len() as u64).sum();
+                        table.note_size(&encoded(target, index, &mut first.iter().cloned().map(Some))?, rows);
+                        begun = Some((first, rest));
+                    }
+                    let expected =
+                        table.bytes_of_1000.load(Ordering::Relaxed).saturating_mul(task.rows) / 1000;
+                    if stored_bytes > expected + expected / 3 {
+                        let (first, rest) = begun.or_else(|| Some((Vec::new(), values()?)))?;
+                        return encoded(target, index, &mut first.into_iter().map(Some).chain(rest))
+                            .inspect(|new| table.note_size(new, task.rows));
+                    }
+                }
+                let encoders = target.layout.encoders.as_ref();
+                match self.copied(task, bytes, (table, encoders), *column, *output, alike) {
+                    Some(chunks) => Some(RowGroupColumn::Copied(chunks)),
+                    // Where a row is to blame, its cast tells now.
+                    None => encoded(target, index, &mut values()?),
+                }
+            }
+            Some(ColumnStrategy::Encode { column, output }) => {
+                let mut values = self.values(task, bytes, *column, *output, plan.wanted.as_ref())?;
+                encoded(target, index, &mut values)
+            }
+            Some(ColumnStrategy::Null { output }) => {
+                let output = self.columns.outputs.get(*output).filter(|output| output.may_be_null())?;
+                let ty = output.ty.to_arrow();
+                let mut values = self.pieces(plan.rows).map(|rows| Some(new_null_array(&ty, rows)));
+                encoded(target, index, &mut values)
+            }
+            Some(ColumnStrategy::Default) => {
+                let values = |rows| target.defaults.values(index, rows).ok();
+                encoded(target, index, &mut self.pieces(plan.rows).map(values))
+            }
+            None => None,
+        };
+        guarded(what, || Ok(make())).ok().flatten()
+    }
+
+    /// The part of a row group that one column of the table is made of.
+    pub fn column_task(&self, task: &RowGroupTask, plan: &StoredPlan, index: usize) -> RowGroupTask {
+        let chunks = plan.columns.get(index).and_then(|way| self.chunks_of(task.row_group, way.column()?));
+        let ranges = chunks.unwrap_or_default().iter().map(ColumnChunkMetaData::byte_range);
+        RowGroupTask { byte_ranges: ranges.map(|(start, length)| start..start + length).collect(), ..*task }
+    }
+
+    fn chunks_of(&self, row_group: usize, column: usize) -> Option<&[ColumnChunkMetaData]> {
+        self.metadata.row_groups().get(row_group)?.columns().get(self.leaves.get(column)?.clone())
+    }
+
+    fn stored_bytes(&self, row_group: usize, column: usize) -> Option<u64> {
+        Some(
+            self.chunks_of(row_group, column)?
+                .iter()
+                .map(|chunk| chunk.compressed_size().unsigned_abs())
+                .sum(),
+        )
+    }
+
+    /// Verifies a column and copies it.
+    fn copied(
+        &self,
+        task: &RowGroupTask,
+        bytes: &GroupBytes,
+        (table, encoders): (&TableColumn, &dyn ColumnEncoders),
+        column: usize,
+        output: usize,
+        alike: &CopyableColumn,
+    ) -> Option<Vec<SourceChunk>> {
+        let chunks = self.chunks_of(task.row_group, column)?;
+        if !chunks.iter().all(|chunk| allows_page_version(encoders, chunk, bytes)) {
+            return None;
+        }
+        let facts = match alike.by {
+            Verified::Pages => {
+                let (chunk, leaf) = (chunks.first()?, table.leaves.first()?);
+                let largest = self.columns.spec.max_block_bytes;
+                vec![Some(pages::look(chunk, bytes, leaf, task.rows, largest, encoders)?)]
+            }
+            Verified::Library => self.facts(task, bytes, column, output, table.leaves.len())?,
+        };
+        let mut copied = Vec::with_capacity(facts.len());
+        for ((facts, chunk), leaf) in facts.into_iter().zip(chunks).zip(&table.leaves) {
+            if facts.as_ref().is_some_and(|facts| !facts.lie_within(alike.allowed)) {
+                return None;
+            }
+            let nans = facts.as_ref().map_or(0, |facts| facts.nans);
+            let mut metadata = as_chunk_of(leaf, chunk);
+            let bytes = if alike.adds_levels {
+                let leveled = levels::with_levels(chunk, bytes)?;
+                let length = leveled.bytes.len() as u64;
+                metadata = metadata
+                    .set_encodings(leveled.encodings)
+                    .set_total_compressed_size(i64::try_from(length).ok()?)
+                    .set_total_uncompressed_size(leveled.uncompressed_size)
+                    .set_data_page_offset(leveled.data_page_offset)
+                    .set_dictionary_page_offset(leveled.dictionary_page_offset);
+                GroupBytes::fetched(vec![(0..length, leveled.bytes)])
+            } else {
+                bytes.clone()
+            };
+            if let Some(statistics) = facts.and_then(|facts| facts.statistics(leaf)) {
+                metadata = metadata.set_statistics(statistics);
+            }
+            let metadata = metadata.build().ok()?;
+            copied.push(SourceChunk { metadata, nans, bytes });
+        }
+        (copied.len() == table.leaves.len()).then_some(copied)
+    }
+
+    /// What the library sees of each leaf; of those below lists nothing.
+    fn facts(
+        &self,
+        task: &RowGroupTask,
+        bytes: &GroupBytes,
+        column: usize,
+        output: usize,
+        leaves: usize,
+    ) -> Option<Vec<Option<ColumnStats>>> {
+        let mut facts: Vec<Option<ColumnStats>> = (0..leaves).map(|_| Some(ColumnStats::default())).collect();
+        for values in self.values(task, bytes, column, output, None)? {
+            let mut rest = facts.as_mut_slice();
+            add_leaves(&values?, None, &mut rest)?;
+            if !rest.is_empty() {
+                return None;
+            }
+        }
+        Some(facts)
+    }
+
+    /// Rows in pieces of a batch.
+    fn pieces(&self, rows: u64) -> impl Iterator<Item = usize> {
+        let batch = self.columns.spec.batch_rows.max(1) as u64;
+        (0..rows.div_ceil(batch)).map(move |piece| batch.min(rows - piece * batch) as usize)
+    }
+}
+
+/// Where and how the pages of a chunk are stored, for a leaf of the table.
+fn as_chunk_of(leaf: &ColumnDescPtr, chunk: &ColumnChunkMetaData) -> ColumnChunkMetaDataBuilder {
+    ColumnChunkMetaData::builder(leaf.clone())
+        .set_compression(chunk.compression())
+        .set_num_values(chunk.num_values())
+        .set_encodings_mask(*chunk.encodings_mask())
+        .set_total_compressed_size(chunk.compressed_size())
+        .set_total_uncompressed_size(chunk.uncompressed_size())
+        .set_data_page_offset(chunk.data_page_offset())
+        .set_dictionary_page_offset(chunk.dictionary_page_offset())
+}
+
+/// Adds the values of an array to the facts of its leaves, which it takes off `facts`. Leaves below lists
+/// have none.
+fn add_leaves(
+    array: &ArrayRef,
+    above: Option<&NullBuffer>,
+    facts: &mut &mut [Option<ColumnStats>],
+) -> Option<()> {
+    let nulls = NullBuffer::union(above, array.nulls());
+    match array.data_type() {
+        DataType::Struct(_) => {
+            for child in array.as_struct().columns() {
+                add_leaves(child, nulls.as_ref(), facts)?;
+            }
+        }
+        DataType::List(item) | DataType::FixedSizeList(item, _) | DataType::Map(item, _) => {
+            let (below, rest) = std::mem::take(facts).split_at_mut_checked(leaves_below(item.data_type()))?;
+            below.iter_mut().for_each(|leaf| *leaf = None);
+            *facts = rest;
+        }
+        _ => {
+            let (leaf, rest) = std::mem::take(facts).split_first_mut()?;
+            *facts = rest;
+            let values = match above {
+                Some(_) => make_array(array.to_data().into_builder().nulls(nulls).build().ok()?),
+                None => array.clone(),
+            };
+            leaf.as_mut()?.add(&values).ok()?;
+        }
+    }
+    Some(())
+}
+
+fn leaves_below(data_type: &DataType) -> usize {
+    match data_type {
+        DataType::Struct(fields) => fields.iter().map(|field| leaves_below(field.data_type())).sum(),
+        DataType::List(item) | DataType::FixedSizeList(item, _) | DataType::Map(item, _) => {
+            leaves_below(item.data_type())
+        }
+        _ => 1,
+    }
+}

@@ -1,0 +1,87 @@
+//! What a format that fails on a file should have set, in words for its error.
+
+use stevedore_types::file_format::{Compression, FileFormat};
+
+use super::{SniffResult, option_text};
+
+/// The first difference between the format that a file was read with and what a look at it found that explains why its
+/// records do not come out; `None` where the look has nothing better to say.
+pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
+    let found = &look.format;
+    let option = |name: &str, text: String| Some(format!("{text}: {name}"));
+    if used.kind != found.kind && !(used.kind.is_delimited() && found.kind.is_delimited()) {
+        return option(&format!("TYPE = {}", found.kind), format!("the file looks like {}", found.kind));
+    }
+    if found.compression != Compression::Auto && used.compression != found.compression {
+        return option(
+            &format!("COMPRESSION = {}", found.compression),
+            format!("its bytes are those of {}", found.compression.as_str().to_lowercase()),
+        );
+    }
+    if found.encoding != used.encoding && found.explicit.iter().any(|set| set == "ENCODING") {
+        return option(
+            &format!("ENCODING = '{0}'", found.encoding),
+            format!("the text is {}", found.encoding),
+        );
+    }
+    if let Some(likely) = look.likely_encoding {
+        return option(&format!("ENCODING = '{likely}'"), format!("the text looks like {likely}"));
+    }
+    if used.kind.is_json() {
+        return None;
+    }
+    if found.record_delimiter != used.record_delimiter && found.record_delimiter == "\r" {
+        return option("RECORD_DELIMITER = '\\r'", "lines end with a carriage return alone".to_owned());
+    }
+    if found.field_delimiter != used.field_delimiter {
+        let delimiter = option_text(found, "FIELD_DELIMITER");
+        if !found.has_fields() {
+            return option(&delimiter, "each line looks like one value".to_owned());
+        }
+        let shown = |delimiter: &str| delimiter.escape_debug().to_string();
+        return option(
+            &delimiter,
+            format!(
+                "the lines have '{}' where '{}' was expected",
+                shown(&found.field_delimiter),
+                shown(&used.field_delimiter)
+            ),
+        );
+    }
+    if found.quote != used.quote {
+        let literal = if found.quote == '\'' { "''''".to_owned() } else { format!("'{}'", found.quote) };
+        return option(&format!("QUOTE = {literal}"), format!("fields are quoted by {}", found.quote));
+    }
+    if found.escape != used.escape && found.escape.is_some() {
+        return option(
+            "ESCAPE = '\\\\'",
+            "quotes, delimiters or line ends inside fields have a backslash before them".to_owned(),
+        );
+    }
+    if found.trim_space && !used.trim_space {
+        return option("TRIM_SPACE = TRUE", "white space stands before the quotes of fields".to_owned());
+    }
+    if found.comment_prefix != used.comment_prefix && !found.comment_prefix.is_empty() {
+        return option(
+            &format!("COMMENT_PREFIX = '{}'", found.comment_prefix),
+            format!("lines that begin with {} are comments", found.comment_prefix),
+        );
+    }
+    let lines_above = found.skip_header + u64::from(found.parse_header);
+    if used.parse_header {
+        return (found.skip_header != used.skip_header).then(|| {
+            format!("the header is in line {}: SKIP_HEADER = {}", found.skip_header + 1, found.skip_header)
+        });
+    }
+    // A line alone may be either.
+    if lines_above > used.skip_header && look.records > 0 {
+        return option(
+            &format!("SKIP_HEADER = {lines_above}"),
+            match lines_above {
+                1 => "the first line is a header".to_owned(),
+                lines => format!("the first {lines} lines are no data"),
+            },
+        );
+    }
+    None
+}

@@ -1,0 +1,148 @@
+//! Notes on what detection skips or cannot be sure of. Each names the option that overrides the guess.
+
+use stevedore_types::file_format::FileFormat;
+
+use super::non_tabular::stray_delimiter;
+use super::option_text;
+use super::records::Record;
+use super::separators::{COMMON, Separation, usual_width};
+use super::table_top::{first_of_table, may_be_name};
+use super::title::{has_usual_name, has_words, is_typed};
+
+/// A [`Separation::lead`] above this is not in doubt.
+pub(super) const CLEAR_LEAD: f64 = 0.3;
+
+/// For a detected COMMENT_PREFIX.
+pub(super) fn comments(format: &FileFormat) -> String {
+    format!(
+        "lines that begin with {} are skipped as comments; COMMENT_PREFIX = '' loads them",
+        format.comment_prefix
+    )
+}
+
+/// For the first `skipped` records, or for those that are loaded although they look like a title. The text starts
+/// after `above` lines of the file.
+pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Option<String> {
+    let lines_before = |record: usize| records.get(record).map(|record| above + record.line - 1);
+    if skipped > 0 {
+        let shown = records.iter().find(|record| record.filled() > 0 && record.line < records[skipped].line);
+        let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
+        return Some(match lines_before(skipped)? {
+            1 => format!("line 1{shown} is skipped as a title; SKIP_HEADER = {above} reads it"),
+            lines => {
+                format!("lines 1 to {lines}{shown} are skipped as a title; SKIP_HEADER = {above} reads them")
+            }
+        });
+    }
+    let top = first_of_table(records);
+    let kept = records[..top].iter().find(|record| record.filled() == 1 && has_words(record))?;
+    Some(format!(
+        "line {} ('{}') may be data and is not skipped; if it is a title, use SKIP_HEADER = {}",
+        above + kept.line,
+        kept.shown(),
+        lines_before(top)?
+    ))
+}
+
+/// For a header that only has the form of one.
+pub(super) fn header(top: &Record<'_>, above: u64) -> String {
+    format!(
+        "line {} ('{}') is read as the header, which is a guess; PARSE_HEADER = FALSE loads it as a row",
+        above + top.line,
+        top.shown()
+    )
+}
+
+/// Whether all words above columns of values could be odd values themselves: codes (`A100` above `1002`) or placeholders.
+pub(super) fn may_be_odd_row(top: &Record<'_>, below: &[Record<'_>]) -> bool {
+    const PLACEHOLDERS: [&str; 6] = ["unknown", "missing", "pending", "undefined", "tbd", "n.a."];
+    let is_odd = |text: &str| {
+        let digits = text.bytes().filter(u8::is_ascii_digit).count();
+        digits >= 2 && 2 * digits >= text.len() || PLACEHOLDERS.contains(&text.to_lowercase().as_str())
+    };
+    let cells = top.cells.iter().enumerate().filter(|(column, _)| is_typed(below, *column));
+    let names: Vec<_> = cells.map(|(_, cell)| cell.text()).collect();
+    !names.is_empty()
+        && !has_usual_name(top)
+        && names.iter().all(|name| may_be_name(name) && is_odd(name.trim()))
+}
+
+/// For a detected QUOTE or ESCAPE, which removes characters from values.
+pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> Vec<String> {
+    let guesses = [
+        (
+            "QUOTE",
+            format.quote == '\'',
+            "apostrophes are read as quotes, which is a guess; QUOTE = '\"' keeps them",
+        ),
+        (
+            "ESCAPE",
+            format.escape.is_some(),
+            "backslashes are read as escapes, which is a guess; ESCAPE = '' keeps them",
+        ),
+    ];
+    let made = guesses.into_iter().filter(|(option, is_set, _)| *is_set && !is_asked(option));
+    made.map(|(.., note)| note.to_owned()).collect()
+}
+
+/// For a first row that has only words, or words above numbers.
+pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<String> {
+    let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
+    let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
+    (has_only_names || names.any(|(column, _)| is_typed(below, column))).then(|| {
+        format!(
+            "line {} ('{}') is loaded as a row, which is a guess; PARSE_HEADER = TRUE reads it as the header",
+            above + top.line,
+            top.shown()
+        )
+    })
+}
+
+/// For a delimiter that also occurs in ordinary text, or that is hardly better than another one.
+pub(super) fn delimiter(
+    format: &FileFormat,
+    separation: &Separation,
+    table: &[Record<'_>],
+) -> Option<String> {
+    let option = |delimiter: &str| {
+        option_text(
+            &FileFormat { field_delimiter: delimiter.to_owned(), ..format.clone() },
+            "FIELD_DELIMITER",
+        )
+    };
+    if usual_width(table).0 <= 1 {
+        let other = match format.has_fields() {
+            true => stray_delimiter(table).filter(|(_, share)| *share >= 0.2)?.0,
+            false => &separation.format.field_delimiter,
+        };
+        return Some(format!(
+            "each line is loaded as one value, which is a guess; {} splits it",
+            option(other)
+        ));
+    }
+    // Empty fields lower a delimiter's score, but equal counts of them in all lines are no coincidence.
+    let is_regular =
+        table.len() > 2 && table.iter().all(|row| row.cells.len() == table[0].cells.len().max(3));
+    let is_close = separation.lead <= CLEAR_LEAD && (separation.runner_up.is_some() || !is_regular);
+    if !is_close && !COMMON.contains(&format.field_delimiter.as_str()) {
+        return None;
+    }
+    let remedy = match &separation.runner_up {
+        Some(other) if is_close => format!("{} sets the next best one", option(other)),
+        _ => format!("{} loads whole lines", option("")),
+    };
+    Some(format!("the delimiter '{}' is a guess; {remedy}", format.field_delimiter.escape_debug()))
+}
+
+/// For rows that differ in their number of fields.
+pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<String> {
+    let first = table.first()?;
+    let other = table.iter().find(|record| record.cells.len() != first.cells.len())?;
+    Some(format!(
+        "lines {} and {} have {} and {} fields; ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE loads short rows with NULLs",
+        above + first.line,
+        above + other.line,
+        first.cells.len(),
+        other.cells.len()
+    ))
+}

@@ -1,0 +1,111 @@
+//! JSON text: which kind it is, which keys it has, and what keeps it from being read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::value::RawValue;
+use serde_json::{Deserializer, Value};
+use stevedore_types::file_format::FormatKind;
+
+use super::non_tabular::NonTabular;
+
+/// Objects whose keys are collected.
+const MAX_OBJECTS: usize = 100;
+/// Lines of other text in which the start of JSON is searched for.
+const MAX_LINES_BEFORE: usize = 100;
+
+/// NDJSON or JSON, where the text begins like objects.
+pub(super) fn kind(text: &str) -> Option<FormatKind> {
+    let text = text.trim_start();
+    let after = |first: char| text.strip_prefix(first).map(str::trim_start);
+    if after('[').is_some_and(|rest| rest.starts_with(['{', ']'])) {
+        return Some(FormatKind::Json);
+    }
+    let rest = after('{')?;
+    if !rest.is_empty() && !rest.starts_with(['"', '}']) {
+        return None;
+    }
+    // An object that ends with its line; the last line of a sample may be cut.
+    let line = text.lines().next().unwrap_or_default().trim_end();
+    let is_line = line.ends_with('}') || text.lines().nth(1).is_none() && !line.ends_with('{');
+    Some(if is_line { FormatKind::Ndjson } else { FormatKind::Json })
+}
+
+/// The keys of the first objects, sorted.
+pub(super) fn keys(text: &str) -> Vec<String> {
+    let (mut rest, mut keys) = (text, BTreeSet::new());
+    for _ in 0..MAX_OBJECTS {
+        rest = rest.trim_start_matches(|c: char| c.is_whitespace() || matches!(c, '[' | ','));
+        let mut objects = Deserializer::from_str(rest).into_iter::<BTreeMap<String, &RawValue>>();
+        let Some(Ok(object)) = objects.next() else { break };
+        keys.extend(object.into_keys());
+        rest = &rest[objects.byte_offset()..];
+    }
+    keys.into_iter().collect()
+}
+
+/// Whether the text starts with an object or array that ends with a line, or that the sample cuts off.
+fn starts_with_document(text: &str) -> bool {
+    if !text.starts_with(['{', '[']) {
+        return false;
+    }
+    let mut values = Deserializer::from_str(text).into_iter::<Value>();
+    match values.next() {
+        Some(Ok(_)) => {
+            let rest = text[values.byte_offset()..].lines().next();
+            matches!(rest.unwrap_or_default().trim(), "" | ";" | "```")
+        }
+        Some(Err(error)) => error.is_eof(),
+        None => false,
+    }
+}
+
+fn is_comment(text: &str) -> bool {
+    text.starts_with("//") || text.starts_with("/*") || text.starts_with('#')
+}
+
+/// What a text is that looks like JSON, but is not read as JSON.
+pub(super) fn unfit(text: &str) -> Option<NonTabular> {
+    const COMMENTED: NonTabular =
+        NonTabular::new("JSON with comments", "remove the comments, which JSON does not allow");
+    let text = text.trim_start();
+    if kind(text).is_some() && starts_with_document(text) {
+        return Some(NonTabular::new("JSON", "load it with the format JSON or NDJSON"));
+    }
+    let inner = text.trim_start_matches(|c: char| c.is_whitespace() || matches!(c, '[' | '{'));
+    let brackets = &text[..text.len() - inner.len()];
+    if !brackets.is_empty() && !inner.starts_with('#') && is_comment(inner) {
+        return Some(COMMENTED);
+    }
+    let after_key = inner.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_');
+    let has_bare_key = inner.starts_with(char::is_alphabetic) && after_key.starts_with(':');
+    if brackets.contains('{') && (inner.starts_with('\'') || has_bare_key) {
+        return Some(NonTabular::new(
+            "Python or JavaScript objects",
+            "write them as JSON, with keys and strings in double quotes",
+        ));
+    }
+    if text.starts_with('[') && starts_with_document(text) {
+        return Some(NonTabular::lines("JSON arrays of values", "write each row as a JSON object"));
+    }
+    let mut rest = text;
+    for line in text.split_inclusive('\n').take(MAX_LINES_BEFORE) {
+        rest = &rest[line.len()..];
+        let next = rest.trim_start();
+        if line.starts_with("```") && next.starts_with(['{', '[']) {
+            return Some(NonTabular::new("JSON in a Markdown code fence", "remove the text around the JSON"));
+        }
+        if kind(next).is_some() {
+            return match starts_with_document(next) {
+                _ if is_comment(text) && (is_comment(line) || line.trim_end().ends_with("*/")) => {
+                    Some(COMMENTED)
+                }
+                // Indented lines may be the inside of a quoted CSV field.
+                true if rest.trim_start_matches(['\r', '\n']) == next && !keys(next).is_empty() => {
+                    Some(NonTabular::lines("JSON below other text", "remove the lines above the JSON"))
+                }
+                _ => None,
+            };
+        }
+    }
+    None
+}

@@ -1,0 +1,164 @@
+//! The first records of a text under some format, with what shows whether that format is right.
+
+use std::borrow::Cow;
+
+use stevedore_types::file_format::FileFormat;
+
+use crate::csv::dialect::{Dialect, Ending};
+use crate::errors::cut;
+
+/// Line ends within one record, after which its quote is none that opens a field.
+const MAX_INNER_LINES: u64 = 200;
+
+/// A field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Cell<'a> {
+    /// As it stands, quotes included, white space around it left out.
+    raw: &'a str,
+    quote: Option<char>,
+    /// Whether a backslash escapes quotes.
+    has_escapes: bool,
+}
+
+impl<'a> Cell<'a> {
+    fn new(raw: &'a str, quote: Option<char>, has_escapes: bool) -> Self {
+        Self { raw: raw.trim_matches(|c: char| c.is_ascii_whitespace()), quote, has_escapes }
+    }
+
+    /// The text within quotes, if the whole field stands in them.
+    fn inner(self) -> Option<&'a str> {
+        let quote = self.quote?;
+        let inner = self.raw.strip_prefix(quote)?.strip_suffix(quote)?;
+        // Quotes inside are doubled or escaped; others show that the field ended before.
+        let mut lone = inner.replace(&format!("{quote}{quote}"), "");
+        if self.has_escapes {
+            lone = lone.replace(&format!("\\{quote}"), "");
+        }
+        (!lone.contains(quote)).then_some(inner)
+    }
+
+    /// Whether it stands in quotes.
+    pub(super) fn is_quoted(self) -> bool {
+        self.inner().is_some()
+    }
+
+    /// Whether a quote stands where no field begins or ends with it.
+    pub(super) fn is_broken(self) -> bool {
+        self.quote.is_some_and(|quote| self.raw.starts_with(quote) && self.inner().is_none())
+    }
+
+    /// What it says, without quotes.
+    pub(super) fn text(self) -> Cow<'a, str> {
+        match (self.inner(), self.quote) {
+            (Some(inner), Some(quote)) if inner.contains(quote) => {
+                Cow::Owned(inner.replace(&format!("{quote}{quote}"), &quote.to_string()))
+            }
+            (Some(inner), _) => Cow::Borrowed(inner),
+            (None, _) => Cow::Borrowed(self.raw),
+        }
+    }
+
+    /// Whether it holds nothing.
+    pub(super) fn is_empty(self) -> bool {
+        self.raw.is_empty() || self.inner().is_some_and(str::is_empty)
+    }
+}
+
+/// A record that is not empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Record<'a> {
+    /// The physical line that it begins in, from 1.
+    pub(super) line: u64,
+    pub(super) cells: Vec<Cell<'a>>,
+}
+
+impl Record<'_> {
+    /// The number of fields that are not empty.
+    pub(super) fn filled(&self) -> usize {
+        self.cells.iter().filter(|cell| !cell.is_empty()).count()
+    }
+
+    /// The fields as a message shows them.
+    pub(super) fn shown(&self) -> String {
+        let texts: Vec<_> =
+            self.cells.iter().filter(|cell| !cell.is_empty()).map(|cell| cell.text()).collect();
+        cut(&texts.join(", ")).into_owned()
+    }
+
+    /// Fields, where an empty last one does not count: many writers end each line with a separator.
+    pub(super) fn width(&self) -> usize {
+        match self.cells.split_last() {
+            Some((last, rest)) if !rest.is_empty() && last.raw.is_empty() => rest.len(),
+            _ => self.cells.len(),
+        }
+    }
+}
+
+/// The first records, `most` at the most.
+#[derive(Debug, Default)]
+pub(super) struct Records<'a> {
+    pub(super) records: Vec<Record<'a>>,
+    /// A quoted field does not end where one would expect it.
+    pub(super) is_unclosed: bool,
+}
+
+/// Takes the text apart as the decoders do; the last record of a text that goes on is left out.
+pub(super) fn records<'a>(format: &FileFormat, text: &'a str, is_whole: bool, most: usize) -> Records<'a> {
+    let dialect = Dialect::new(format);
+    let (separator, quote) = (dialect.delimiter.len(), dialect.quote.map(char::from));
+    let mut found = Records::default();
+    let (mut at, mut line) = (0, 1);
+    while at < text.len() && found.records.len() < most {
+        let mut cells = Vec::new();
+        let mut from = at;
+        let record = dialect.walk(text.as_bytes(), at, |end| {
+            cells.push(Cell::new(text.get(from..end).unwrap_or_default(), quote, dialect.escape.is_some()));
+            from = end + separator;
+        });
+        if record.inner_lines > MAX_INNER_LINES || matches!(record.ending, Ending::Quoted(_)) && is_whole {
+            found.is_unclosed = true;
+            break;
+        }
+        if record.ending != Ending::Delimiter && !is_whole {
+            break;
+        }
+        let is_blank = cells.iter().all(|cell| cell.raw.is_empty()) && cells.len() == 1;
+        let is_comment = !format.comment_prefix.is_empty()
+            && text.get(at..).is_some_and(|rest| rest.starts_with(&format.comment_prefix));
+        if !is_blank && !is_comment {
+            found.records.push(Record { line, cells });
+        }
+        line += record.inner_lines + 1;
+        at = record.next;
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use stevedore_types::file_format::FormatKind;
+
+    use super::*;
+
+    #[test]
+    fn records_know_their_lines_and_cells_their_quotes() {
+        let text = "a,\"b \"\"c\"\"\"\n\n\"x\ny\", \"z\"w\n1,2,\n3";
+        let found = records(&FileFormat::defaults(FormatKind::Csv), text, false, 10);
+        let shown: Vec<(u64, usize, Vec<String>)> = found
+            .records
+            .iter()
+            .map(|r| (r.line, r.width(), r.cells.iter().map(|cell| cell.text().into_owned()).collect()))
+            .collect();
+        let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
+        assert_eq!(
+            shown,
+            [
+                (1, 2, texts(&["a", "b \"c\""])),
+                (3, 2, texts(&["x\ny", "\"z\"w"])),
+                (5, 2, texts(&["1", "2", ""]))
+            ]
+        );
+        assert!(found.records.get(1).is_some_and(|r| r.cells.iter().any(|cell| cell.is_broken())));
+        assert!(records(&FileFormat::defaults(FormatKind::Csv), "a,\"b\nc", true, 10).is_unclosed);
+    }
+}

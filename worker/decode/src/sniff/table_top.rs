@@ -1,0 +1,285 @@
+//! Where the table begins in a text, and whether its first record names the columns.
+
+use std::borrow::Cow;
+
+use super::cells::{Class, class};
+use super::records::Record;
+use super::separators::usual_width;
+
+/// The longest name of a column where nothing but its form says that it is one.
+const MAX_NAME: usize = 48;
+/// The longest one where the values below are of another kind: questions of a survey.
+const MAX_QUESTION: usize = 512;
+
+/// What the first record of a table is, and why.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FirstRecord {
+    /// Below it are values where it has words.
+    NamesAboveValues,
+    /// Everything is text; it has distinct, short names.
+    NamesByForm,
+    /// It has values itself, or repeats below.
+    Data,
+}
+
+/// The number of lines without any delimiter above a header and its rows. They may outnumber the rows.
+pub(super) fn lines_above_header(records: &[Record<'_>]) -> Option<usize> {
+    let lines = records.iter().take_while(|record| record.cells.len() == 1).count();
+    let (names, below) = records[lines..].split_first().filter(|_| lines > 0)?;
+    let (width, share) = usual_width(&records[lines..]);
+    let is_table = names.width() == width && width > 1 && share >= 0.9;
+    (is_table && first_record(names, below) == FirstRecord::NamesAboveValues).then_some(lines)
+}
+
+/// The position of the first record that has the table's shape. Those above it may be titles, or sparse rows.
+pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
+    if let Some(lines) = lines_above_header(records) {
+        return lines;
+    }
+    let (width, share) = usual_width(records);
+    if width < 2 || share < 0.5 {
+        return 0;
+    }
+    let is_above = |record: &Record<'_>| record.width() <= width / 2 || (width >= 3 && record.filled() <= 1);
+    let first = records.iter().take_while(|record| is_above(record)).count();
+    // Longer notes stand above names that have values below them.
+    let full = records.iter().take_while(|record| record.cells.len() < width).count();
+    let below = records.get(full + 1..).unwrap_or_default();
+    if full > first
+        && records.get(full).is_some_and(|names| first_record(names, below) == FirstRecord::NamesAboveValues)
+    {
+        return full;
+    }
+    // A table has more than a title.
+    let first = if first == records.len() { 0 } else { first };
+    // Names of groups (`Prices,,,Stock,`) stand above the names.
+    if let [groups, names, below @ ..] = records.get(first..).unwrap_or_default()
+        && 2 * groups.filled() <= width
+        && names.filled() == width
+        && first_record(names, below) == FirstRecord::NamesAboveValues
+    {
+        return first + 1;
+    }
+    first
+}
+
+/// The text of a cell by its place.
+pub(super) fn text<'a>(record: &Record<'a>, column: usize) -> Cow<'a, str> {
+    record.cells.get(column).map(|cell| cell.text()).unwrap_or_default()
+}
+
+/// A word for a column, whatever is below it; also `#`, `%` and `+-`.
+pub(super) fn may_be_name(text: &str) -> bool {
+    let is_number = |word: &str| word.contains('.') && word.parse::<f64>().is_ok();
+    class(text) == Class::Text
+        && text.len() <= MAX_QUESTION
+        && !text.split_whitespace().any(is_number)
+        && !(text.starts_with('#') && text.ends_with(['!', '?']))
+}
+
+/// A short word or a few.
+fn is_name_by_form(text: &str) -> bool {
+    may_be_name(text)
+        && text.chars().count() <= MAX_NAME
+        && text.split_whitespace().count() <= 6
+        && !text.contains("://")
+        && !text.contains('@')
+        && !text.trim_end().ends_with(['.', '!', ','])
+}
+
+/// Letters and digits as `A` and `9`: `SKU-12` is `AAA-99`.
+fn shape(text: &str) -> String {
+    let kind = |c: char| match c {
+        c if c.is_numeric() => '9',
+        c if c.is_alphabetic() => 'A',
+        c => c,
+    };
+    text.chars().map(kind).collect()
+}
+
+/// The numbers of a record, in order; `None` where another value stands among them.
+fn numbers(texts: &[Cow<'_, str>]) -> Option<Vec<f64>> {
+    let values =
+        texts.iter().filter(|text| matches!(class(text), Class::Value | Class::Boolean | Class::Missing));
+    values.map(|text| text.trim().parse().ok()).collect()
+}
+
+/// Whether numbers label the columns, as in statistics: years that follow each other (`Country,2019,2020`), a scale that
+/// rises, or the places that some tools write for columns without names (`,0,1,2`). Such numbers are unlike those below.
+fn are_labels(first: &[Cow<'_, str>], below: &[&Record<'_>]) -> bool {
+    let Some(labels) = numbers(first).filter(|labels| !labels.is_empty()) else { return false };
+    let rises = |numbers: &[f64]| numbers.windows(2).all(|pair| pair[0] < pair[1]);
+    let are_years = |numbers: &[f64]| {
+        let step = numbers.get(1).zip(numbers.first()).map_or(0.0, |(second, first)| second - first);
+        numbers.len() >= 2
+            && step != 0.0
+            && numbers.iter().all(|year| year.fract() == 0.0 && (1800.0..=2100.0).contains(year))
+            && numbers.windows(2).all(|pair| pair[1] - pair[0] == step)
+    };
+    let are_places = first.first().is_some_and(|text| text.trim().is_empty())
+        && labels.len() + 1 == first.len()
+        && labels.iter().zip(0..).all(|(label, place)| *label == f64::from(place));
+    let others = || below.iter().filter_map(|record| numbers(&own_texts(record))).filter(|row| row.len() > 1);
+    let is_alone = |like: &dyn Fn(&[f64]) -> bool| {
+        2 * others().filter(|row| like(row)).count() < others().count().max(1)
+    };
+    let has_name = first.iter().any(|text| may_be_name(text));
+    let are_scale =
+        are_years(&labels) && is_alone(&are_years) || labels.len() >= 5 && rises(&labels) && is_alone(&rises);
+    are_places || has_name && are_scale
+}
+
+/// Tells names from data.
+pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRecord {
+    let texts: Vec<Cow<'_, str>> = first.cells.iter().map(|cell| cell.text()).collect();
+    let names: Vec<&str> = texts.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).collect();
+    // An index has no name, and an empty last field is none.
+    if names.is_empty() || texts.len() - names.len() > 2 && names.len() < texts.len().div_ceil(2) {
+        return FirstRecord::Data;
+    }
+    // A key followed by NULLs.
+    if texts.len() >= 3 && names.len() == 1 && !texts[0].trim().is_empty() {
+        return FirstRecord::Data;
+    }
+    // Files that were put together repeat their header.
+    let below: Vec<&Record<'_>> = below.iter().filter(|record| record.cells != first.cells).collect();
+    let text_names = names.iter().filter(|name| may_be_name(name)).count();
+    let is_quoted = |record: &Record<'_>| {
+        let mut cells = record.cells.iter().filter(|cell| !cell.is_empty());
+        cells.all(|cell| cell.is_quoted())
+    };
+    // Tools that quote text alone say by it that the first record is text.
+    let quoted_alone = is_quoted(first) && !below.is_empty() && !below.iter().any(|record| is_quoted(record));
+    if quoted_alone || are_labels(&texts, &below) {
+        return FirstRecord::NamesAboveValues;
+    }
+    if text_names < names.len() || !names.iter().any(|name| name.contains(char::is_alphabetic)) {
+        return FirstRecord::Data;
+    }
+    let values_below = (0..texts.len()).any(|column| {
+        let mut classes = [0_usize; 2];
+        for record in &below {
+            match class(&text(record, column)) {
+                Class::Value | Class::Boolean => classes[0] += 1,
+                Class::Text => classes[1] += 1,
+                Class::Empty | Class::Missing => {}
+            }
+        }
+        classes[0] > 0 && classes[0] >= 4 * classes[1] && !texts[column].trim().is_empty()
+    });
+    if values_below {
+        return FirstRecord::NamesAboveValues;
+    }
+    let mut distinct: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();
+    distinct.sort_unstable();
+    distinct.dedup();
+    let is_short = !below.is_empty() && below.iter().all(|record| record.width() > texts.len());
+    if is_short || distinct.len() < names.len() || !names.iter().all(|name| is_name_by_form(name)) {
+        return FirstRecord::Data;
+    }
+    if below.is_empty() {
+        // A line alone is a header if its words are written as programs write names.
+        let is_plain =
+            |name: &&str| name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | ' ' | '.'));
+        let is_identifier = |name: &&str| name.starts_with(|c: char| c.is_lowercase() || c == '_');
+        return if names.iter().all(is_plain) && names.iter().any(is_identifier) {
+            FirstRecord::NamesByForm
+        } else {
+            FirstRecord::Data
+        };
+    }
+    let looks_like_below = (0..texts.len()).any(|column| {
+        let own = texts[column].trim();
+        let others: Vec<Cow<'_, str>> = below.iter().map(|record| text(record, column)).collect();
+        let mut values: Vec<&str> =
+            others.iter().map(|other| other.trim()).filter(|other| !other.is_empty()).collect();
+        let count = values.len();
+        let stands_below = values.contains(&own);
+        values.sort_unstable();
+        values.dedup();
+        // A word that stands below once, among words that all differ, is chance: the language «English».
+        let repeats = stands_below && (values.len() < count || count < 4);
+        let own_shape = shape(own);
+        let is_code = own_shape.contains('9') && others.iter().all(|other| shape(other.trim()) == own_shape);
+        !own.is_empty() && (repeats || is_code)
+    });
+    if looks_like_below { FirstRecord::Data } else { FirstRecord::NamesByForm }
+}
+
+/// What the cells of a record say.
+fn own_texts<'a>(record: &Record<'a>) -> Vec<Cow<'a, str>> {
+    record.cells.iter().map(|cell| cell.text()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use stevedore_types::file_format::{FileFormat, FormatKind};
+
+    use super::*;
+    use crate::sniff::records::records;
+
+    fn first(text: &str) -> (usize, FirstRecord) {
+        let found = records(&FileFormat::defaults(FormatKind::Csv), text, true, 100).records;
+        let at = first_of_table(&found);
+        let first = found.get(at).unwrap_or_else(|| panic!("no record in {text}"));
+        (at, first_record(first, found.get(at + 1..).unwrap_or_default()))
+    }
+
+    #[test]
+    fn names_stand_above_values_of_another_kind() {
+        for text in [
+            "id,name\n1,Ada\n",
+            "Country,2019,2020,2021\nNorway,1.5,2,2.5\n",
+            ",a,b\n0,1,x\n1,2,y\n",
+            "id,name,lat,lon,\n1,Oslo,59.9,10.7\n",
+            "day,PM2.5\n2024-05-01,3\n",
+            "\"\",\"0\",\"1\"\n\"0\",27,29\n",
+            ",0,1\n1821,269,3\n1822,321,2\n",
+            "turbine,0,0.5,1,2,4\nE-101,0,0,3,2,1\nE-102,0,2,3,2,1\n",
+            "#;Na;+-\n1;2;3\n".replace(';', ",").as_str(),
+        ] {
+            assert_eq!(first(text), (0, FirstRecord::NamesAboveValues), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_first_line_with_values_is_data() {
+        for text in [
+            "1,Zoe,n/a,2024-03-01,true\n2,Jose,7.25,2024-03-15,false\n",
+            "Oslo,#DIV/0!\nRome,5\n",
+            "Oslo,about 12.50\nRome,5\n",
+            "Norway,2019,2020,2021\nSweden,2018,2019,2020\n",
+            "a,1\nb,2\n",
+            "Oslo,red\nRome,blue\nOslo,green\n",
+            "SKU-17,red\nSKU-18,blue\n",
+            "Ada,London\n",
+        ] {
+            assert_eq!(first(text).1, FirstRecord::Data, "{text}");
+        }
+    }
+
+    #[test]
+    fn distinct_short_words_above_text_are_names() {
+        for text in [
+            "name,city\nZoe,Ulm\nJose,Rome\n",
+            "id,name,amount\n",
+            "creationDate,Id\n",
+            "Name,Home town\nAda,London\n",
+        ] {
+            assert_eq!(first(text), (0, FirstRecord::NamesByForm), "{text}");
+        }
+    }
+
+    #[test]
+    fn titles_and_empty_lines_stand_above_the_table() {
+        let text = "Report: Daily sales\nGenerated: 2024-05-01\n\nstore,day,total\nOslo,2024-04-30,120.5\nRome,2024-04-30,1\n";
+        assert_eq!(first(text), (2, FirstRecord::NamesAboveValues));
+        assert_eq!(first("Sales,,\n,,\nstore,day,total\nOslo,Monday,1\nRome,Monday,2\nUlm,Friday,3\n").0, 2);
+        assert_eq!(
+            first("some notes...\nmore notes,...\nnumber,text,date\n345.0,x,2000-12-13\n3,y,2000-12-14\n").0,
+            2
+        );
+        assert_eq!(first("Details,,Values,\nday,town,n,m\nMonday,Oslo,1,2\n").0, 1);
+        assert_eq!(first("a,b\n1,2\n").0, 0);
+    }
+}

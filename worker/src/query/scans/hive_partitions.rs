@@ -1,0 +1,197 @@
+//! Folder columns: what the folders of a file's path say (`year=2024/month=01/`), as columns that the file lacks.
+//!
+//! Comes in: a scan whose message says from where on the paths of its files are looked at. Goes out: names and types
+//! over all files, and the values for the rows of one, which are made once a batch and repeated.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, StringArray, UInt32Array};
+use arrow::compute::take;
+use stevedore_decode::cast::CastContext;
+use stevedore_decode::parse::notation::Notation;
+use stevedore_decode::spec::CastOptions;
+use stevedore_proto::v1::{FileTask, StageScan};
+use stevedore_types::Result;
+use stevedore_types::location::hive_partitions::{HivePartitionType, HivePartitionValue, folder_values};
+use stevedore_types::sql_type::SqlType;
+
+use super::stage_scan::StageFile;
+use crate::infer::InferredColumn;
+use crate::query::functions::kernel;
+use crate::query::functions::kernel::Cast;
+
+/// What the path of a file says.
+pub(crate) fn path_values(scan: &StageScan, task: &FileTask) -> Vec<HivePartitionValue> {
+    let path = scan.folders_from.and_then(|from| task.path.get(from as usize..));
+    path.map(folder_values).unwrap_or_default()
+}
+
+/// The folder columns of a scan in order of appearance, each with a type for its values in all files. Names that differ
+/// in case only are one.
+pub(crate) fn columns_of(scan: &StageScan) -> Vec<(String, SqlType)> {
+    let mut columns: Vec<(String, HivePartitionType)> = Vec::new();
+    for folder in scan.files.iter().flat_map(|task| path_values(scan, task)) {
+        let value = folder.value.as_deref();
+        match columns.iter_mut().find(|(name, _)| is_same_name(name, &folder.name)) {
+            Some((_, ty)) => *ty = ty.with(value),
+            None => columns.push((folder.name, HivePartitionType::default().with(value))),
+        }
+    }
+    columns.into_iter().map(|(name, ty)| (name, ty.sql_type())).collect()
+}
+
+/// Adds the folder columns of a scan behind the columns of its files.
+pub(crate) fn add_inferred(scan: &StageScan, columns: &mut Vec<InferredColumn>) {
+    for (name, ty) in columns_of(scan) {
+        if columns.iter().any(|column| is_same_name(&column.name, &name)) {
+            continue;
+        }
+        let says = |task: &&FileTask| {
+            path_values(scan, task).iter().any(|said| is_same_name(&said.name, &name) && said.value.is_some())
+        };
+        let files = scan.files.iter().filter(says).map(|task| task.name.as_str());
+        columns.push(InferredColumn::new(name.clone(), ty, files, scan.files.len()));
+    }
+}
+
+/// Whether two names are those of one column.
+pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
+    one == other || one.to_lowercase() == other.to_lowercase()
+}
+
+/// A column of which a file has one value.
+#[derive(Debug, Clone)]
+pub(crate) struct HivePartitionColumn {
+    /// The name of the folders.
+    pub(crate) folder: String,
+    /// The type of the values.
+    pub(crate) ty: SqlType,
+    /// The column that they are for, as messages name it.
+    pub(crate) context: CastContext,
+}
+
+/// The values of a folder column for some rows of a file.
+pub(crate) enum HivePartitionValues {
+    /// These.
+    Said(ArrayRef),
+    /// The text does not fit the type; why.
+    Unfit(String),
+    /// No folder of the path has the name.
+    Absent,
+}
+
+impl HivePartitionColumn {
+    /// A column that is called as its folders are.
+    pub(crate) fn new(folder: &str, ty: SqlType) -> Self {
+        let context = CastContext { column_number: 1, column_name: folder.to_owned() };
+        Self { folder: folder.to_owned(), ty, context }
+    }
+
+    /// The values for so many rows of a file; text is cast as that of a file is.
+    pub(crate) fn values(
+        &self,
+        file: &StageFile,
+        rows: usize,
+        cast: &CastOptions,
+    ) -> Result<HivePartitionValues> {
+        let Some(said) = self.path_values(file) else { return Ok(HivePartitionValues::Absent) };
+        let Cast { values: one, rejects } = self.cast([said.value.as_deref()], cast)?;
+        if let Some((_, message)) = rejects.into_iter().next() {
+            let value = said.value.as_deref().unwrap_or_default();
+            return Ok(HivePartitionValues::Unfit(format!(
+                "{message}, in the folder '{}={value}'",
+                said.name
+            )));
+        }
+        Ok(HivePartitionValues::Said(take(&one, &UInt32Array::from(vec![0; rows]), None)?))
+    }
+
+    /// The value of each file, NULL where its path says none; `None` where one does not fit.
+    pub(crate) fn of_files(&self, files: &[Arc<StageFile>], cast: &CastOptions) -> Option<ArrayRef> {
+        let texts = files.iter().map(|file| self.path_values(file)?.value.as_deref());
+        self.cast(texts, cast).ok().filter(|cast| cast.rejects.is_empty()).map(|cast| cast.values)
+    }
+
+    fn path_values<'f>(&self, file: &'f StageFile) -> Option<&'f HivePartitionValue> {
+        file.folders.iter().find(|said| is_same_name(&said.name, &self.folder))
+    }
+
+    fn cast<'t>(
+        &self,
+        texts: impl IntoIterator<Item = Option<&'t str>>,
+        options: &CastOptions,
+    ) -> Result<Cast> {
+        if self.ty == SqlType::Variant {
+            let values: StringArray = texts.into_iter().map(|text| text.map(json_of)).collect();
+            return Ok(Cast { values: Arc::new(values), rejects: Vec::new() });
+        }
+        let is_text = matches!(self.ty, SqlType::String | SqlType::Binary);
+        let texts: StringArray = texts
+            .into_iter()
+            .map(|text| text.map(|text| if is_text { Cow::Borrowed(text) } else { plain(text) }))
+            .collect();
+        let texts: ArrayRef = Arc::new(texts);
+        let from = SqlType::String.to_field(&self.folder, true);
+        // Paths are not written as the fields of the files are.
+        let options = CastOptions { notation: Notation::default(), ..options.clone() };
+        kernel::cast_column(&texts, &from, &self.ty, &options, &self.context)
+    }
+}
+
+/// A whole number without the zeros before it, which say nothing: `01` is 1 under LOSSLESS too. Other text as it is.
+fn plain(text: &str) -> Cow<'_, str> {
+    match text.parse::<i64>() {
+        Ok(number) if text.trim_start_matches('-').starts_with('0') => number.to_string().into(),
+        _ => text.into(),
+    }
+}
+
+/// A value in a VARIANT: whole numbers as such, `01` as text, which an expression reads as a number where it needs one.
+fn json_of(text: &str) -> String {
+    match text.parse::<i64>() {
+        Ok(number) if number.to_string() == text => text.to_owned(),
+        _ => serde_json::Value::from(text).to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+
+    use arrow::array::AsArray;
+    use arrow::datatypes::Int32Type;
+
+    use super::*;
+
+    fn scan(from: Option<u32>, paths: &[&str]) -> StageScan {
+        let file = |path: &&str| FileTask { path: (*path).to_owned(), ..FileTask::default() };
+        StageScan { folders_from: from, files: paths.iter().map(file).collect(), ..StageScan::default() }
+    }
+
+    #[test]
+    fn columns_have_a_type_for_all_files() {
+        let paths = ["t/x=1/d=2024-01-01/a", "t/X=02/y=a/b", "t/c"];
+        let columns = [("x", SqlType::Int64), ("d", SqlType::Date), ("y", SqlType::String)];
+        let columns: Vec<_> = columns.into_iter().map(|(name, ty)| (name.to_owned(), ty)).collect();
+        assert_eq!(columns_of(&scan(Some(2), &paths)), columns);
+        assert_eq!(columns_of(&scan(Some(6), &paths)), columns[1..]);
+        assert_eq!(columns_of(&scan(None, &paths)), []);
+    }
+
+    #[test]
+    fn values_are_cast_and_one_that_does_not_fit_is_named() {
+        let scan = scan(Some(0), &["month=01/year=x/a.csv"]);
+        let file = StageFile::new(&scan, &scan.files[0]);
+        let values = |name: &str, ty: SqlType| {
+            HivePartitionColumn::new(name, ty).values(&file, 3, &CastOptions::default()).unwrap()
+        };
+        let HivePartitionValues::Said(months) = values("Month", SqlType::Int32) else { panic!() };
+        assert_eq!(months.as_primitive::<Int32Type>().values(), &[1, 1, 1]);
+        let HivePartitionValues::Said(months) = values("month", SqlType::Variant) else { panic!() };
+        assert_eq!(months.as_string::<i32>().value(2), "\"01\"");
+        let HivePartitionValues::Unfit(why) = values("year", SqlType::Int32) else { panic!() };
+        assert!(why.contains("'x'") && why.contains("the folder 'year=x'"), "{why}");
+        assert!(matches!(values("day", SqlType::Int32), HivePartitionValues::Absent));
+    }
+}

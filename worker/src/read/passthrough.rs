@@ -1,0 +1,72 @@
+//! Makes a Parquet row group one of a table, column by column on the CPU threads.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+use stevedore_decode::parquet::{
+    EncodedRowGroup, GroupBytes, ParquetFile, PassthroughTarget, RowGroupColumn, RowGroupTask, StoredPlan,
+};
+use stevedore_storage::CachedRange;
+use stevedore_types::Result;
+
+use super::resources::CpuPool;
+
+/// How the threads of the CPU pool come by the columns of a row group.
+#[derive(Clone)]
+pub(super) enum Fetch {
+    Together(GroupBytes),
+    WhenNeeded(CachedRange),
+}
+
+impl Fetch {
+    /// The bytes of the row group, or of a part of it.
+    pub(super) fn of(&self, task: &RowGroupTask) -> Result<GroupBytes> {
+        match self {
+            Self::Together(bytes) => Ok(bytes.clone()),
+            Self::WhenNeeded(cached) => task.fetched(
+                task.byte_ranges.iter().map(|range| cached.read(range.clone())).collect::<Result<_>>()?,
+            ),
+        }
+    }
+}
+
+/// Makes the columns of a row group for the table, several at a time; `None` where it has to go row by row.
+pub(super) async fn encoded_row_group(
+    file: &Arc<ParquetFile>,
+    task: &Arc<RowGroupTask>,
+    bytes: Fetch,
+    plan: StoredPlan,
+    target: Arc<PassthroughTarget>,
+    cpu: &CpuPool,
+) -> Result<Option<EncodedRowGroup>> {
+    let (plan, next) = (Arc::new(plan), Arc::new(AtomicUsize::new(0)));
+    let columns: Arc<Mutex<Vec<(usize, RowGroupColumn)>>> = Arc::default();
+    let jobs = (0..cpu.threads().min(plan.len())).map(|_| {
+        let (file, task, bytes, target) =
+            (Arc::clone(file), Arc::clone(task), bytes.clone(), Arc::clone(&target));
+        let (plan, next, columns) = (Arc::clone(&plan), Arc::clone(&next), Arc::clone(&columns));
+        // Each takes the next column that nobody has, so that a long one does not hold up the others.
+        cpu.run(move || {
+            loop {
+                let Some(&index) = plan.order().get(next.fetch_add(1, Ordering::Relaxed)) else {
+                    return Ok(());
+                };
+                let bytes = bytes.of(&file.column_task(&task, &plan, index))?;
+                match file.stored_column(&task, &bytes, &plan, &target, index) {
+                    Some(column) => columns.lock().push((index, column)),
+                    // The others need not begin.
+                    None => next.store(plan.len(), Ordering::Relaxed),
+                }
+            }
+        })
+    });
+    futures::future::try_join_all(jobs).await?;
+    let mut columns = std::mem::take(&mut *columns.lock());
+    if columns.len() != plan.len() {
+        return Ok(None);
+    }
+    columns.sort_by_key(|(index, _)| *index);
+    let columns = columns.into_iter().map(|(_, column)| column).collect();
+    Ok(Some(EncodedRowGroup { rows: plan.rows(), columns, input_bytes: task.input_bytes() }))
+}
