@@ -185,7 +185,7 @@ impl Values for ByteArrays {
         if self.known_bytes >= DICTIONARY_BYTES {
             (self.indexed, self.dictionary.table) = (false, Table::default());
         }
-        (Encoding::RLE_DICTIONARY, Content::Packed)
+        (Encoding::RLE_DICTIONARY, Content::Numbers)
     }
 
     fn dictionary(&self) -> Option<(&[u8], usize)> {

@@ -1,7 +1,6 @@
 //! The columns of a file, and the writer for one of them in one row group.
 
 use std::fmt;
-use std::sync::Arc;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
@@ -13,7 +12,7 @@ use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor};
 use stevedore_decode::parquet::EncodedChunk;
 use stevedore_types::{Error, Result};
 
-use crate::compress::{Trials, ZSTD_LEVEL};
+use crate::compress::ZSTD_LEVEL;
 use crate::flat::FlatWriter;
 use crate::library::leaf_writers;
 use crate::pages::Pages;
@@ -58,7 +57,6 @@ pub struct FileLayout {
     /// By column.
     leaves: Vec<Vec<ColumnDescPtr>>,
     choices: Vec<Choices>,
-    trials: Vec<Arc<Trials>>,
     compatible: bool,
     compression: Compression,
 }
@@ -92,13 +90,11 @@ impl FileLayout {
             false => Compression::UNCOMPRESSED,
         };
         let choices = leaves.iter().map(|_| Choices::default()).collect();
-        let trials = leaves.iter().map(|_| Arc::default()).collect();
         Ok(Self {
             schema,
             parquet_schema,
             leaves,
             choices,
-            trials,
             compatible: options.compatible,
             compression,
         })
@@ -125,7 +121,7 @@ impl FileLayout {
             (&self.leaves[column], self.choices[column].choose(sample, self.compatible));
         let page_bytes = (OPEN_PAGES_BYTES / self.leaves.len()).max(MIN_PAGE_BYTES);
         let flat = leaves.first().zip(encodings.first()).and_then(|(leaf, encoding)| {
-            let pages = Pages::new(self.compression, self.trials[column].clone());
+            let pages = Pages::new(self.compression);
             FlatWriter::new(field.data_type(), leaf, *encoding, pages, page_bytes)
         });
         let leaves = match flat {

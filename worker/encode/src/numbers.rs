@@ -18,9 +18,6 @@ use crate::sample::LeafEncoding;
 const _: () = assert!(cfg!(target_endian = "little"), "plain pages are the values as they lie in memory");
 
 pub(crate) trait Number: ArrowNativeType {
-    /// What plain pages hold.
-    const PLAIN: Content = Content::Numbers;
-
     /// Tells NaNs apart, and the two zeros.
     fn bits(self) -> u64;
     /// Of a decimal whose precision the type holds.
@@ -57,16 +54,15 @@ macro_rules! integers {
 integers!(i32, i64);
 
 macro_rules! floats {
-    ($($ty:ty: $widen:ident, $plain:ident);*) => {$(
+    ($($ty:ty: $widen:ident);*) => {$(
         impl Number for $ty {
-            const PLAIN: Content = Content::$plain;
             fn bits(self) -> u64 { self.to_bits().into() }
             fn of_decimal(value: i128) -> Self { value as Self }
             fn widen_bounds(values: &[Self], facts: &mut ColumnStats) { facts.$widen(values.iter().copied()) }
         }
     )*};
 }
-floats!(f32: floats, Numbers; f64: doubles, Doubles);
+floats!(f32: floats; f64: doubles);
 
 /// Appends those of `rows` that are not NULL. The array holds values as wide as `T`, or decimals.
 pub(crate) fn gather<T: Number>(array: &dyn Array, rows: Range<usize>, out: &mut Vec<T>) {
@@ -135,7 +131,7 @@ impl<T: Number> Values for Numbers<T> {
             LeafEncoding::Plain => write_plain(&self.values, page),
         };
         self.values.clear();
-        (encoding, if encoding == Encoding::PLAIN { T::PLAIN } else { Content::Packed })
+        (encoding, Content::Numbers)
     }
 
     fn dictionary(&self) -> Option<(&[u8], usize)> {

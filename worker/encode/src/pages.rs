@@ -1,7 +1,6 @@
 //! The pages of a chunk, and what the footer says of them.
 
 use std::io;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::basic::{Compression, Encoding, PageType};
@@ -11,7 +10,7 @@ use parquet::schema::types::ColumnDescPtr;
 use stevedore_decode::parquet::{ColumnStats, EncodedChunk};
 
 use crate::bit_packing::write_zigzag;
-use crate::compress::{Content, Trials};
+use crate::compress::Content;
 use crate::workspace::with_compressor;
 
 /// More than the header of a page without statistics takes.
@@ -58,7 +57,6 @@ impl PageHeader {
 
 pub(crate) struct Pages {
     compression: Compression,
-    trials: Arc<Trials>,
     /// In file order: the dictionary, if any, comes first.
     pages: Vec<Bytes>,
     counts: Vec<PageEncodingStats>,
@@ -69,10 +67,9 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    pub(crate) fn new(compression: Compression, trials: Arc<Trials>) -> Self {
+    pub(crate) fn new(compression: Compression) -> Self {
         Self {
             compression,
-            trials,
             pages: Vec::new(),
             counts: Vec::new(),
             rows: 0,
@@ -114,7 +111,7 @@ impl Pages {
         let (page, header_bytes) = match self.compression {
             Compression::UNCOMPRESSED => header.prepend(body.len(), body)?,
             _ => with_compressor(|compressor| {
-                header.prepend(body.len(), compressor.compress(body, content, &self.trials)?)
+                header.prepend(body.len(), compressor.compress(body, content)?)
             })?,
         };
         self.count(header.page_type, header.encoding);

@@ -25,8 +25,6 @@ use super::{BatchSink, Encoders, FileNames, WrittenFile, upload};
 /// Small enough that most of a file is written while the rest is still encoded.
 const ROW_GROUP_ROWS: usize = 512 << 10;
 const ROW_GROUP_BYTES: usize = 128 << 20;
-/// On a disk a read has no price: there a row group ends with so many bytes for each column, or for eight if it has fewer.
-const LOCAL_COLUMN_BYTES: usize = 512 << 10;
 const TARGET_FILE_BYTES: usize = 256 << 20;
 /// Rows and bytes (in memory) of a chunk: enough that handing it to threads costs nothing beside
 /// encoding it.
@@ -114,11 +112,7 @@ impl WriteContext {
         });
         let divided_by = if partitions { PARTITIONED } else { 1 };
         let local = target.data_location.starts_with("file:");
-        let leaves = file_layout.parquet_schema().num_columns();
-        let mut row_group_bytes = (ROW_GROUP_BYTES / divided_by).min(target_file_bytes);
-        if local {
-            row_group_bytes = row_group_bytes.min(leaves.max(8) * LOCAL_COLUMN_BYTES);
-        }
+        let row_group_bytes = (ROW_GROUP_BYTES / divided_by).min(target_file_bytes);
         Ok(Self {
             partition_type: target.spec.partition_type(&schema)?,
             spec: Arc::new(target.spec),
