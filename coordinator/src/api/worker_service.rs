@@ -13,7 +13,6 @@ use stevedore_proto::v1::worker_service_server::WorkerService;
 use stevedore_proto::v1::{coordinator_message, worker_message};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, FileOutcome, FileReport, SliceState, SliceTotals};
-use stevedore_state::result::CommandResult;
 use stevedore_state::worker_groups::worker_group;
 use stevedore_status::{error_info, error_of, status_of};
 use stevedore_types::ids::{Attempt, AttemptKey, FileIndex, SliceIndex, SliceKey, WorkerId};
@@ -25,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::peers::Progress;
+use crate::cluster::proposal::ReportStaged;
 use crate::cluster::replica::Replica;
 use crate::cluster::workers::{WorkerHealth, WorkerInfo, Workers};
 use crate::config::Scheduling;
@@ -272,10 +272,7 @@ impl WorkerSessions {
             last: chunk.last,
             totals,
         };
-        match self.replica.propose(command).await? {
-            CommandResult::Staged { .. } => Ok(()),
-            other => Err(Error::internal(format!("unexpected answer to a report: {other:?}"))),
-        }
+        self.replica.propose_for(command).await.map(|ReportStaged| ())
     }
 
     async fn failed(self, failed: v1::SliceFailed) {

@@ -4,8 +4,10 @@
 //! earlier attempt may have reached the log, a later one can report a conflict with that attempt's own commit.
 
 use stevedore_state::result::{
-    CommandResult, CommitOutcome, GroupCommitOutcome, TableCommitOutcome, TransactionOutcome,
+    ClaimOutcome, ColumnsOutcome, CommandResult, CommitOutcome, GroupCommitOutcome, TableCommitOutcome,
+    TransactionOutcome,
 };
+use stevedore_types::ids::JobId;
 use stevedore_types::{Error, ErrorKind, Result};
 
 /// The outcome of a proposal, with the result or error for the caller.
@@ -55,6 +57,44 @@ impl Proposal {
     }
 }
 
+/// The part of a [`CommandResult`] that the proposer of a certain command expects.
+pub(crate) trait TypedResult: Sized {
+    fn of(result: CommandResult) -> Result<Self, Box<CommandResult>>;
+}
+
+macro_rules! typed_results {
+    ($($ty:ty: $pattern:pat => $value:expr),* $(,)?) => {$(
+        impl TypedResult for $ty {
+            fn of(result: CommandResult) -> Result<Self, Box<CommandResult>> {
+                match result {
+                    $pattern => Ok($value),
+                    other => Err(Box::new(other)),
+                }
+            }
+        }
+    )*};
+}
+
+pub(crate) struct JobCreated {
+    pub(crate) job: JobId,
+    pub(crate) existing: bool,
+}
+
+pub(crate) struct ReportStaged;
+
+typed_results! {
+    Vec<ClaimOutcome>: CommandResult::Claims(outcomes) => outcomes,
+    ColumnsOutcome: CommandResult::Columns(outcome) => outcome,
+    CommitOutcome: CommandResult::Commit(outcome) => outcome,
+    JobCreated: CommandResult::JobCreated { job, existing } => JobCreated { job, existing },
+    ReportStaged: CommandResult::Staged { .. } => ReportStaged,
+    TransactionOutcome: CommandResult::Transaction(outcome) => outcome,
+}
+
+pub(crate) fn unexpected(command: &str, result: &CommandResult) -> Error {
+    Error::internal(format!("unexpected result of {command}: {result:?}"))
+}
+
 fn is_applied(result: &CommandResult) -> bool {
     !matches!(
         result,
@@ -72,7 +112,7 @@ fn is_applied(result: &CommandResult) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use stevedore_types::ids::{JobId, TableId};
+    use stevedore_types::ids::TableId;
 
     use super::*;
 

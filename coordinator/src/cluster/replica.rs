@@ -16,7 +16,7 @@ use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, Job};
 use stevedore_state::level::feature_level;
 use stevedore_state::result::CommandResult;
-use stevedore_state::statements::StatementCommand;
+use stevedore_state::statements::{self, StatementCommand, StatementKey};
 use stevedore_state::transactions::TransactionCommand;
 use stevedore_state::view::ReadView;
 use stevedore_types::clock::Clock;
@@ -27,6 +27,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
+use super::proposal::{TypedResult, unexpected};
 use crate::cluster::peers::Peers;
 use crate::cluster::proposal::Proposal;
 
@@ -138,6 +139,30 @@ impl Replica {
     pub(crate) async fn submit(&self, command: Command) -> Proposal {
         let sequence = self.inner.sequence.fetch_add(1, Ordering::Relaxed);
         self.submit_as(self.inner.proposer.clone(), sequence, command).await
+    }
+
+    /// Proposes a statement's command. If the statement has run before, the outcome has its first result instead. `attempt`
+    /// counts from 1 the commands that a statement proposes after lost races.
+    pub(crate) async fn submit_statement(
+        &self,
+        statement: StatementKey,
+        attempt: u64,
+        command: Command,
+    ) -> Proposal {
+        match self.require_level(command.level(), "an option of the statement").and_then(|()| self.level()) {
+            Ok(level) if level >= statements::LEVEL => {
+                let run = StatementCommand::Run { statement, command: Box::new(command) };
+                self.submit(Command::Statement(run)).await
+            }
+            Ok(_) => self.submit_as(statement.proposer(), attempt, command).await,
+            Err(error) => Proposal::NotApplied(Err(error)),
+        }
+    }
+
+    /// [`Replica::propose`] for a command whose result has a known type.
+    pub(crate) async fn propose_for<T: TypedResult>(&self, command: Command) -> Result<T> {
+        let name = command.name();
+        T::of(self.propose(command).await?).map_err(|other| unexpected(name, &other))
     }
 
     /// Proposes under a key of the caller's, so that whoever proposes it again gets the same answer.

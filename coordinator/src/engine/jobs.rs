@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::core::Engine;
 use super::session::handle::StatementHandle;
+use crate::cluster::proposal::JobCreated;
 use crate::jobs::planner::level;
 use crate::jobs::planner::plan::JobPlan;
 
@@ -71,10 +72,8 @@ impl Engine {
             JobKind::Insert | JobKind::CreateTableAs => Command::CreateQueryJob { job, spec },
             _ => Command::CreateJob { job, spec },
         };
-        match self.replica.propose(command).await? {
-            CommandResult::JobCreated { job, existing } => Ok(SubmittedJob { job, existing }),
-            other => Err(Error::internal(format!("unexpected answer to a new job: {other:?}"))),
-        }
+        let JobCreated { job, existing } = self.replica.propose_for(command).await?;
+        Ok(SubmittedJob { job, existing })
     }
 
     /// The text of a plan for the job's record. Whoever comes to lead must know what is in it.

@@ -13,7 +13,6 @@ use uuid::Uuid;
 use super::core::{Engine, Execution};
 use super::session::handle::StatementHandle;
 use crate::cluster::proposal::Proposal;
-use crate::cluster::replica::Replica;
 
 /// Escaping can double a part, and its command must stay under the size limit.
 const PART_BYTES: usize = 24 * 1024;
@@ -27,26 +26,8 @@ fn key_of_saved(handle: &StatementHandle) -> StatementKey {
     StatementKey { id: derived_id(handle.id, b"saved value"), ..key_of(handle) }
 }
 
-/// Proposes a statement's command. If the statement has run before, the outcome has its first result instead. `attempt`
-/// counts from 1 the commands that a statement proposes after lost races.
-pub(super) async fn submit(
-    replica: &Replica,
-    statement: StatementKey,
-    attempt: u64,
-    command: Command,
-) -> Proposal {
-    match replica.level() {
-        Ok(level) if level >= statements::LEVEL => {
-            let run = StatementCommand::Run { statement, command: Box::new(command) };
-            replica.submit(Command::Statement(run)).await
-        }
-        Ok(_) => replica.submit_as(statement.proposer(), attempt, command).await,
-        Err(error) => Proposal::NotApplied(Err(error)),
-    }
-}
-
 impl Engine {
-    /// [`submit`] with the owner of the objects that the command creates.
+    /// Proposes a statement's command, with the owner of the objects that the command creates.
     pub(super) async fn submit_command(
         &self,
         handle: &StatementHandle,
@@ -59,10 +40,7 @@ impl Engine {
             }
             _ => command,
         };
-        match self.replica.require_level(command.level(), "an option of the statement") {
-            Ok(()) => submit(&self.replica, key_of(handle), attempt, command).await,
-            Err(error) => Proposal::NotApplied(Err(error)),
-        }
+        self.replica.submit_statement(key_of(handle), attempt, command).await
     }
 
     /// Proposes the statement's own command: once, however often the handle is run.

@@ -23,7 +23,8 @@ use super::core::{Engine, Execution, Unrecorded};
 use super::session::handle::{StatementHandle, TransactionRef, age_ms};
 use super::session::settings::idle_limit_ms;
 use crate::cluster::replica::Replica;
-use crate::jobs::scheduler::transactions::{commit, propose, rolled_back};
+use crate::jobs::scheduler::transaction_commits::{commit, rolled_back};
+use crate::jobs::scheduler::transactions::propose;
 
 /// How often a long answer says that its client is there.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);

@@ -29,6 +29,13 @@ pub(crate) async fn to_commit(context: &Context, table: TableId, lost: u32) -> T
     take(context, table, TurnPurpose::Commit, HOLD_TIME * (lost + 1)).await
 }
 
+/// The lock to commit, for the leader's own jobs. It has no time limit.
+pub(crate) async fn for_leader(context: &Context, table: TableId) -> TableLock {
+    let queue = context.queues.of(table);
+    let guard = queue.turn.clone().lock_owned().await;
+    TableLock { _held: Box::new((queue, guard)) }
+}
+
 /// The turn to read rows and replace their files. Loads commit meanwhile.
 pub(crate) async fn to_change_rows(context: &Context, table: TableId) -> TableLock {
     take(context, table, TurnPurpose::ChangeRows, HOLD_TIME).await

@@ -90,14 +90,7 @@ impl FileLayout {
             false => Compression::UNCOMPRESSED,
         };
         let choices = leaves.iter().map(|_| Choices::default()).collect();
-        Ok(Self {
-            schema,
-            parquet_schema,
-            leaves,
-            choices,
-            compatible: options.compatible,
-            compression,
-        })
+        Ok(Self { schema, parquet_schema, leaves, choices, compatible: options.compatible, compression })
     }
 
     /// The types that writers take.

@@ -110,9 +110,9 @@ impl Pages {
     fn page(&mut self, header: PageHeader, body: &[u8], content: Content) -> io::Result<Bytes> {
         let (page, header_bytes) = match self.compression {
             Compression::UNCOMPRESSED => header.prepend(body.len(), body)?,
-            _ => with_compressor(|compressor| {
-                header.prepend(body.len(), compressor.compress(body, content)?)
-            })?,
+            _ => {
+                with_compressor(|compressor| header.prepend(body.len(), compressor.compress(body, content)?))?
+            }
         };
         self.count(header.page_type, header.encoding);
         self.bytes += page.len();

@@ -111,8 +111,7 @@ impl Engine {
         let replica = self.replica.clone();
         let statement = statement_results::key_of(handle);
         let command = consumption(handle, moves);
-        let moved =
-            async move { statement_results::submit(&replica, statement, 1, command).await.into_result() };
+        let moved = async move { replica.submit_statement(statement, 1, command).await.into_result() };
         // A query that failed consumes nothing: its error is the end.
         futures::stream::try_unfold((batches, moved), |(mut batches, moved)| async move {
             match batches.try_next().await? {

@@ -2,23 +2,24 @@
 
 use std::collections::HashMap;
 
+use async_trait::async_trait;
+use iceberg::spec::TableMetadataRef;
 use stevedore_sql::ast::ObjectRef;
 use stevedore_state::catalog::{self, Table};
-use stevedore_state::command::{Command, FieldIds, TableChange, TableChangeKind};
-use stevedore_state::result::{CommandResult, TableCommitOutcome};
+use stevedore_state::command::{Command, TableChangeKind};
+use stevedore_state::statements::StatementKey;
 use stevedore_state::streams;
 use stevedore_types::schema::{Column, ColumnChange};
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{ErrorKind, Result};
 
-use crate::cluster::proposal::Proposal;
+use crate::context::Context;
 use crate::engine::core::{Engine, Execution};
 use crate::engine::names::view_of_name;
 use crate::engine::session::handle::StatementHandle;
-use crate::tables::committer::{Committer, Prepared, check_column_name, options};
-use crate::tables::locks;
-
-/// How often a change is rebased before the statement gives up.
-const MAX_REBASES: u32 = 50;
+use crate::engine::statement_results::key_of;
+use crate::tables::catalog::{Effects, TableChanges};
+use crate::tables::commit::{Attempt, CommitRunner, Locking, Operation};
+use crate::tables::committer::{Committer, PendingCommit, check_column_name, options};
 
 /// A change of a table's metadata, which can be made again on a newer version.
 pub(crate) enum TableEdit {
@@ -42,28 +43,54 @@ impl TableEdit {
         }
     }
 
-    async fn prepare(
+    async fn plan(
         &self,
         committer: &Committer,
-        location: &str,
+        base: &TableMetadataRef,
         last_reserved_id: i32,
-    ) -> Result<Prepared> {
+    ) -> Result<PendingCommit> {
         match self {
-            Self::Truncate { id, now_ms } => committer.truncate(location, id, id, *now_ms).await,
-            Self::AddColumns(columns) => committer.add_columns(location, columns, last_reserved_id).await,
-            Self::DropColumn(column) => committer.drop_column(location, column).await,
-            Self::RenameColumn { column, to } => committer.rename_column(location, column, to).await,
-            Self::ModifyColumns(changes) => committer.modify_columns(location, changes).await,
+            Self::Truncate { id, now_ms } => committer.plan_truncate(base, id, id, *now_ms).await,
+            Self::AddColumns(columns) => committer.plan_add_columns(base, columns, last_reserved_id).await,
+            Self::DropColumn(column) => committer.plan_drop_column(base, column).await,
+            Self::RenameColumn { column, to } => committer.plan_rename_column(base, column, to).await,
+            Self::ModifyColumns(changes) => committer.plan_modify_columns(base, changes).await,
             Self::SetProperties(properties) => {
-                committer.set_properties(location, properties.clone(), &[]).await
+                committer.plan_set_properties(base, properties.clone(), &[]).await
             }
         }
     }
 }
 
+struct AlterTable<'a> {
+    context: &'a Context,
+    statement: StatementKey,
+    /// As the statement found it. If it has been replaced or truncated since, the commit is refused.
+    table: &'a Table,
+    kind: TableChangeKind,
+    edit: TableEdit,
+}
+
+#[async_trait]
+impl Operation for AlterTable<'_> {
+    async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        // Loads may have committed, or reserved field ids for new columns.
+        let current = catalog::table_by_id(&*self.context.replica.read().await?, self.table.id)?;
+        let current = current.unwrap_or_else(|| self.table.clone());
+        let base = attempt.catalog.load(&current).await?;
+        let pending = self.edit.plan(&self.context.committer, &base.metadata, current.last_field_id).await?;
+        attempt.tables.push(TableChanges::new(base, pending));
+        Ok(Some(Effects::Statement {
+            statement: self.statement.clone(),
+            attempt: attempt.number,
+            table: Table { uuid: self.table.uuid, epoch: self.table.epoch, ..current },
+            kind: self.kind.clone(),
+            adds_columns: matches!(self.edit, TableEdit::AddColumns(_)),
+        }))
+    }
+}
+
 impl Engine {
-    /// Changes a table's metadata: prepares a version, flips, and does both again on a newer version as
-    /// long as others come first.
     async fn change_table(
         &self,
         handle: &StatementHandle,
@@ -71,38 +98,10 @@ impl Engine {
         kind: TableChangeKind,
         edit: TableEdit,
     ) -> Result<Execution> {
-        for attempt in 1..=MAX_REBASES {
-            let _turn = locks::to_commit(&self.context(), table.id, attempt - 1).await;
-            // Loads may have committed, or reserved ids for the columns that they bring.
-            let now = catalog::table_by_id(&*self.replica.read().await?, table.id)?;
-            let Table { metadata_location: location, last_field_id: after, .. } =
-                now.unwrap_or_else(|| table.clone());
-            let prepared = edit.prepare(&self.committer, &location, after).await?;
-            let adds_columns = matches!(edit, TableEdit::AddColumns(_));
-            let command = Command::CommitTable(TableChange {
-                table: table.id,
-                uuid: table.uuid,
-                epoch: table.epoch,
-                expected_location: location.clone(),
-                new_location: prepared.metadata_location.clone(),
-                kind: kind.clone(),
-                schema_id: prepared.schema_id,
-                spec_id: prepared.spec_id,
-                contents: prepared.contents(),
-                new_field_ids: adds_columns.then_some(FieldIds { after, last: prepared.last_column_id }),
-            });
-            let proposal = self.submit_command(handle, attempt.into(), command).await;
-            let is_applied = matches!(proposal, Proposal::Applied(_));
-            let result = self.committer.resolve([&prepared], proposal).await?;
-            if is_applied {
-                self.committer.note_unused(self.replica.now_ms(), 0, prepared.outdated);
-            }
-            if !matches!(result, CommandResult::TableCommit(TableCommitOutcome::Moved { .. })) {
-                return Ok(Execution::nothing());
-            }
-        }
-        Err(Error::conflict(format!("table '{}' changes too often, the statement gave up", table.name))
-            .retryable(true))
+        let context = &self.context();
+        let mut alter = AlterTable { context, statement: key_of(handle), table: &table, kind, edit };
+        let finished = CommitRunner::new(context, Locking::Table(table.id)).run(&mut alter).await?;
+        finished.or_conflict(&table.name).map(|_| Execution::nothing())
     }
 
     pub(crate) async fn truncate_table(

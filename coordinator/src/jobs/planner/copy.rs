@@ -18,7 +18,7 @@ use stevedore_state::catalog;
 use stevedore_state::command::{CHUNK_BYTES, Command, ListedFile};
 use stevedore_state::jobs::{self, ClaimRule, Job, MAX_SKIPPED_NAMES, SkipReason, SkippedFiles};
 use stevedore_state::ledger::{LedgerChange, LoadedBy, StoreLedger};
-use stevedore_state::result::{ClaimOutcome, CommandResult};
+use stevedore_state::result::ClaimOutcome;
 use stevedore_state::view::ReadView;
 use stevedore_types::ids::{FileIndex, JobId};
 use stevedore_types::storage_type::StorageType;
@@ -81,10 +81,7 @@ pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {
 
 /// Proposes a chunk of the listing.
 async fn propose_chunk(replica: &Replica, chunk: Command) -> Result<Vec<ClaimOutcome>> {
-    match replica.propose(chunk).await? {
-        CommandResult::Claims(outcomes) => Ok(outcomes),
-        result => Err(Error::internal(format!("unexpected answer to a claim: {result:?}"))),
-    }
+    replica.propose_for(chunk).await
 }
 
 /// Files that need not be sent to be claimed, since the ledger here says already what would become of them.

@@ -149,11 +149,10 @@ async fn propose(
         last_column_id: metadata.last_column_id(),
         columns,
     };
-    match context.replica.propose(command).await? {
-        CommandResult::Columns(ColumnsOutcome::Reserved(columns)) => Ok(Some(columns)),
-        CommandResult::Columns(ColumnsOutcome::Moved) => Ok(None),
-        other => Err(Error::internal(format!("unexpected answer to columns of a load: {other:?}"))),
-    }
+    Ok(match context.replica.propose_for(command).await? {
+        ColumnsOutcome::Reserved(columns) => Some(columns),
+        ColumnsOutcome::Moved => None,
+    })
 }
 
 /// The slices of a load wrote columns that do not fit the table any more: reserves what the table lacks now, and has

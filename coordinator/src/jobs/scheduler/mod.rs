@@ -9,12 +9,14 @@
 mod cleanup;
 mod columns;
 pub mod decide;
+mod job_change;
 pub mod job_driver;
 mod loaded_files;
 pub(crate) mod outages;
 pub mod phases;
 mod rejected_files;
 pub mod table_commits;
+pub(crate) mod transaction_commits;
 pub(crate) mod transactions;
 pub(crate) mod unload;
 mod waits;

@@ -2,28 +2,19 @@
 //!
 //! Each can be run again from its start: what was done before is found in the state.
 
-use std::collections::BTreeMap;
-
 use futures::StreamExt;
-use stevedore_state::accounts::Object;
-use stevedore_state::catalog;
-use stevedore_state::command::{Command, JobCommit, JobEnding, NewSlice, NewTable, TableContents};
-use stevedore_state::jobs::{self, DataFiles, Job, JobColumns, JobKind, JobPhase, JobSpec, PurgeOutcome};
-use stevedore_state::result::CommandResult;
+use stevedore_state::command::{Command, NewSlice};
+use stevedore_state::jobs;
+use stevedore_state::jobs::{Job, JobKind, JobPhase, PurgeOutcome};
 use stevedore_types::ids::JobId;
-use stevedore_types::privilege::Privilege;
-use stevedore_types::{Error, ErrorKind, Result};
-use uuid::Uuid;
+use stevedore_types::{Error, Result};
 
-use super::loaded_files::loads_of;
-use super::{columns, rejected_files, table_commits, transactions, unload};
+use super::job_change::JobChange;
+use super::{columns, rejected_files, table_commits, transaction_commits, unload};
 use crate::cluster::workers::WorkerCapacity;
 use crate::context::Context;
-use crate::jobs::planner::plan::{JobPlan, NewTablePlan};
+use crate::jobs::planner::plan::JobPlan;
 use crate::jobs::planner::{copy, planning, slice_commands, slots};
-use crate::tables::committer::{
-    Append, Committer, Evolution, INSERTED_ROWS, Prepared, RewrittenRows, TRANSACTION_ID,
-};
 
 /// Files deleted between two records of it.
 const PURGE_CHUNK: usize = 100;
@@ -81,7 +72,7 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     let adds_rows = matches!(job.kind, JobKind::Copy | JobKind::Insert) && spec.transaction.is_none();
     // Jobs that only add rows come in one command from Running into their table.
     if job.phase == JobPhase::Running && brought.is_none() && !adds_rows {
-        begin(context, id).await?;
+        table_commits::begin(context, id).await?;
     }
     if job.kind == JobKind::Unload {
         return match context.plan(&spec).await? {
@@ -90,175 +81,16 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
         };
     }
     rejected_files::record(context, job, &spec).await?;
-    let (append, how) = change_of(context, job, &spec, brought).await?;
+    let change = JobChange::of(context, job, &spec, brought).await?;
     match (job.table, spec.transaction) {
         (Some(table), Some(transaction)) => {
-            transactions::prepare(context, job, transaction, table, append, how).await
+            transaction_commits::prepare(context, id, transaction, table, &change).await
         }
-        (Some(table), None) => table_commits::commit(context, id, spec, table, append, how).await,
+        (Some(table), None) => table_commits::commit(context, id, spec, table, change).await,
         (None, _) => match context.plan(&spec).await?.new_table() {
-            Some(new) => commit_new_table(context, id, &spec, new.clone(), append).await,
+            Some(new) => table_commits::commit_new_table(context, id, &spec, new, &change).await,
             None => Err(Error::internal("a job without a table creates none")),
         },
-    }
-}
-
-/// Running → Committing.
-pub(super) async fn begin(context: &Context, job: JobId) -> Result<()> {
-    context.replica.propose(Command::BeginCommit { job }).await.map(|_| ())
-}
-
-/// The rows of a job whose slices are accepted, and how they come into its table.
-pub(super) async fn change_of(
-    context: &Context,
-    job: &Job,
-    spec: &JobSpec,
-    brought: Option<JobColumns>,
-) -> Result<(Append, WriteMode)> {
-    let DataFiles { written, removed } = jobs::data_files(&*context.replica.local(), job)?;
-    let append = Append {
-        data_files: written.into_iter().map(Into::into).collect(),
-        schema_id: brought.as_ref().map_or(spec.schema_id, |brought| brought.schema_id),
-        spec_id: spec.spec_id,
-        job_id: job.id.to_string(),
-        commit_id: Uuid::new_v4().to_string(),
-        now_ms: context.replica.now_ms(),
-        summary: summary_of(job, spec),
-        evolution: brought.map(|brought| Evolution { columns: brought.reserved() }),
-        loads: loads_of(context, job, spec).await?,
-    };
-    let how = match spec.kind {
-        JobKind::Copy | JobKind::CreateTableAs => WriteMode::Append,
-        _ => match context.plan(spec).await? {
-            JobPlan::Query(plan) if plan.overwrite => WriteMode::Overwrite,
-            JobPlan::Mutation(plan) => {
-                let rows =
-                    if spec.kind == JobKind::Compact { RewrittenRows::Same } else { RewrittenRows::Changed };
-                WriteMode::Rewrite(removed, plan.base_snapshot, rows)
-            }
-            _ => WriteMode::Append,
-        },
-    };
-    Ok((append, how))
-}
-
-/// What a snapshot is to say of a job beside its numbers.
-fn summary_of(job: &Job, spec: &JobSpec) -> BTreeMap<String, String> {
-    let mut summary = BTreeMap::new();
-    if matches!(spec.kind, JobKind::Delete | JobKind::Update | JobKind::Merge | JobKind::Compact) {
-        summary.insert(INSERTED_ROWS.to_owned(), job.rows.to_string());
-    }
-    if let Some(transaction) = spec.transaction {
-        summary.insert(TRANSACTION_ID.to_owned(), transaction.to_string());
-    }
-    summary
-}
-
-/// How a job's data files come into its table.
-pub(super) enum WriteMode {
-    /// Beside those that are there.
-    Append,
-    /// INSERT OVERWRITE.
-    Overwrite,
-    /// In the place of these files, which had these rows in that snapshot.
-    Rewrite(Vec<String>, Option<i64>, RewrittenRows),
-}
-
-impl WriteMode {
-    /// The version of the table after this one, with the job's rows.
-    pub(super) async fn prepare(
-        &self,
-        committer: &Committer,
-        location: &str,
-        append: &Append,
-    ) -> Result<Prepared> {
-        match self {
-            Self::Append => committer.append(location, append).await,
-            Self::Overwrite => committer.overwrite(location, append).await,
-            Self::Rewrite(removed, base, rows) => {
-                committer.rewrite(location, append, removed, *base, *rows).await
-            }
-        }
-    }
-}
-
-/// The version of a table after the one at `location`, with the rows of a job. `None`: they do not fit it, and the job
-/// does not wait for a commit any more.
-///
-/// # Errors
-/// Storage; refusals.
-pub(super) async fn prepare(
-    context: &Context,
-    job: JobId,
-    location: &str,
-    append: &Append,
-    how: &WriteMode,
-) -> Result<Option<Prepared>> {
-    match how.prepare(&context.committer, location, append).await {
-        // The table's columns are others than those that the slices wrote: they run again.
-        Err(error) if append.evolution.is_some() && error.kind() == ErrorKind::Conflict => {
-            columns::reserve_again(context, job, error).await?;
-            Ok(None)
-        }
-        // Another try would find the same: the statement has to look at the rows again.
-        Err(error) if matches!(how, WriteMode::Rewrite(..)) && error.kind() == ErrorKind::Conflict => {
-            let end = JobEnding::Aborted(error.retryable(true));
-            context.replica.propose(Command::EndJob { job, end }).await?;
-            Ok(None)
-        }
-        prepared => prepared.map(Some),
-    }
-}
-
-/// The schema of a version whose rows brought columns.
-pub(super) fn new_schema_of(prepared: &Prepared) -> Option<i32> {
-    (prepared.schema_id != prepared.base_schema_id).then_some(prepared.schema_id)
-}
-
-/// Whether CREATE OR REPLACE TABLE … AS may drop the table that has its name now. The statement was authorized for the table that
-/// had it when the job began; another user may have created one since.
-fn may_replace(context: &Context, job: JobId, spec: &JobSpec, new: &NewTablePlan) -> Result<bool> {
-    let Some(asked) = &spec.asked_by else { return Ok(true) };
-    let view = context.replica.local();
-    let table = catalog::table(&*view, &new.database, &new.name)?;
-    let (Some(table), Some(job)) = (table, jobs::job(&*view, job)?) else { return Ok(true) };
-    Ok(table.created_on_ms < job.created_on_ms || asked.may(view, Privilege::Drop, &Object::Table(table.id)))
-}
-
-async fn commit_new_table(
-    context: &Context,
-    job: JobId,
-    spec: &JobSpec,
-    new: NewTablePlan,
-    append: Append,
-) -> Result<()> {
-    let or_replace = new.or_replace && may_replace(context, job, spec, &new)?;
-    let prepared = context.committer.append(&new.metadata_location, &append).await?;
-    let uuid = Uuid::parse_str(&prepared.table_uuid)
-        .map_err(|_| Error::internal(format!("'{}' is no table UUID", prepared.table_uuid)))?;
-    let contents: TableContents = prepared.contents();
-    let table = NewTable {
-        database: new.database,
-        name: new.name,
-        uuid,
-        metadata_location: prepared.metadata_location.clone(),
-        schema_id: prepared.schema_id,
-        spec_id: prepared.spec_id,
-        comment: new.comment,
-        transient: new.transient,
-        options: new.options,
-        if_not_exists: new.if_not_exists,
-        or_replace,
-        contents,
-    };
-    let command = Command::CommitJob(JobCommit { job, tables: Vec::new(), new_table: Some(table) });
-    let proposal = context.replica.submit(command).await;
-    match context.committer.resolve([&prepared], proposal).await? {
-        CommandResult::Commit(_) => {
-            tracing::info!(%job, table = spec.table_name, "created with rows");
-            Ok(())
-        }
-        other => Err(Error::internal(format!("unexpected answer to a commit: {other:?}"))),
     }
 }
 

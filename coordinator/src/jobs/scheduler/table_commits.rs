@@ -1,219 +1,220 @@
-//! The commits of jobs to tables that are there: for each table in turn, and of all that only add rows together.
+//! Commits jobs that are not part of a transaction.
 //!
-//! Comes in: jobs whose slices are accepted. Goes out: versions of their tables, and the commands that flip to them.
-//! Whoever has the table's turn commits its own rows and those of every job that waits with nothing but rows to add: a
-//! single writer waits for nobody, many writers make one version. Jobs that change rows, or bring columns, have turns of
-//! their own, in the order in which they came. So have DDL and transactions, from any coordinator. Where a commit comes
-//! between all the same, the version is built again on the newer one.
+//! The job that holds the table's lock commits its own rows and those of every waiting job that only appends. So a single
+//! writer never waits, and many writers share one snapshot. Jobs that change rows or add columns commit alone.
 
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use stevedore_state::accounts::Object;
 use stevedore_state::catalog::{self, Table};
-use stevedore_state::command::{Command, GroupCommit, JobCommit, TableCommit};
+use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, JobSpec};
-use stevedore_state::result::{CommandResult, CommitOutcome, CommitSummary, GroupCommitOutcome};
+use stevedore_state::result::CommitSummary;
 use stevedore_types::ids::{JobId, TableId};
+use stevedore_types::privilege::Privilege;
 use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
-use super::phases::{self, WriteMode, new_schema_of};
+use super::job_change::{JobChange, WriteMode};
 use crate::context::Context;
-use crate::tables::committer::{Append, Prepared};
+use crate::jobs::planner::plan::NewTablePlan;
+use crate::tables::catalog::{Conflict, Effects, TableChanges, TableVersion};
+use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
+use crate::tables::committer::Append;
 use crate::tables::table_queues::QueuedAppend;
 
-/// How often a group that gathers looks whether it is large enough.
+/// How often a group that waits for more jobs checks its size.
 const GATHER_STEP: Duration = Duration::from_millis(5);
 
-/// Commits a job to its table. Done once the job has ended, whoever ended it.
+/// Running → Committing.
+pub(super) async fn begin(context: &Context, job: JobId) -> Result<()> {
+    context.replica.propose(Command::BeginCommit { job }).await.map(|_| ())
+}
+
+/// Commits a job to an existing table. It also succeeds if the job was ended otherwise.
 ///
 /// # Errors
-/// Conflict where the rows no longer fit the table; storage; refusals; outcome unknown.
+/// Conflict if the rows no longer fit the table; storage; refusals; outcome unknown.
 pub(super) async fn commit(
     context: &Context,
     job: JobId,
     spec: JobSpec,
     table: TableId,
-    append: Append,
-    how: WriteMode,
+    change: JobChange,
 ) -> Result<()> {
-    let queue = context.queues.of(table);
-    // Older coordinators know no commit of several jobs.
-    let commits_alone = context.replica.level()? == 0;
-    if commits_alone || !matches!(how, WriteMode::Append) || append.evolution.is_some() {
-        if append.evolution.is_none() {
-            phases::begin(context, job).await?;
+    let mut runner = CommitRunner::new(context, Locking::Leader(table));
+    // Feature level 0 has no group commit.
+    if context.replica.level()? == 0
+        || !matches!(change.mode, WriteMode::Append)
+        || change.append.evolution.is_some()
+    {
+        if change.append.evolution.is_none() {
+            begin(context, job).await?;
         }
-        let _turn = queue.turn.lock().await;
-        return commit_alone(context, job, &spec, table, &append, &how).await;
+        let finished = runner.run(&mut SingleJob { context, job, spec: &spec, table, change }).await?;
+        if let Finished::Committed(summaries) = finished.or_conflict(&spec.table_name)? {
+            summaries.iter().for_each(|summary| report_commit(job, &spec.table_name, summary));
+        }
+        return Ok(());
     }
+    let queue = context.queues.of(table);
     let (done, mut outcome) = oneshot::channel();
-    queue.add(QueuedAppend { job, spec, append, done });
-    let _turn = tokio::select! {
+    queue.add(QueuedAppend { job, spec, append: change.append, done });
+    tokio::select! {
         biased;
-        told = &mut outcome => return told.unwrap_or_else(|_| Err(given_up())),
-        turn = queue.turn.lock() => turn,
-    };
+        result = &mut outcome => return result.unwrap_or_else(|_| Err(abandoned())),
+        () = runner.lock(0) => {}
+    }
     loop {
         match outcome.try_recv() {
             Ok(result) => return result,
             Err(oneshot::error::TryRecvError::Empty) => {}
-            Err(oneshot::error::TryRecvError::Closed) => return Err(given_up()),
+            Err(oneshot::error::TryRecvError::Closed) => return Err(abandoned()),
         }
         let live = || jobs::live_jobs_of_table(&*context.replica.local(), table).map_or(0, |live| live.len());
         while queue.gathers(live(), Instant::now()) {
             tokio::time::sleep(GATHER_STEP).await;
         }
-        let (group, began) = (queue.next_group(), Instant::now());
-        let jobs = group.len();
-        commit_group(context, table, group).await;
-        queue.committed(jobs, began, Instant::now());
+        let (mut group, began) = (JobGroup { context, table, jobs: queue.next_group() }, Instant::now());
+        let size = group.jobs.len();
+        let finished = runner.run(&mut group).await;
+        group.finish(finished);
+        queue.committed(size, began, Instant::now());
     }
 }
 
-fn given_up() -> Error {
-    Error::unavailable("the commit was given up half-way").retryable(true)
+fn abandoned() -> Error {
+    Error::unavailable("the commit was interrupted").retryable(true)
 }
 
-fn current(context: &Context, table: TableId, name: &str) -> Result<Table> {
-    // Of the leader's own state: where it is not the newest, the answer to the command says so.
+/// Reads the table from the leader's own state. If that is stale, the commit has a conflict.
+fn current(context: &Context, attempt: &Attempt<'_>, table: TableId, name: &str) -> Result<Table> {
+    if matches!(attempt.conflict, Some(Conflict::StaleBase(_))) {
+        metrics::counter!("stevedore_commit_conflicts_total").increment(1);
+    }
     catalog::table_by_id(&*context.replica.local(), table)?
         .ok_or_else(|| Error::not_found(format!("table '{name}' is gone")))
 }
 
-fn table_commit(record: &Table, location: &str, epoch: u64, prepared: &Prepared) -> TableCommit {
-    TableCommit {
-        table: record.id,
-        uuid: record.uuid,
-        epoch,
-        expected_location: location.to_owned(),
-        new_location: prepared.metadata_location.clone(),
-        schema_id: prepared.base_schema_id,
-        spec_id: prepared.spec_id,
-        new_schema_id: new_schema_of(prepared),
-        overwrite: false,
-        contents: prepared.contents(),
-    }
-}
-
-fn committed(job: JobId, table: &str, summary: &CommitSummary) {
+fn report_commit(job: JobId, table: &str, summary: &CommitSummary) {
     tracing::info!(%job, rows = summary.rows, table, "committed");
     metrics::counter!("stevedore_rows_loaded_total").increment(summary.rows);
 }
 
-/// New metadata under a fresh name, then the one command that flips the table and ends the job; again on newer metadata
-/// as long as others come first.
-async fn commit_alone(
+struct SingleJob<'a> {
+    context: &'a Context,
+    job: JobId,
+    spec: &'a JobSpec,
+    table: TableId,
+    change: JobChange,
+}
+
+#[async_trait]
+impl Operation for SingleJob<'_> {
+    async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        let table = current(self.context, attempt, self.table, &self.spec.table_name)?;
+        let base = attempt.catalog.load(&table).await?;
+        let Some(pending) = self.change.plan_or_withdraw(self.context, self.job, &base.metadata).await?
+        else {
+            return Ok(None);
+        };
+        attempt.tables.push(TableChanges::new(base, pending));
+        let overwrite = matches!(self.change.mode, WriteMode::Overwrite);
+        Ok(Some(Effects::Job { job: self.job, table: Table { epoch: self.spec.epoch, ..table }, overwrite }))
+    }
+}
+
+/// Jobs that only append. A job that cannot commit gets its result and leaves the group.
+struct JobGroup<'a> {
+    context: &'a Context,
+    table: TableId,
+    jobs: Vec<QueuedAppend>,
+}
+
+#[async_trait]
+impl Operation for JobGroup<'_> {
+    async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        if let Some(Conflict::JobsEnded(ended)) = &attempt.conflict {
+            for queued in self.jobs.extract_if(.., |queued| ended.contains(&queued.job)) {
+                // The state has recorded how it ended.
+                let _ = queued.done.send(Ok(()));
+            }
+        }
+        let Some(first) = self.jobs.first() else { return Ok(None) };
+        let table = current(self.context, attempt, self.table, &first.spec.table_name)?;
+        let base = attempt.catalog.load(&table).await?;
+        let appends: Vec<Append> = self.jobs.iter().map(|queued| queued.append.clone()).collect();
+        let group = self.context.committer.plan_group_append(&base.metadata, &appends).await?;
+        // From the end, so that the other indexes stay valid.
+        for (index, error) in group.rejected.into_iter().rev() {
+            let _ = self.jobs.remove(index).done.send(Err(error));
+        }
+        let Some(pending) = group.pending else { return Ok(None) };
+        attempt.tables.push(TableChanges::new(base, pending));
+        Ok(Some(Effects::Jobs { jobs: self.jobs.iter().map(|queued| queued.job).collect(), table }))
+    }
+}
+
+impl JobGroup<'_> {
+    /// Sends each remaining job its result.
+    fn finish(self, finished: Result<Finished>) {
+        let Some(first) = self.jobs.first() else { return };
+        let finished = finished.and_then(|finished| finished.or_conflict(&first.spec.table_name));
+        if let Ok(Finished::Committed(summaries)) = &finished {
+            for (queued, summary) in self.jobs.iter().zip(summaries) {
+                report_commit(queued.job, &queued.spec.table_name, summary);
+            }
+        }
+        let result = finished.map(drop);
+        for queued in self.jobs {
+            let _ = queued.done.send(result.clone());
+        }
+    }
+}
+
+/// Commits CREATE TABLE AS. The first metadata file of the table exists already, but no catalog knows it.
+pub(super) async fn commit_new_table(
     context: &Context,
     job: JobId,
     spec: &JobSpec,
-    table: TableId,
-    append: &Append,
-    how: &WriteMode,
+    table: &NewTablePlan,
+    change: &JobChange,
 ) -> Result<()> {
-    let record = current(context, table, &spec.table_name)?;
-    let mut location = record.metadata_location.clone();
-    loop {
-        let Some(prepared) = phases::prepare(context, job, &location, append, how).await? else {
-            return Ok(());
-        };
-        let commit = TableCommit {
-            overwrite: matches!(how, WriteMode::Overwrite),
-            ..table_commit(&record, &location, spec.epoch, &prepared)
-        };
-        let command = Command::CommitJob(JobCommit { job, tables: vec![commit], new_table: None });
-        let proposal = context.replica.submit(command).await;
-        match context.committer.resolve([&prepared], proposal).await? {
-            CommandResult::Commit(CommitOutcome::Committed(summary)) => {
-                if summary.snapshot_id == prepared.snapshot_id {
-                    context.committer.note_unused(context.replica.now_ms(), 0, prepared.outdated);
-                } else {
-                    // An earlier try had committed; this version was never needed.
-                    context.committer.discard(&prepared).await;
-                }
-                committed(job, &spec.table_name, &summary);
-                return Ok(());
-            }
-            CommandResult::Commit(CommitOutcome::Moved { current_location, .. }) => {
-                metrics::counter!("stevedore_commit_conflicts_total").increment(1);
-                location = current_location;
-            }
-            CommandResult::Commit(CommitOutcome::Aborted(_)) => return Ok(()),
-            other => return Err(Error::internal(format!("unexpected answer to a commit: {other:?}"))),
-        }
+    let or_replace = table.or_replace && may_replace(context, job, spec, table)?;
+    let mut create =
+        CreateTable { context, job, table: NewTablePlan { or_replace, ..table.clone() }, change };
+    let finished = CommitRunner::new(context, Locking::None).run(&mut create).await?;
+    if let Finished::Committed(_) = finished.or_conflict(&spec.table_name)? {
+        tracing::info!(%job, table = spec.table_name, "created with rows");
     }
+    Ok(())
 }
 
-/// The rows of jobs that only add some, in one version. Each is told its own end.
-async fn commit_group(context: &Context, table: TableId, mut group: Vec<QueuedAppend>) {
-    let mut location = None;
-    while let Some(first) = group.first() {
-        let next = match current(context, table, &first.spec.table_name) {
-            Ok(record) => {
-                let location = location.take().unwrap_or_else(|| record.metadata_location.clone());
-                try_together(context, &record, &location, &mut group).await
-            }
-            Err(error) => Err(error),
-        };
-        match next {
-            Ok(Next::Done) => return,
-            Ok(Next::Again(moved_to)) => location = moved_to,
-            Err(error) => {
-                for waiting in group {
-                    let _ = waiting.done.send(Err(error.clone()));
-                }
-                return;
-            }
-        }
-    }
+/// Whether CREATE OR REPLACE TABLE … AS may drop the table that has its name now. The statement was authorized for the table that
+/// had it when the job began; another user may have created one since.
+fn may_replace(context: &Context, job: JobId, spec: &JobSpec, new: &NewTablePlan) -> Result<bool> {
+    let Some(asked) = &spec.asked_by else { return Ok(true) };
+    let view = context.replica.local();
+    let table = catalog::table(&*view, &new.database, &new.name)?;
+    let (Some(table), Some(job)) = (table, jobs::job(&*view, job)?) else { return Ok(true) };
+    Ok(table.created_on_ms < job.created_on_ms || asked.may(view, Privilege::Drop, &Object::Table(table.id)))
 }
 
-/// What is to be done after a try.
-enum Next {
-    Done,
-    /// Another try, on this metadata if it is known.
-    Again(Option<String>),
+struct CreateTable<'a> {
+    context: &'a Context,
+    job: JobId,
+    table: NewTablePlan,
+    change: &'a JobChange,
 }
 
-/// One try; those that cannot commit leave the group.
-async fn try_together(
-    context: &Context,
-    record: &Table,
-    location: &str,
-    group: &mut Vec<QueuedAppend>,
-) -> Result<Next> {
-    let appends: Vec<Append> = group.iter().map(|waiting| waiting.append.clone()).collect();
-    let together = context.committer.append_together(location, &appends).await?;
-    // From the end, so that places stay what they are.
-    for (place, error) in together.refused.into_iter().rev() {
-        let _ = group.remove(place).done.send(Err(error));
-    }
-    let Some(prepared) = together.prepared else { return Ok(Next::Done) };
-    let jobs: Vec<JobId> = group.iter().map(|waiting| waiting.job).collect();
-    let table = table_commit(record, location, record.epoch, &prepared);
-    let proposal = context.replica.submit(Command::CommitJobs(GroupCommit { jobs, table })).await;
-    match context.committer.resolve([&prepared], proposal).await? {
-        CommandResult::GroupCommit(GroupCommitOutcome::Committed(summaries)) => {
-            context.committer.note_unused(context.replica.now_ms(), 0, prepared.outdated);
-            for (waiting, summary) in group.drain(..).zip(&summaries) {
-                committed(waiting.job, &waiting.spec.table_name, summary);
-                let _ = waiting.done.send(Ok(()));
-            }
-            Ok(Next::Done)
-        }
-        CommandResult::GroupCommit(GroupCommitOutcome::Moved { current_location }) => {
-            metrics::counter!("stevedore_commit_conflicts_total").increment(1);
-            Ok(Next::Again(Some(current_location)))
-        }
-        CommandResult::GroupCommit(GroupCommitOutcome::Ended(ended)) => {
-            let (gone, rest): (Vec<_>, Vec<_>) =
-                std::mem::take(group).into_iter().partition(|waiting| ended.contains(&waiting.job));
-            *group = rest;
-            for waiting in gone {
-                // How is in the state.
-                let _ = waiting.done.send(Ok(()));
-            }
-            Ok(Next::Again(None))
-        }
-        other => Err(Error::internal(format!("unexpected answer to a commit: {other:?}"))),
+#[async_trait]
+impl Operation for CreateTable<'_> {
+    async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        let (committer, location) = (&self.context.committer, self.table.metadata_location.clone());
+        let base = TableVersion { metadata: committer.load(&location).await?, location };
+        let pending = committer.plan_append(&base.metadata, &self.change.append).await?;
+        attempt.tables.push(TableChanges::new(base, pending));
+        Ok(Some(Effects::CreateTable { job: self.job, table: self.table.clone() }))
     }
 }

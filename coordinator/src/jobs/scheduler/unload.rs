@@ -8,7 +8,7 @@
 use futures::{StreamExt, TryStreamExt};
 use stevedore_state::command::{Command, JobCommit};
 use stevedore_state::jobs::{self, Job, JobPhase};
-use stevedore_state::result::CommandResult;
+use stevedore_state::result::CommitOutcome;
 use stevedore_state::view::ReadView;
 use stevedore_storage::{ListOptions, UNFINISHED};
 use stevedore_types::unloaded_file::UnloadedFile;
@@ -62,13 +62,9 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
         .try_collect::<()>()
         .await?;
     let commit = JobCommit { job: job.id, tables: Vec::new(), new_table: None };
-    match context.replica.propose(Command::CommitJob(commit)).await? {
-        CommandResult::Commit(_) => {
-            tracing::info!(job = %job.id, rows = job.rows, "unloaded");
-            Ok(())
-        }
-        other => Err(Error::internal(format!("unexpected answer to a commit: {other:?}"))),
-    }
+    context.replica.propose_for::<CommitOutcome>(Command::CommitJob(commit)).await?;
+    tracing::info!(job = %job.id, rows = job.rows, "unloaded");
+    Ok(())
 }
 
 /// Deletes what an ended job left under hidden names, and the files of an aborted one that had their names

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use iceberg::TableUpdate;
 use iceberg::spec::{NestedFieldRef, PartitionField, Schema, TableMetadata, Transform};
 use stevedore_iceberg::name_mapping::{after_adding, after_rename};
 use stevedore_types::schema::{
@@ -11,8 +12,8 @@ use stevedore_types::schema::{
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, Result};
 
-use super::snapshot::next_version;
-use super::{Committer, Prepared, Totals, check_writable, failed};
+use super::pending::schema_updates;
+use super::{Committer, PendingCommit, check_writable};
 
 /// Statements that change rows carry columns of their own beside those of the table, under names that begin so.
 const OWN_PREFIX: &str = "__target_";
@@ -114,23 +115,25 @@ impl Committer {
     ///
     /// # Errors
     /// Already exists for a name that is taken; invalid input for a NOT NULL column of a table with rows; storage.
-    pub async fn add_columns(
+    pub(crate) async fn plan_add_columns(
         &self,
-        metadata_location: &str,
+        metadata: &TableMetadata,
         columns: &[Column],
         last_reserved_id: i32,
-    ) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
-        let (schema, properties) = plan_new_columns(&metadata, columns, last_reserved_id)?;
-        self.change_schema(metadata_location, schema, properties, &[]).await
+    ) -> Result<PendingCommit> {
+        let (schema, properties) = plan_new_columns(metadata, columns, last_reserved_id)?;
+        self.change_schema(metadata, schema, properties, &[]).await
     }
 
     /// ALTER TABLE DROP COLUMN.
     ///
     /// # Errors
     /// Not found; invalid input for the last column and for one that the table is partitioned by.
-    pub async fn drop_column(&self, metadata_location: &str, name: &str) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
+    pub(crate) async fn plan_drop_column(
+        &self,
+        metadata: &TableMetadata,
+        name: &str,
+    ) -> Result<PendingCommit> {
         let mut fields = metadata.current_schema().as_struct().fields().to_vec();
         let index = position(&fields, name)?;
         let field = fields.remove(index);
@@ -143,27 +146,31 @@ impl Committer {
         let schema = rebuilt(metadata.current_schema(), fields)?;
         // Its exact type stays: snapshots that have the column can still be read.
         let removed = [default_property(field.id)];
-        self.change_schema(metadata_location, schema, HashMap::new(), &removed).await
+        self.change_schema(metadata, schema, HashMap::new(), &removed).await
     }
 
     /// ALTER TABLE RENAME COLUMN.
     ///
     /// # Errors
     /// Not found; already exists; invalid input for the name of a partition field.
-    pub async fn rename_column(&self, metadata_location: &str, name: &str, to: &str) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
+    pub(crate) async fn plan_rename_column(
+        &self,
+        metadata: &TableMetadata,
+        name: &str,
+        to: &str,
+    ) -> Result<PendingCommit> {
         let mut fields = metadata.current_schema().as_struct().fields().to_vec();
         let index = position(&fields, name)?;
         if fields.iter().enumerate().any(|(i, f)| i != index && f.name.eq_ignore_ascii_case(to)) {
             return Err(Error::already_exists(format!("column '{to}' exists already")));
         }
         let mut field = fields[index].as_ref().clone();
-        check_partition_names(&metadata, Some(field.id), to)?;
+        check_partition_names(metadata, Some(field.id), to)?;
         field.name = to.to_owned();
         fields[index] = field.into();
         let names = after_rename(metadata.properties(), &fields[index])?;
         let schema = rebuilt(metadata.current_schema(), fields)?;
-        self.change_schema(metadata_location, schema, names.into_iter().collect(), &[]).await
+        self.change_schema(metadata, schema, names.into_iter().collect(), &[]).await
     }
 
     /// ALTER TABLE MODIFY COLUMN.
@@ -171,13 +178,12 @@ impl Committer {
     /// # Errors
     /// Not found; invalid input for a type that the values which are there are not values of, for NOT NULL
     /// where they may be NULL.
-    pub async fn modify_columns(
+    pub(crate) async fn plan_modify_columns(
         &self,
-        metadata_location: &str,
+        metadata: &TableMetadata,
         changes: &[ColumnChange],
-    ) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
-        let columns = TableSchema::from_metadata(&metadata)?.columns;
+    ) -> Result<PendingCommit> {
+        let columns = TableSchema::from_metadata(metadata)?.columns;
         let mut fields = metadata.current_schema().as_struct().fields().to_vec();
         let mut properties = HashMap::new();
         for change in changes {
@@ -185,7 +191,7 @@ impl Committer {
             let column = &columns[index];
             let mut field = fields[index].as_ref().clone();
             if let Some(ty) = change.ty.as_ref().filter(|ty| **ty != column.ty) {
-                check_widening(&metadata, column, ty)?;
+                check_widening(metadata, column, ty)?;
                 field = widened_field(&field, ty);
                 properties.insert(type_property(column.id), ty.to_string());
             }
@@ -207,53 +213,46 @@ impl Committer {
             fields[index] = field.into();
         }
         let schema = rebuilt(metadata.current_schema(), fields)?;
-        self.change_schema(metadata_location, schema, properties, &[]).await
+        self.change_schema(metadata, schema, properties, &[]).await
     }
 
     /// Sets and removes table properties.
     ///
     /// # Errors
     /// Invalid input for a property that Iceberg reserves; storage.
-    pub async fn set_properties(
+    pub(crate) async fn plan_set_properties(
         &self,
-        metadata_location: &str,
+        metadata: &TableMetadata,
         set: HashMap<String, String>,
         remove: &[String],
-    ) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
-        check_writable(&metadata)?;
-        let totals = self.totals(&metadata).await?;
+    ) -> Result<PendingCommit> {
+        check_writable(metadata)?;
+        let totals = self.totals(metadata).await?;
         let invalid = |e: iceberg::Error| Error::invalid(e.message().to_owned());
-        let built = next_version(&metadata, Some(metadata_location))
-            .map_err(invalid)?
-            .set_properties(set)
-            .map_err(invalid)?
-            .remove_properties(remove)
-            .map_err(invalid)?
-            .build()
-            .map_err(|e| failed("building table metadata", e))?;
-        self.write_next(metadata_location, built, totals, Vec::new()).await
+        metadata
+            .clone()
+            .into_builder(None)
+            .set_properties(set.clone())
+            .and_then(|builder| builder.remove_properties(remove))
+            .map_err(invalid)?;
+        let updates = vec![
+            TableUpdate::SetProperties { updates: set },
+            TableUpdate::RemoveProperties { removals: remove.to_vec() },
+        ];
+        Ok(PendingCommit::new(metadata, updates, totals))
     }
 
     async fn change_schema(
         &self,
-        metadata_location: &str,
+        metadata: &TableMetadata,
         schema: Schema,
         set: HashMap<String, String>,
         remove: &[String],
-    ) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
-        check_writable(&metadata)?;
-        let totals: Totals = self.totals(&metadata).await?;
-        let build = || {
-            next_version(&metadata, Some(metadata_location))?
-                .add_current_schema(schema)?
-                .set_properties(set)?
-                .remove_properties(remove)?
-                .build()
-        };
-        let built = build().map_err(|e| failed("building table metadata", e))?;
-        self.write_next(metadata_location, built, totals, Vec::new()).await
+    ) -> Result<PendingCommit> {
+        check_writable(metadata)?;
+        let mut updates = schema_updates(schema, set);
+        updates.push(TableUpdate::RemoveProperties { removals: remove.to_vec() });
+        Ok(PendingCommit::new(metadata, updates, self.totals(metadata).await?))
     }
 }
 

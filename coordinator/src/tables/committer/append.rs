@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use iceberg::spec::{ManifestFile, Operation, PrimitiveType, Schema, TableMetadata, Type};
+use iceberg::TableUpdate;
+use iceberg::spec::{ManifestFile, Operation, PrimitiveType, Schema, TableMetadataRef, Type};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
 use super::added::AddedFiles;
 use super::evolve::Evolution;
 use super::load_record::{Loads, NewRecord};
+use super::pending::apply_updates;
 use super::snapshot::{Change, NewSnapshot, Totals};
-use super::{Committer, Prepared, check_writable, failed};
+use super::{Committer, PendingCommit, check_writable, failed};
 
 /// Rows to add.
 #[derive(Debug, Clone)]
@@ -37,13 +39,13 @@ pub struct Append {
     pub loads: Loads,
 }
 
-/// A version with the rows of several jobs.
+/// One append with the rows of several jobs.
 #[derive(Debug)]
-pub struct GroupAppend {
-    /// The version; none where nothing fits the table any more.
-    pub prepared: Option<Prepared>,
-    /// The places, among what was to be added, of what does not fit, and why.
-    pub refused: Vec<(usize, Error)>,
+pub(crate) struct GroupAppend {
+    /// `None` if no job's rows fit the table.
+    pub(crate) pending: Option<PendingCommit>,
+    /// The jobs whose rows do not fit, by index, with the reason.
+    pub(crate) rejected: Vec<(usize, Error)>,
 }
 
 impl Committer {
@@ -52,95 +54,90 @@ impl Committer {
     ///
     /// # Errors
     /// Conflict where the files no longer fit the table's columns or partitioning; storage.
-    pub async fn append(&self, metadata_location: &str, append: &Append) -> Result<Prepared> {
-        let (base, files) = self.prepare_base(metadata_location, append).await?;
+    pub(crate) async fn plan_append(
+        &self,
+        metadata: &TableMetadataRef,
+        append: &Append,
+    ) -> Result<PendingCommit> {
+        let (base, files) = self.prepare_base(metadata, append).await?;
         let snapshot = NewSnapshot::new(&base.metadata, append.now_ms);
         let added = self.write_added(&base.metadata, &snapshot, &files).await?;
-        self.finish_append(metadata_location, base, &[append], snapshot, files.change().clone(), added).await
+        self.finish_append(base, &[append], snapshot, files.change().clone(), added).await
     }
 
     /// One version with the data files of all, which bring no columns. Those that no longer fit are left out.
     ///
     /// # Errors
     /// Storage; the table's format cannot be written.
-    pub async fn append_together(&self, metadata_location: &str, appends: &[Append]) -> Result<GroupAppend> {
-        let metadata = self.load(metadata_location).await?;
-        check_writable(&metadata)?;
-        let totals = self.totals(&metadata).await?;
-        let mut refused = Vec::new();
+    pub(crate) async fn plan_group_append(
+        &self,
+        metadata: &TableMetadataRef,
+        appends: &[Append],
+    ) -> Result<GroupAppend> {
+        check_writable(metadata)?;
+        let totals = self.totals(metadata).await?;
+        let mut rejected = Vec::new();
         let mut fitting = Vec::new();
         // Files that were written with the same schema share a manifest.
         let mut by_schema: BTreeMap<i32, AddedFiles> = BTreeMap::new();
         for (place, append) in appends.iter().enumerate() {
-            match fit(&metadata, append).await {
-                Ok((_, files)) => {
+            match fit(metadata, append).await {
+                Ok((_, _, files)) => {
                     fitting.push(append);
                     match by_schema.entry(append.schema_id) {
                         Entry::Occupied(mut alike) => alike.get_mut().extend(files),
                         Entry::Vacant(first) => _ = first.insert(files),
                     }
                 }
-                Err(error) => refused.push((place, error)),
+                Err(error) => rejected.push((place, error)),
             }
         }
-        let Some(first) = fitting.first() else { return Ok(GroupAppend { prepared: None, refused }) };
-        let snapshot = NewSnapshot::new(&metadata, first.now_ms);
+        let Some(first) = fitting.first() else { return Ok(GroupAppend { pending: None, rejected }) };
+        let snapshot = NewSnapshot::new(metadata, first.now_ms);
         let mut added = Vec::new();
         let mut change = Change::default();
         for files in by_schema.values() {
-            added.extend(self.write_added(&metadata, &snapshot, files).await?);
+            added.extend(self.write_added(metadata, &snapshot, files).await?);
             change.added_too(files.change());
         }
-        let base = Base { metadata, totals };
-        let prepared = self.finish_append(metadata_location, base, &fitting, snapshot, change, added).await?;
-        Ok(GroupAppend { prepared: Some(prepared), refused })
+        let base =
+            Base { current: metadata.clone(), metadata: metadata.clone(), updates: Vec::new(), totals };
+        let pending = self.finish_append(base, &fitting, snapshot, change, added).await?;
+        Ok(GroupAppend { pending: Some(pending), rejected })
     }
 
     /// The version whose new manifests are `added`.
     async fn finish_append(
         &self,
-        metadata_location: &str,
         base: Base,
         appends: &[&Append],
         snapshot: NewSnapshot,
         change: Change,
         added: Vec<ManifestFile>,
-    ) -> Result<Prepared> {
+    ) -> Result<PendingCommit> {
         let written = added.iter().map(|manifest| manifest.manifest_path.clone()).collect();
         let mut manifests = self.live_manifests(&base.metadata).await?;
         self.merge_beside(&base.metadata, &snapshot, &mut manifests);
         // The newest first, as other engines write them: scans of recent rows find them early.
         let manifests = added.into_iter().chain(manifests).collect();
-        self.finish_snapshot(
-            metadata_location,
-            base,
-            appends,
-            snapshot,
-            Operation::Append,
-            change,
-            manifests,
-            written,
-        )
-        .await
+        self.finish_snapshot(base, appends, snapshot, Operation::Append, change, manifests, written).await
     }
 
     /// The metadata to build on, and the files as they are in it.
     pub(super) async fn prepare_base(
         &self,
-        metadata_location: &str,
+        metadata: &TableMetadataRef,
         append: &Append,
     ) -> Result<(Base, AddedFiles)> {
-        let current = self.load(metadata_location).await?;
-        check_writable(&current)?;
-        let totals = self.totals(&current).await?;
-        let (metadata, files) = fit(&current, append).await?;
-        Ok((Base { metadata, totals }, files))
+        check_writable(metadata)?;
+        let totals = self.totals(metadata).await?;
+        let (evolved, updates, files) = fit(metadata, append).await?;
+        Ok((Base { current: metadata.clone(), metadata: evolved, updates, totals }, files))
     }
 
     #[allow(clippy::too_many_arguments, reason = "the parts of one snapshot, each used once")]
     pub(super) async fn finish_snapshot(
         &self,
-        metadata_location: &str,
         base: Base,
         appends: &[&Append],
         snapshot: NewSnapshot,
@@ -148,7 +145,7 @@ impl Committer {
         change: Change,
         manifests: Vec<ManifestFile>,
         mut written: Vec<String>,
-    ) -> Result<Prepared> {
+    ) -> Result<PendingCommit> {
         let totals = change.apply(base.totals);
         let summary = snapshot.summary(operation, &change, &totals, appends);
         let now_ms = appends.iter().map(|append| append.now_ms).max().unwrap_or_default();
@@ -164,35 +161,45 @@ impl Committer {
         written.extend(recorded);
         written.push(list.clone());
         let properties = record.map(|record| record.property).into_iter().collect();
-        let built = snapshot
-            .build(&base.metadata, metadata_location, list, summary, properties)
-            .map_err(|e| failed("building table metadata", e))?;
-        self.write_next(metadata_location, built, totals, written).await
+        let mut updates = base.updates;
+        let added = snapshot.updates(&base.metadata, list, summary, properties);
+        updates.extend(added.map_err(|e| failed("building table metadata", e))?);
+        Ok(PendingCommit { written, ..PendingCommit::new(&base.current, updates, totals) })
     }
 }
 
 /// What a new snapshot is built on.
 pub(super) struct Base {
-    pub(super) metadata: Arc<TableMetadata>,
+    current: TableMetadataRef,
+    /// `current` after `updates`, which add the columns of a schema evolution.
+    pub(super) metadata: TableMetadataRef,
+    updates: Vec<TableUpdate>,
     pub(super) totals: Totals,
 }
 
 /// The table with the columns that come with the rows, and their files.
-async fn fit(current: &Arc<TableMetadata>, append: &Append) -> Result<(Arc<TableMetadata>, AddedFiles)> {
+async fn fit(
+    current: &TableMetadataRef,
+    append: &Append,
+) -> Result<(TableMetadataRef, Vec<TableUpdate>, AddedFiles)> {
     let base = current
         .schema_by_id(append.schema_id)
         .cloned()
         .ok_or_else(|| Error::conflict(format!("the table has no schema {} any more", append.schema_id)))?;
-    let (metadata, schema) = match &append.evolution {
-        Some(evolution) => evolution.apply(current, &base)?,
-        None => (current.clone(), base),
+    let (updates, schema) = match &append.evolution {
+        Some(evolution) => evolution.updates(current, &base)?,
+        None => (Vec::new(), base),
+    };
+    let metadata = match updates.is_empty() {
+        true => current.clone(),
+        false => Arc::new(apply_updates(current, None, &updates)?.metadata),
     };
     check_fits(&schema, metadata.current_schema())?;
     if append.spec_id != metadata.default_partition_spec_id() {
         return Err(Error::conflict("the table's partitioning changed while its rows were written"));
     }
     let files = AddedFiles::check(append.data_files.clone(), &metadata, schema, append.spec_id).await?;
-    Ok((metadata, files))
+    Ok((metadata, updates, files))
 }
 
 /// Whether files written with one schema can be read with another: every column that both have keeps

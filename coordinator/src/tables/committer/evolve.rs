@@ -7,15 +7,15 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use iceberg::spec::{NestedFieldRef, Schema, SchemaRef, TableMetadata, TableMetadataRef};
+use iceberg::TableUpdate;
+use iceberg::spec::{NestedFieldRef, Schema, SchemaRef, TableMetadata};
 use stevedore_iceberg::name_mapping::after_adding;
 use stevedore_types::schema::{Column, inferred_type_property, new_iceberg_field, type_property};
 use stevedore_types::{Error, Result};
 
 use super::alter::{check_partition_names, rebuilt};
 use super::append::reads_as;
-use super::failed;
-use super::snapshot::next_version;
+use super::pending::schema_updates;
 
 /// Columns that commit together with rows.
 #[derive(Debug, Clone)]
@@ -53,15 +53,15 @@ impl Evolution {
             .try_for_each(|column| check_partition_names(metadata, Some(column.id), &column.name))
     }
 
-    /// The metadata with the columns, and the schema that files have which were written with `base` and them.
+    /// The updates that add the columns, and the schema that files have which were written with `base` and them.
     ///
     /// # Errors
     /// Conflict where a column can no longer be added: its name is taken, or it was dropped, or has another type.
-    pub(super) fn apply(
+    pub(super) fn updates(
         &self,
-        current: &TableMetadataRef,
+        current: &TableMetadata,
         base: &Schema,
-    ) -> Result<(TableMetadataRef, SchemaRef)> {
+    ) -> Result<(Vec<TableUpdate>, SchemaRef)> {
         let written = Arc::new(with_columns(base, &self.columns)?.0);
         let mut added = Vec::new();
         for column in &self.columns {
@@ -70,16 +70,12 @@ impl Evolution {
             }
         }
         if added.is_empty() {
-            return Ok((current.clone(), written));
+            return Ok((Vec::new(), written));
         }
         let (schema, mut properties) = with_columns(current.current_schema(), &added)?;
         let fields: Vec<NestedFieldRef> = added.iter().map(reserved_field).collect();
         properties.extend(after_adding(current.properties(), &fields)?);
-        // Without a location the metadata log gains nothing here: this version is never written by itself.
-        let build =
-            || next_version(current, None)?.add_current_schema(schema)?.set_properties(properties)?.build();
-        let metadata = build().map_err(|e| failed("adding columns", e))?.metadata;
-        Ok((Arc::new(metadata), written))
+        Ok((schema_updates(schema, properties), written))
     }
 
     fn is_to_be_added(&self, current: &TableMetadata, column: &Column) -> Result<bool> {

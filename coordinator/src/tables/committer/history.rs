@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
+use iceberg::TableUpdate;
 use iceberg::spec::{ManifestFile, SnapshotRef, TableMetadata};
 use stevedore_types::Result;
 use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 
 use super::manifests::CONCURRENCY;
-use super::snapshot::next_version;
 use super::sweep::file_name;
-use super::{Committer, HINT, Prepared, check_writable, failed};
+use super::{Committer, HINT, PendingCommit, check_writable, failed};
 
 /// A stream that lags holds so many times the history that is kept without it.
 const HELD: usize = 10;
@@ -138,21 +138,20 @@ impl Committer {
     ///
     /// # Errors
     /// Storage; the table's format cannot be written.
-    pub async fn expire(&self, metadata_location: &str, snapshots: &[i64]) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
-        check_writable(&metadata)?;
-        let totals = self.totals(&metadata).await?;
+    pub(crate) async fn plan_expire(
+        &self,
+        metadata: &TableMetadata,
+        snapshots: &[i64],
+    ) -> Result<PendingCommit> {
+        check_writable(metadata)?;
         let mut properties = super::create::log_properties();
         properties.retain(|name, _| !metadata.properties().contains_key(name));
         properties.insert(LAST_EXPIRY.to_owned(), SystemClock.now_ms().to_string());
-        let build = || {
-            next_version(&metadata, Some(metadata_location))?
-                .remove_snapshots(snapshots)
-                .set_properties(properties)?
-                .build()
-        };
-        let built = build().map_err(|e| failed("building table metadata", e))?;
-        self.write_next(metadata_location, built, totals, Vec::new()).await
+        let updates = vec![
+            TableUpdate::RemoveSnapshots { snapshot_ids: snapshots.to_vec() },
+            TableUpdate::SetProperties { updates: properties },
+        ];
+        Ok(PendingCommit::new(metadata, updates, self.totals(metadata).await?))
     }
 
     /// What some snapshots of a version had that the others have not.

@@ -1,16 +1,11 @@
-//! Makes new versions of Iceberg tables: everything up to, and never including, the flip.
+//! Builds changes of Iceberg tables. It never commits them: `tables::commit` does.
 //!
-//! Comes in: a table's current metadata location and what is to change (data files as JSON, columns,
-//! properties). Goes out: a [`Prepared`] version, whose files are all written under fresh names and
-//! which nothing refers to yet. The caller proposes ONE command that flips the table from the location
-//! that the version rests on to the new one; when that race is lost, the same call on the newer
-//! location is the rebase (data files are only added again, never changed), and what was prepared
-//! before is garbage ([`Committer::discard`]).
+//! Each `plan_…` method takes the metadata that the change is based on, writes the manifests under new names, and returns
+//! a `PendingCommit`. Calling it again on newer metadata is the rebase: the same data files are added again, unchanged.
 //!
-//! Must never: overwrite or delete a file that a metadata file could refer to, decide whether a commit
-//! happened, date a snapshot by the clock (time is an argument, clamped to the table's last update), change what data
-//! files mean. Fails with `Conflict` where the written files no longer fit the table (their slices run
-//! again), with retryable `Storage` errors where the warehouse cannot be reached.
+//! It never overwrites or deletes a file that a metadata file could refer to, and takes the time of a snapshot as an
+//! argument. It fails with `Conflict` if the data files no longer fit the table, and with a retryable `Storage` error if
+//! the warehouse is unreachable.
 
 mod added;
 mod alter;
@@ -25,6 +20,7 @@ mod manifests;
 mod merges;
 pub mod options;
 mod overwrite;
+mod pending;
 mod refs;
 mod removal;
 mod rewrite;
@@ -35,7 +31,7 @@ mod unused;
 use std::sync::Arc;
 
 pub use alter::check_column_name;
-pub use append::{Append, GroupAppend};
+pub use append::Append;
 pub use create::{Created, NewTable, PartitionField};
 pub use evolve::{Evolution, with_columns};
 use futures::{StreamExt, stream};
@@ -48,6 +44,7 @@ use iceberg::spec::{FormatVersion, TableMetadata, TableMetadataBuildResult, Tabl
 pub use live_files::LiveFile;
 pub use load_record::Loads;
 use merges::Merges;
+pub(crate) use pending::PendingCommit;
 pub use rewrite::RewrittenRows;
 pub use snapshot::Totals;
 use stevedore_iceberg::metadata_cache::MetadataCache;
@@ -55,14 +52,12 @@ pub use stevedore_iceberg::row_lineage::JOB_ID;
 use stevedore_iceberg::table_metadata;
 use stevedore_iceberg::table_metadata::History;
 use stevedore_state::command::TableContents;
-use stevedore_state::result::CommandResult;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{Error, Result};
 use unused::Unused;
 pub use unused::UnusedJournal;
 
-use crate::cluster::proposal::Proposal;
 #[allow(deprecated)]
-pub use crate::compat::find_commit;
+pub use crate::compat::{Together, find_commit};
 
 /// The summary key that names the jobs, separated by commas, where a snapshot has the rows of several.
 pub const JOB_IDS: &str = "stevedore.job-ids";
@@ -170,43 +165,11 @@ impl Committer {
         metadata.map_err(|e| failed(&format!("reading table metadata {location}"), e))
     }
 
-    /// Deletes what was written for a version whose flip was certainly refused. Best effort: what
-    /// stays is found by the sweep.
-    pub async fn discard(&self, prepared: &Prepared) {
-        self.cache.forget_table(&prepared.metadata_location).await;
-        self.discard_files(&prepared.written).await;
-    }
-
-    /// The result of the proposal that was to commit `versions`. They are deleted if it certainly was not applied. If
-    /// that is unknown they stay, and orphan file cleanup deletes them unless the table refers to them.
-    pub(crate) async fn resolve<'a>(
-        &self,
-        versions: impl IntoIterator<Item = &'a Prepared>,
-        proposal: Proposal,
-    ) -> Result<CommandResult> {
-        if let Proposal::NotApplied(_) = proposal {
-            for version in versions {
-                self.discard(version).await;
-            }
-        }
-        proposal.into_result()
-    }
-
-    /// The answer to the command that was to make a version the current one. Where it was refused, the version is
-    /// discarded; while the outcome is not known, it may be the current one and stays.
-    ///
-    /// # Errors
-    /// The answer's.
-    #[deprecated(since = "0.3.0", note = "the kind of an error does not prove that a commit was not applied")]
-    pub async fn answered<T>(&self, prepared: &Prepared, answer: Result<T>) -> Result<T> {
-        if matches!(&answer, Err(error) if error.kind() != ErrorKind::OutcomeUnknown) {
-            self.discard(prepared).await;
-        }
-        answer
-    }
-
     /// Deletes files of versions that nothing refers to and nothing ever will. Best effort.
     pub async fn discard_files(&self, written: &[String]) {
+        for location in written.iter().filter(|location| location.ends_with(METADATA_SUFFIX)) {
+            self.cache.forget_table(location).await;
+        }
         let delete = |location| async move {
             if let Err(error) = self.file_io.delete(location).await {
                 tracing::debug!(location, %error, "an unused file was left behind");
@@ -226,6 +189,12 @@ impl Committer {
         let hint = format!("{folder}/{HINT}");
         let write = async { self.file_io.new_output(&hint)?.write(version.into()).await };
         write.await.map_err(|e| failed(&format!("writing {hint}"), e))
+    }
+
+    /// Applies `pending` to the metadata at `location`, and writes the result as the next metadata file.
+    pub(crate) async fn write_version(&self, location: &str, pending: &PendingCommit) -> Result<Prepared> {
+        let built = pending.apply(&*self.load(location).await?, Some(location))?;
+        self.write_next(location, built, pending.totals, pending.written.clone()).await
     }
 
     /// Writes `metadata` as the version after `current_location`.

@@ -1,21 +1,25 @@
 //! Versions that empty a table, and may fill it again in the same snapshot.
 
 use futures::TryStreamExt;
-use iceberg::spec::Operation;
+use iceberg::spec::{Operation, TableMetadataRef};
 use stevedore_types::Result;
 
 use super::removal::Removal;
 use super::snapshot::NewSnapshot;
-use super::{Append, Committer, Loads, Prepared};
+use super::{Append, Committer, Loads, PendingCommit};
 
 impl Committer {
     /// A version whose only rows are those of the data files: INSERT OVERWRITE, and TRUNCATE where
     /// there are none. The snapshot lists the files that went, as deleted.
     ///
     /// # Errors
-    /// As [`Committer::append`].
-    pub async fn overwrite(&self, metadata_location: &str, append: &Append) -> Result<Prepared> {
-        let (base, files) = self.prepare_base(metadata_location, append).await?;
+    /// As [`Committer::plan_append`].
+    pub(crate) async fn plan_overwrite(
+        &self,
+        metadata: &TableMetadataRef,
+        append: &Append,
+    ) -> Result<PendingCommit> {
+        let (base, files) = self.prepare_base(metadata, append).await?;
         let live = self.live_manifests(&base.metadata).await?;
         // No row is taken over.
         let snapshot = NewSnapshot::new(&base.metadata, append.now_ms).keeping_lineage();
@@ -32,31 +36,20 @@ impl Committer {
         written.extend(deleted.iter().map(|manifest| manifest.manifest_path.clone()));
         let operation = if files.is_empty() { Operation::Delete } else { Operation::Overwrite };
         let manifests = added.into_iter().chain(deleted).collect();
-        self.finish_snapshot(
-            metadata_location,
-            base,
-            &[append],
-            snapshot,
-            operation,
-            change,
-            manifests,
-            written,
-        )
-        .await
+        self.finish_snapshot(base, &[append], snapshot, operation, change, manifests, written).await
     }
 
     /// TRUNCATE: a version without rows.
     ///
     /// # Errors
-    /// As [`Committer::append`].
-    pub async fn truncate(
+    /// As [`Committer::plan_append`].
+    pub(crate) async fn plan_truncate(
         &self,
-        metadata_location: &str,
+        metadata: &TableMetadataRef,
         job_id: &str,
         commit_id: &str,
         now_ms: i64,
-    ) -> Result<Prepared> {
-        let metadata = self.load(metadata_location).await?;
+    ) -> Result<PendingCommit> {
         let nothing = Append {
             data_files: Vec::new(),
             schema_id: metadata.current_schema_id(),
@@ -68,6 +61,6 @@ impl Committer {
             evolution: None,
             loads: Loads::Forgotten,
         };
-        self.overwrite(metadata_location, &nothing).await
+        self.plan_overwrite(metadata, &nothing).await
     }
 }

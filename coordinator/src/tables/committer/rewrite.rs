@@ -4,14 +4,14 @@
 use std::collections::HashSet;
 
 use futures::TryStreamExt;
-use iceberg::spec::{ManifestContentType, ManifestFile, Operation, TableMetadata};
+use iceberg::spec::{ManifestContentType, ManifestFile, Operation, TableMetadata, TableMetadataRef};
 use stevedore_iceberg::table_file::TableFile;
 use stevedore_types::{Error, Result};
 
 use super::manifests::with_content;
 use super::removal::Removal;
 use super::snapshot::NewSnapshot;
-use super::{Append, Committer, Prepared};
+use super::{Append, Committer, PendingCommit};
 
 /// Whether the rows of files that take the place of others are those that were there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,16 +34,16 @@ impl Committer {
     ///
     /// # Errors
     /// Conflict where a file of `removed` is gone, or rows were deleted beside the data files, since `base`;
-    /// as [`Committer::append`].
-    pub async fn rewrite(
+    /// as [`Committer::plan_append`].
+    pub(crate) async fn plan_rewrite(
         &self,
-        metadata_location: &str,
+        metadata: &TableMetadataRef,
         append: &Append,
         removed: &[String],
         base: Option<i64>,
         rows: RewrittenRows,
-    ) -> Result<Prepared> {
-        let (table, files) = self.prepare_base(metadata_location, append).await?;
+    ) -> Result<PendingCommit> {
+        let (table, files) = self.prepare_base(metadata, append).await?;
         let metadata = &table.metadata;
         let seen = match base {
             None => 0,
@@ -63,17 +63,7 @@ impl Committer {
             (false, true) => Operation::Delete,
             (false, false) => Operation::Overwrite,
         };
-        self.finish_snapshot(
-            metadata_location,
-            table,
-            &[append],
-            snapshot,
-            operation,
-            change,
-            manifests,
-            written,
-        )
-        .await
+        self.finish_snapshot(table, &[append], snapshot, operation, change, manifests, written).await
     }
 
     /// The table's manifests without some data files, which were read at sequence number `seen`, and without the delete

@@ -2,9 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
+use iceberg::TableUpdate;
 use iceberg::spec::{
     DataContentType, DataFile, MAIN_BRANCH, Operation, Snapshot, Struct, Summary, TableMetadata,
-    TableMetadataBuildResult, TableMetadataBuilder,
+    TableMetadataBuilder,
 };
 use stevedore_iceberg::row_lineage::ROW_LINEAGE;
 use stevedore_types::Result;
@@ -179,15 +180,14 @@ impl NewSnapshot {
         Summary { operation, additional_properties: properties }
     }
 
-    /// The metadata with this snapshot as the current one, and these properties.
-    pub(super) fn build(
+    /// The updates that make this snapshot the current one, and set these properties.
+    pub(super) fn updates(
         self,
         metadata: &TableMetadata,
-        metadata_location: &str,
         manifest_list: String,
         summary: Summary,
         properties: HashMap<String, String>,
-    ) -> iceberg::Result<TableMetadataBuildResult> {
+    ) -> iceberg::Result<Vec<TableUpdate>> {
         let snapshot = Snapshot::builder()
             .with_snapshot_id(self.id)
             .with_parent_snapshot_id(self.parent)
@@ -197,13 +197,9 @@ impl NewSnapshot {
             .with_summary(summary)
             .with_schema_id(metadata.current_schema_id())
             .build();
-        // The builder limits the log of earlier versions (write.metadata.previous-versions-max).
-        metadata
-            .clone()
-            .into_builder(Some(metadata_location.to_owned()))
-            .set_branch_snapshot(snapshot, MAIN_BRANCH)?
-            .set_properties(properties)?
-            .build()
+        // Only the builder can read the retention of the branch, which its update must repeat.
+        let builder = metadata.clone().into_builder(None).set_branch_snapshot(snapshot, MAIN_BRANCH)?;
+        Ok(builder.set_properties(properties)?.build()?.changes)
     }
 }
 

@@ -1,4 +1,4 @@
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(clippy::unwrap_used, clippy::expect_used, deprecated)]
 //! Versions on a local folder, read back through iceberg's own scan planning.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -10,7 +10,6 @@ use iceberg::spec::{
     SnapshotReference, SnapshotRetention, Struct, TableMetadata, Transform, serialize_data_file_to_json,
 };
 use iceberg::table::Table;
-use stevedore_state::result::GroupCommitOutcome;
 use stevedore_types::ErrorKind;
 use stevedore_types::file_identity::FileVersion;
 use stevedore_types::ids::FileIndex;
@@ -376,27 +375,19 @@ async fn files_of_many_commits_are_replaced_in_few_manifests_which_others_read_a
 }
 
 #[tokio::test]
-async fn a_version_is_deleted_only_if_its_commit_certainly_was_not_applied() {
+async fn updates_are_refused_on_a_table_that_has_changed_since() {
     let warehouse = Warehouse::new();
     let committer = &warehouse.committer;
     let Created { metadata, metadata_location, .. } = warehouse.create(vec![]).await;
-    let ended = || CommandResult::GroupCommit(GroupCommitOutcome::Ended(Vec::new()));
-    for (proposal, is_kept) in [
-        (Proposal::Applied(CommandResult::Done), true),
-        (Proposal::Unknown(Ok(ended())), true),
-        (Proposal::Unknown(Err(Error::conflict("refused after an attempt in doubt"))), true),
-        (Proposal::NotApplied(Ok(ended())), false),
-        (Proposal::NotApplied(Err(Error::unavailable("no leader"))), false),
-    ] {
-        let rows = append(&metadata, "job", vec![data_file(&metadata, "a", 1, None)]);
-        let prepared = committer.append(&metadata_location, &rows).await.unwrap();
-        let case = format!("{proposal:?}");
-        let _ = committer.resolve([&prepared], proposal).await;
-        assert!(prepared.written.len() > 1);
-        for location in &prepared.written {
-            assert_eq!(committer.file_io().exists(location).await.unwrap(), is_kept, "{case}: {location}");
-        }
+    let rows = |name: &str| append(&metadata, name, vec![data_file(&metadata, name, 1, None)]);
+    let pending = committer.plan_append(&Arc::new(metadata.clone()), &rows("a")).await.unwrap();
+    let appended = committer.append(&metadata_location, &rows("b")).await.unwrap();
+    let altered = committer.drop_column(&metadata_location, "s").await.unwrap();
+    for changed in [appended, altered] {
+        let error = committer.write_version(&changed.metadata_location, &pending).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
     }
+    assert_eq!(committer.write_version(&metadata_location, &pending).await.unwrap().rows_total, 1);
 }
 
 /// Commits a ref to the current snapshot, as another engine would, and moves `main` to `main_at`.

@@ -10,11 +10,11 @@ use iceberg::spec::Struct;
 use stevedore_state::catalog::{self, Table};
 use stevedore_state::command::Command;
 use stevedore_state::jobs::{self, Job, JobKind, JobSpec};
-use stevedore_state::result::CommandResult;
 use stevedore_types::ids::{JobId, TableId};
 use stevedore_types::worker_group::WorkerGroup;
-use stevedore_types::{Error, ErrorKind, Result};
+use stevedore_types::{ErrorKind, Result};
 
+use crate::cluster::proposal::JobCreated;
 use crate::cluster::worker_directory::group_of;
 use crate::context::Context;
 use crate::jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan, RelationTarget};
@@ -297,10 +297,8 @@ pub async fn start(
         spec_id: metadata.default_partition_spec_id(),
         ..JobSpec::without_files(JobKind::Compact, statement, plan, group(context).await?)
     };
-    match context.replica.propose(Command::CreateJob { job, spec }).await? {
-        CommandResult::JobCreated { job, .. } => Ok(Some(job)),
-        other => Err(Error::internal(format!("unexpected answer to a new job: {other:?}"))),
-    }
+    let JobCreated { job, .. } = context.replica.propose_for(Command::CreateJob { job, spec }).await?;
+    Ok(Some(job))
 }
 
 #[cfg(test)]

@@ -1,21 +1,20 @@
 //! Snapshots that go, and the files that only they had.
 
+use async_trait::async_trait;
+use iceberg::spec::TableMetadataRef;
 use stevedore_state::catalog::{self, Table};
-use stevedore_state::command::{Command, TableChange, TableChangeKind};
-use stevedore_state::result::{CommandResult, TableCommitOutcome};
 use stevedore_state::view::ReadView;
 use stevedore_state::{jobs, streams, transactions};
 use stevedore_types::{Error, Result};
 
 use crate::cluster::supervisor::propagate_panic;
 use crate::context::Context;
+use crate::tables::catalog::{Effects, TableChanges};
+use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use crate::tables::committer::{ExpiredFiles, Moment, last_expiry_ms, load_record, options, sweep};
-use crate::tables::locks;
 
 /// A statement is planned on a version of a table, and begins to read it so long after at the latest.
 const PLANNING_MS: i64 = 30_000;
-/// How often the version is built anew where others commit from elsewhere.
-const MAX_REBASES: u32 = 20;
 
 /// Since when what was replaced may still be read: by queries and jobs that began before, by open transactions.
 ///
@@ -85,45 +84,40 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 /// # Errors
 /// Conflict, where the table changes too often or an open transaction has changed its rows; storage.
 pub async fn expire(context: &Context, table: &Table, snapshots: &[i64]) -> Result<ExpiredFiles> {
-    for lost in 0..MAX_REBASES {
-        let turn = locks::to_commit(context, table.id, lost).await;
-        let current = catalog::table_by_id(&*context.replica.read().await?, table.id)?;
-        let Some(current) = current.filter(|current| current.uuid == table.uuid) else {
-            return Ok(ExpiredFiles::default());
-        };
-        let location = current.metadata_location;
-        let before = context.committer.load(&location).await?;
-        // A ref may have been added since the snapshots were chosen.
-        let (retention, now_ms) = (options::retention(&current.options), context.replica.now_ms());
-        let (metadata, chosen) = (before.clone(), snapshots.to_vec());
-        let snapshots = &blocking(move || retention.unreferenced(&metadata, now_ms, chosen)).await?;
-        let prepared = context.committer.expire(&location, snapshots).await?;
-        let command = Command::CommitTable(TableChange {
-            table: table.id,
-            uuid: table.uuid,
-            epoch: current.epoch,
-            expected_location: location,
-            new_location: prepared.metadata_location.clone(),
-            kind: TableChangeKind::Maintenance,
-            schema_id: prepared.schema_id,
-            spec_id: prepared.spec_id,
-            contents: prepared.contents(),
-            new_field_ids: None,
-        });
-        let proposal = context.replica.submit(command).await;
-        match context.committer.resolve([&prepared], proposal).await? {
-            CommandResult::TableCommit(TableCommitOutcome::Committed { .. }) => {
-                drop(turn);
-                context.committer.note_unused(context.replica.now_ms(), 0, prepared.outdated);
-                return context.committer.only_in(&before, snapshots).await;
-            }
-            CommandResult::TableCommit(TableCommitOutcome::Moved { .. }) => {}
-            other => {
-                return Err(Error::internal(format!("unexpected answer to a table change: {other:?}")));
-            }
+    let mut expiry = Expiry { context, table, chosen: snapshots, planned: None };
+    let finished = CommitRunner::new(context, Locking::Table(table.id)).run(&mut expiry).await?;
+    match (finished.or_conflict(&table.name)?, expiry.planned) {
+        (Finished::Committed(_), Some((before, expired))) => {
+            context.committer.only_in(&before, &expired).await
         }
+        _ => Ok(ExpiredFiles::default()),
     }
-    Err(Error::conflict(format!("table '{}' changes too often", table.name)).retryable(true))
+}
+
+struct Expiry<'a> {
+    context: &'a Context,
+    table: &'a Table,
+    chosen: &'a [i64],
+    /// The metadata that the last attempt was based on, and the snapshots that it removes.
+    planned: Option<(TableMetadataRef, Vec<i64>)>,
+}
+
+#[async_trait]
+impl Operation for Expiry<'_> {
+    async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
+        let Context { replica, committer, .. } = self.context;
+        let current = catalog::table_by_id(&*replica.read().await?, self.table.id)?;
+        let Some(table) = current.filter(|current| current.uuid == self.table.uuid) else { return Ok(None) };
+        let base = attempt.catalog.load(&table).await?;
+        // A ref may have been added since the snapshots were chosen.
+        let (retention, now_ms) = (options::retention(&table.options), replica.now_ms());
+        let (metadata, chosen) = (base.metadata.clone(), self.chosen.to_vec());
+        let expired = blocking(move || retention.unreferenced(&metadata, now_ms, chosen)).await?;
+        let pending = committer.plan_expire(&base.metadata, &expired).await?;
+        self.planned = Some((base.metadata.clone(), expired));
+        attempt.tables.push(TableChanges::new(base, pending));
+        Ok(Some(Effects::Maintenance { table }))
+    }
 }
 
 /// Schedules the files of expired snapshots for deletion. Data files wait longer, since other engines may be reading them.

@@ -1,0 +1,120 @@
+//! The catalog that knows the current version of each table, and commits changes to it.
+//!
+//! A commit is Iceberg requirements and updates for one or more tables, together with its [`Effects`] on jobs, the
+//! ledger and streams. All of it happens, or none. Callers use `tables::commit`, which adds locks, retries and cleanup.
+
+mod replicated;
+
+use async_trait::async_trait;
+use iceberg::spec::TableMetadataRef;
+pub(crate) use replicated::ReplicatedCatalog;
+use stevedore_state::catalog::Table;
+use stevedore_state::command::{TableChangeKind, TableCommit};
+use stevedore_state::result::CommitSummary;
+use stevedore_state::statements::StatementKey;
+use stevedore_state::transactions::TableChangeShape;
+use stevedore_types::ids::{JobId, TableId, TransactionId};
+use stevedore_types::{Error, Result};
+
+use super::committer::PendingCommit;
+use crate::jobs::planner::plan::NewTablePlan;
+
+#[async_trait]
+pub(crate) trait TableCatalog: Send + Sync {
+    /// The version of `table` that a change is to be based on.
+    async fn load(&self, table: &Table) -> Result<TableVersion>;
+
+    /// Commits the changes and the effects atomically. It deletes nothing, and adds the files that it writes to
+    /// [`TableChanges::metadata_files`].
+    async fn commit(&self, tables: &mut [TableChanges], effects: Effects) -> CommitOutcome;
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct TableVersion {
+    pub(crate) location: String,
+    pub(crate) metadata: TableMetadataRef,
+}
+
+/// The changes of one table.
+#[derive(Debug)]
+pub(crate) struct TableChanges {
+    pub(crate) base: TableVersion,
+    /// Each is based on the result of the one before. Only a transaction has several.
+    pub(crate) pending: Vec<PendingCommit>,
+    pub(crate) metadata_files: Vec<String>,
+}
+
+impl TableChanges {
+    pub(crate) fn new(base: TableVersion, pending: PendingCommit) -> Self {
+        Self { base, pending: vec![pending], metadata_files: Vec::new() }
+    }
+
+    /// All files that were written for the changes, except data files.
+    pub(crate) fn files(&self) -> impl Iterator<Item = String> {
+        self.pending.iter().flat_map(|pending| &pending.written).chain(&self.metadata_files).cloned()
+    }
+}
+
+/// What happens in the replicated state together with the changes. A job that ends with a commit also records its files in
+/// the ledger, and advances the streams that it read.
+pub(crate) enum Effects {
+    /// Ends a job. It was planned in `table.epoch`.
+    Job { job: JobId, table: Table, overwrite: bool },
+    /// Ends several jobs that only append.
+    Jobs { jobs: Vec<JobId>, table: Table },
+    /// Creates the table and ends the job: CREATE TABLE AS.
+    CreateTable { job: JobId, table: NewTablePlan },
+    /// Records the result of TRUNCATE or ALTER TABLE, so that a retry of the statement changes nothing.
+    Statement {
+        statement: StatementKey,
+        attempt: u32,
+        table: Table,
+        kind: TableChangeKind,
+        adds_columns: bool,
+    },
+    /// None: snapshots expire.
+    Maintenance { table: Table },
+    /// Makes the new version visible only to the job's transaction.
+    Prepare { job: JobId, table: TableId, shape: TableChangeShape },
+    /// Commits a transaction and ends its jobs. `tables` has its own versions; those that have changes are rebased.
+    Transaction { id: TransactionId, tables: Vec<TableCommit> },
+}
+
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum CommitOutcome {
+    Committed(Receipt),
+    /// Not committed. The same change may succeed on the current state.
+    Conflict(Conflict),
+    /// Not committed, and a retry would not help.
+    Rejected(Rejection),
+    /// The changes may be committed, now or later. `Ok` is a conflict that may be with this very commit, whose first
+    /// response was lost: the next attempt finds out.
+    Unknown(Result<Conflict>),
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Receipt {
+    /// One for each job that ended.
+    pub(crate) summaries: Vec<CommitSummary>,
+    /// Files of this attempt that no table refers to, because an earlier attempt had committed.
+    pub(crate) unused: Vec<String>,
+    /// Older metadata files that the table no longer refers to.
+    pub(crate) outdated: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Conflict {
+    /// Another commit came first. A commit of several tables says to which.
+    StaleBase(Option<TableId>),
+    /// These jobs of a group have ended. The others can commit without them.
+    JobsEnded(Vec<JobId>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Rejection {
+    /// The job was aborted, or the transaction rolled back, for this reason.
+    Ended(Error),
+    /// The commit was refused, or failed before it was sent.
+    Failed(Error),
+}
