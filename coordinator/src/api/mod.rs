@@ -5,6 +5,7 @@ pub mod admin_service;
 pub mod auth;
 pub mod databend;
 pub mod flight_sql;
+pub(crate) mod http;
 pub mod job_service;
 pub(crate) mod ledger_service;
 pub mod probes;

@@ -25,10 +25,11 @@ use uuid::Uuid;
 
 use super::AppState;
 use super::binding::{LOAD_FOLDER, with_sent_file};
-use super::messages::{ApiError, ApiResult, discard, json_response, next_piece, task_failed};
-use super::middleware::Call;
+use super::errors::{ApiError, ApiResult};
+use super::middleware::query_id;
 use super::session::{SentSession, Session};
 use super::statement::Statement;
+use crate::api::http::{Call, discard, json_response, next_chunk, task_failed};
 use crate::tables::stores::ResolvedSource;
 
 /// Has the session of a streaming load, in both directions.
@@ -43,7 +44,7 @@ type Pieces<'a> = BoxStream<'a, Result<Bytes>>;
 fn pieces_of(body: &mut BodyDataStream) -> Pieces<'_> {
     futures::stream::try_unfold(
         body,
-        |body| async move { Ok(next_piece(body).await?.map(|piece| (piece, body))) },
+        |body| async move { Ok(next_chunk(body).await?.map(|piece| (piece, body))) },
     )
     .boxed()
 }
@@ -75,7 +76,7 @@ impl<'a> Form<'a> {
         // The parser may miss a first boundary that is not there when it first looks.
         let mut head = Vec::new();
         while head.len() < HEAD_BYTES
-            && let Some(piece) = next_piece(body).await?
+            && let Some(piece) = next_chunk(body).await?
         {
             head.extend_from_slice(&piece);
         }
@@ -166,7 +167,7 @@ impl AppState {
         let stage = stage.ok_or_else(|| missing("X-DATABEND-STAGE-NAME"))?;
         let quoted = stage.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
         let stage = quoted.map_or_else(|| stage.to_lowercase(), str::to_owned);
-        let (id, mut form, mut files) = (call.query_id()?, Form::new(call, body).await?, Vec::new());
+        let (id, mut form, mut files) = (query_id(call)?, Form::new(call, body).await?, Vec::new());
         while let Some((name, pieces)) = form.next_file().await? {
             let path = format!("{}/{name}", folder.trim_end_matches('/')).trim_start_matches('/').to_owned();
             self.put(call, &stage, &path, pieces).await?;
@@ -180,7 +181,7 @@ impl AppState {
 
     /// Keeps the file in the user's stage for as long as the statement runs.
     async fn load(&self, call: &Call, body: &mut BodyDataStream) -> ApiResult {
-        let id = call.query_id()?;
+        let id = query_id(call)?;
         let sql = call.header("x-databend-sql").ok_or_else(|| missing("X-DATABEND-SQL"))?;
         let sent = call.header(QUERY_CONTEXT).map(sent_session).transpose()?;
         let session = Session::of(call, sent.unwrap_or_default(), &id)?;

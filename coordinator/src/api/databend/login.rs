@@ -14,9 +14,9 @@ use stevedore_types::{Error, ErrorKind, Result};
 use uuid::Uuid;
 
 use super::AppState;
-use super::messages::{ApiError, ApiResult, json_response, read_json};
-use super::middleware::Call;
+use super::errors::{ApiError, ApiResult};
 use super::session::{DEFAULT, SESSION_COOKIE, Session};
+use crate::api::http::{Call, json_response, read_json};
 use crate::api::sessions::own_session_id;
 use crate::engine::{DATABEND_VERSION, Engine, WAREHOUSE};
 use crate::security::sign_in::{Caller, SESSION_LIFE_MS, SessionToken};

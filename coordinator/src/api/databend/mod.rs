@@ -6,9 +6,9 @@
 
 mod arrow_body;
 mod binding;
+mod errors;
 mod files;
 mod login;
-mod messages;
 mod middleware;
 mod open_queries;
 mod pages;
@@ -27,11 +27,11 @@ use http::{StatusCode, Uri};
 use stevedore_types::Error;
 use tokio_util::sync::CancellationToken;
 
-use self::messages::ApiError;
 use self::open_queries::OpenQueries;
 use super::auth::Authenticator;
 use super::transfers::Transfers;
-use crate::api::databend::middleware::Reach;
+use crate::api::databend::errors::ApiError;
+use crate::api::http::{OriginPolicy, check_origin};
 use crate::config::CoordinatorConfig;
 use crate::engine::Engine;
 
@@ -83,7 +83,10 @@ pub fn routes(
         .route_layer(from_fn_with_state(app.clone(), middleware::sign_in))
         // A link is its own permission.
         .route(middleware::FILES, get(files::download_by_link).put(files::upload_by_link))
-        .route_layer(from_fn_with_state(Reach::of(config.http_listen, config.http_sql), middleware::guard))
+        .route_layer(from_fn_with_state(
+            OriginPolicy::of(config.http_listen, config.http_sql),
+            check_origin::<ApiError>,
+        ))
         .with_state(app)
 }
 

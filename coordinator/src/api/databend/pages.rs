@@ -19,11 +19,11 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::arrow_body::{self, ARROW, ARROW_RESULT_VERSION};
-use super::messages::{ApiError, JSON, task_failed};
-use super::middleware::Call;
+use super::errors::ApiError;
 use super::statement::Statement;
 use super::texts::TextStyle;
 use super::types::{sent_field, type_name};
+use crate::api::http::{Call, JSON, task_failed};
 use crate::engine::{Engine, Execution};
 
 /// A page ends once its values take this much as Arrow arrays.

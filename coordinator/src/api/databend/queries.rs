@@ -18,11 +18,12 @@ use tokio::task::spawn_blocking;
 use super::AppState;
 use super::arrow_body::{ARROW, ARROW_RESULT_VERSION};
 use super::binding::{Attachment, bound};
-use super::messages::{ApiError, ApiResult, JSON, json_response, read_json, task_failed};
-use super::middleware::Call;
+use super::errors::{ApiError, ApiResult};
+use super::middleware::query_id;
 use super::pages::{Paging, Query};
 use super::session::{SentSession, Session};
 use super::statement::Statement;
+use crate::api::http::{Call, JSON, json_response, read_json, task_failed};
 
 const USUAL_WAIT_SECONDS: u64 = 10;
 const MAX_WAIT_SECONDS: u64 = 600;
@@ -72,7 +73,7 @@ pub(super) async fn start(
         let error = Error::invalid(format!("the request needs the header Content-Type: {JSON}"));
         return Err(ApiError::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
-    let id = call.query_id()?;
+    let id = query_id(&call)?;
     // Named after the query, a new session is the same one when the request is sent again.
     let session = Session::of(&call, session.unwrap_or_default(), &id)?;
     let cookie = [("set-cookie", session.cookie())];

@@ -17,7 +17,8 @@ use stevedore_state::view::ReadView;
 use stevedore_types::ids::TransactionId;
 use stevedore_types::{Error, Result};
 
-use super::middleware::{Call, check_id};
+use super::middleware::check_id;
+use crate::api::http::Call;
 use crate::api::sessions::{ClientSession, own_session_id};
 use crate::engine::{CATALOG, Engine, TransactionRef, WAREHOUSE};
 

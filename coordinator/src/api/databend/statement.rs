@@ -13,8 +13,9 @@ use stevedore_sql::ast::{self, TransactionControl};
 use stevedore_types::{Error, Result};
 use tokio_util::sync::CancellationToken;
 
-use super::middleware::Call;
+use super::middleware::FILES;
 use super::session::Session;
+use crate::api::http::Call;
 use crate::engine::{DATABEND, Engine, Execution, IDEMPOTENCY_KEY, IDENTIFY_AS, StatementHandle};
 
 /// A kill may come before there is a job or a query to cancel. It is tried again after this, then ever more slowly.
@@ -52,7 +53,7 @@ impl Statement {
         if client.key.is_empty() {
             query_id.clone_into(&mut client.key);
         }
-        let handle = StatementHandle { files_url: call.files_url(), ..client.statement(sql, None) };
+        let handle = StatementHandle { files_url: call.url_of(FILES), ..client.statement(sql, None) };
         Self {
             engine,
             handle,

@@ -1,0 +1,59 @@
+//! Reads request bodies within limits of size and time, and writes JSON responses.
+
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::StreamExt;
+use http::StatusCode;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use stevedore_types::{Error, Result};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::{HttpError, task_failed};
+
+pub(crate) const JSON: &str = "application/json";
+/// A client that sends nothing of its body for so long is cut off.
+const MAX_SILENCE: Duration = Duration::from_secs(60);
+const DISCARD_FOR: Duration = Duration::from_secs(10);
+
+pub(crate) fn json_response(value: &Value) -> Response {
+    ([("content-type", JSON)], value.to_string()).into_response()
+}
+
+pub(crate) async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>> {
+    let piece = timeout(MAX_SILENCE, body.next()).await.map_err(|_| {
+        Error::invalid(format!("nothing of the request's body came for {} s", MAX_SILENCE.as_secs()))
+    })?;
+    piece.transpose().map_err(|e| Error::invalid(format!("the request's body did not come whole: {e}")))
+}
+
+/// Reads on for a while and keeps nothing: a client that is still sending would see a broken connection, not the answer.
+pub(crate) async fn discard(body: &mut BodyDataStream) {
+    let _ = timeout(DISCARD_FOR, async { while let Some(Ok(_)) = body.next().await {} }).await;
+}
+
+/// The JSON of a request; no body counts as `{}`.
+pub(crate) async fn read_json<T: DeserializeOwned + Send + 'static>(
+    body: Body,
+    max_bytes: usize,
+) -> Result<T, HttpError> {
+    let (mut body, mut bytes) = (body.into_data_stream(), Vec::new());
+    while let Some(piece) = next_chunk(&mut body).await? {
+        if bytes.len() + piece.len() > max_bytes {
+            drop(bytes);
+            discard(&mut body).await;
+            let error = Error::exhausted(format!("the request is larger than {max_bytes} bytes"))
+                .hint("send many rows as a file: stream_load, load_file or COPY INTO");
+            return Err(HttpError { status: StatusCode::PAYLOAD_TOO_LARGE, error });
+        }
+        bytes.extend_from_slice(&piece);
+    }
+    let parsed =
+        spawn_blocking(move || serde_json::from_slice(if bytes.is_empty() { b"{}" } else { &bytes }));
+    let parsed = parsed.await.map_err(task_failed)?;
+    Ok(parsed.map_err(|e| Error::invalid(format!("the JSON of the request cannot be read: {e}")))?)
+}

@@ -1,0 +1,94 @@
+//! Authenticates HTTP requests.
+
+use http::HeaderMap;
+use stevedore_server::http_port::Remote;
+use stevedore_state::accounts;
+use stevedore_types::{Error, Result};
+
+use crate::api::auth::Authenticator;
+use crate::engine::DEFAULT_USER;
+use crate::security::audit::calling_from;
+use crate::security::sign_in::{Caller, basic_text};
+
+/// The limit for a name or id that a client chooses.
+pub(crate) const MAX_NAME_BYTES: usize = 100;
+
+/// An authenticated request.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub(crate) caller: Caller,
+    /// Without accounts it is whatever the client calls itself.
+    pub(crate) user: String,
+    /// Whose open results are: not those of an earlier user of the same name.
+    pub(crate) account: String,
+    remote: Remote,
+    headers: HeaderMap,
+}
+
+impl Call {
+    /// Verifies the `authorization` header. `begins_session`: the request is a login, which the audit log always records.
+    ///
+    /// # Errors
+    /// Unauthenticated; unavailable.
+    pub(crate) async fn authenticate(
+        authenticator: &Authenticator,
+        headers: HeaderMap,
+        remote: Remote,
+        begins_session: bool,
+    ) -> Result<Self> {
+        let authorization = header(&headers, "authorization");
+        let caller =
+            authenticator.authenticate(authorization, Some(remote.address.ip()), begins_session).await?;
+        let user = match caller.user() {
+            Some(user) => user.to_owned(),
+            None => own_name(credential(&headers))?,
+        };
+        let created = accounts::user(&*authenticator.replica.local(), &user)?.map(|user| user.created_on_ms);
+        let account = format!("{}:{user}", created.unwrap_or_default());
+        Ok(Self { caller, user, account, remote, headers })
+    }
+
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        header(&self.headers, name)
+    }
+
+    pub(crate) fn cookie(&self, name: &str) -> Option<&str> {
+        let mut pairs = self.header("cookie")?.split(';').filter_map(|pair| pair.trim().split_once('='));
+        pairs.find(|(known, _)| *known == name).map(|(_, value)| value)
+    }
+
+    /// The URL of `path` on this port, as this client reaches it.
+    pub(crate) fn url_of(&self, path: &str) -> Option<String> {
+        let is_secured = self.remote.is_secured || self.header("x-forwarded-proto") == Some("https");
+        Some(format!("{}://{}{path}", if is_secured { "https" } else { "http" }, self.header("host")?))
+    }
+
+    /// Starts work that goes on if the connection breaks. The audit log still gets the client's address.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> tokio::task::JoinHandle<T> {
+        tokio::spawn(calling_from(Some(self.remote.address.ip()), work))
+    }
+}
+
+/// Clients write UTF-8 into headers.
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    std::str::from_utf8(headers.get(name)?.as_bytes()).ok().filter(|value| !value.is_empty())
+}
+
+/// The `authorization` header without its scheme.
+pub(crate) fn credential(headers: &HeaderMap) -> &str {
+    header(headers, "authorization")
+        .and_then(|value| value.split_once(' '))
+        .map_or("", |(_, credential)| credential)
+}
+
+/// What a caller calls itself where there are no accounts.
+fn own_name(basic: &str) -> Result<String> {
+    match basic_text(basic).as_deref().and_then(|text| text.split_once(':')) {
+        None | Some(("", _)) => Ok(DEFAULT_USER.to_owned()),
+        Some((name, _)) if name.len() <= MAX_NAME_BYTES => Ok(name.to_owned()),
+        Some(_) => Err(Error::invalid(format!("a user's name has at most {MAX_NAME_BYTES} bytes"))),
+    }
+}
