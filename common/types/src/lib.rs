@@ -15,6 +15,7 @@ pub mod location;
 pub mod merged_type;
 pub mod printable;
 pub mod privilege;
+pub mod row_action;
 pub mod scan_optimizations;
 pub mod schema;
 pub mod sealed_file;

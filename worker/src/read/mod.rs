@@ -437,6 +437,12 @@ pub fn read_files_for(
     .boxed()
 }
 
+/// The error for [`FileEvent::Stored`] or [`FileEvent::Joined`] if the consumer did not ask for it. Both carry rows, so
+/// ignoring one would lose them.
+pub(crate) fn unrequested_rows() -> Error {
+    Error::internal("rows were read in a form that their consumer did not request")
+}
+
 /// Reads one file (or part). The stream ends after its first error.
 pub fn read_file(
     task: FileTask,
@@ -449,10 +455,8 @@ pub fn read_file(
             std::future::ready(match read.event {
                 FileEvent::Batch(batch) => Some(Ok(batch)),
                 FileEvent::Failed(e) => Some(Err(e)),
-                FileEvent::Started
-                | FileEvent::Stored(..)
-                | FileEvent::Joined(_)
-                | FileEvent::Finished(_) => None,
+                FileEvent::Stored(..) | FileEvent::Joined(_) => Some(Err(unrequested_rows())),
+                FileEvent::Started | FileEvent::Finished(_) => None,
             })
         })
         .boxed()

@@ -26,7 +26,9 @@ use super::pass_through::copyable;
 use super::{SliceCounters, SliceRunner};
 use crate::query::planning::normalize::natural_batch;
 use crate::query::scans::plain_scan::{PlainScan, ScanFilter};
-use crate::read::{FileEvent, FileRead, ReadOptions, WorkerResources, filters_in_memory, read_files_for};
+use crate::read::{
+    FileEvent, FileRead, ReadOptions, WorkerResources, filters_in_memory, read_files_for, unrequested_rows,
+};
 use crate::write::BatchSink;
 
 /// How the data files of a table are read for the rows of another.
@@ -164,7 +166,8 @@ impl SliceRunner {
                     SliceCounters::add(&counters.rows, group.rows);
                     sink.write_stored(*group).await?;
                 }
-                FileEvent::Joined(_) | FileEvent::Finished(_) => {}
+                FileEvent::Joined(_) => return Err(unrequested_rows()),
+                FileEvent::Finished(_) => {}
                 FileEvent::Failed(error) => {
                     return Err(error.context(format!("reading '{}'", tasks[index].name)));
                 }

@@ -21,6 +21,7 @@ use arrow::datatypes::{DataType, Int64Type, Schema};
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::StreamExt;
 use stevedore_proto::v1::{MutationSource, QuerySpec, Relation, TableScan, TableTarget, relation};
+use stevedore_types::row_action::RowAction;
 use stevedore_types::schema::TableSchema;
 use stevedore_types::{Error, Result};
 
@@ -72,17 +73,19 @@ impl Changes {
         let mut brings_new = Vec::with_capacity(batch.num_rows());
         let mut is_new = Vec::with_capacity(batch.num_rows());
         for index in 0..batch.num_rows() {
-            let action = if actions.is_valid(index) { actions.value(index) } else { 0 };
-            brings_new.push(matches!(action, 1 | 3));
-            is_new.push(action == 3);
+            let number = actions.is_valid(index).then(|| actions.value(index));
+            let action = number.map_or(Some(RowAction::Keep), RowAction::from_number);
+            let action = action.ok_or_else(|| missing("a known action for a row"))?;
+            brings_new.push(matches!(action, RowAction::Update | RowAction::Insert));
+            is_new.push(action == RowAction::Insert);
             match action {
-                1 => self.done.updated += 1,
-                2 => self.done.deleted += 1,
-                3 => {
+                RowAction::Update => self.done.updated += 1,
+                RowAction::Delete => self.done.deleted += 1,
+                RowAction::Insert => {
                     self.done.inserted += 1;
                     continue;
                 }
-                _ => continue,
+                RowAction::Keep => continue,
             }
             let place = u32::try_from(files.value(index)).ok().filter(|_| files.is_valid(index));
             let facts = place.and_then(|place| Some((place, self.files.get(place as usize)?)));

@@ -17,7 +17,9 @@ use stevedore_types::Error;
 use super::copy::{Input, Ready, state_of, try_again};
 use super::errors::{FileState, SkipRule};
 use super::{SliceCounters, SliceFailure};
-use crate::read::{FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, is_fault_of_file};
+use crate::read::{
+    FileEvent, ReadOptions, Reservation, SkipSignal, WorkerResources, is_fault_of_file, unrequested_rows,
+};
 use crate::write::BatchSink;
 
 /// What a slice may hold whatever the budget says, so that small files are not read twice because other
@@ -89,10 +91,10 @@ pub(super) async fn load(
                 held = Held::default();
                 SliceCounters::add(&counters.files_done, 1);
             }
-            // Batches are made ready, and no target was given.
-            Ready::Other(
-                FileEvent::Started | FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_),
-            ) => {}
+            Ready::Other(FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_)) => {
+                return Err(unrequested_rows().into());
+            }
+            Ready::Other(FileEvent::Started) => {}
         }
     }
     Ok(())
@@ -133,10 +135,10 @@ pub(super) async fn load_again(
             }
             Ready::Other(FileEvent::Finished(totals)) => file.finished(totals),
             Ready::Other(FileEvent::Failed(error)) => return Err(try_again(&file, error)),
-            // Batches are made ready, and no target was given.
-            Ready::Other(
-                FileEvent::Started | FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_),
-            ) => {}
+            Ready::Other(FileEvent::Batch(_) | FileEvent::Stored(..) | FileEvent::Joined(_)) => {
+                return Err(unrequested_rows().into());
+            }
+            Ready::Other(FileEvent::Started) => {}
         }
     }
     if rule.is_out(&file) {

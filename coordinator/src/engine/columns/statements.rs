@@ -246,24 +246,28 @@ macro_rules! counts {
     };
 }
 
-/// The columns of DELETE, UPDATE and MERGE INTO: what the statement can do.
-pub(crate) fn mutation_columns(mutation: &Mutation) -> Columns {
+/// Whether a statement can insert, update and delete rows. Its result has a column for each that it can, in this order.
+pub(crate) fn mutation_actions(mutation: &Mutation) -> [bool; 3] {
     let clauses = match &mutation.change {
-        Change::Delete { .. } => return counts!("deleted"),
-        Change::Update { .. } => return counts!("updated"),
+        Change::Delete { .. } => return [false, false, true],
+        Change::Update { .. } => return [false, true, false],
         Change::Merge { clauses, .. } => clauses,
     };
     let has = |kind: fn(&MergeAction) -> bool| clauses.iter().any(|clause| kind(&clause.action));
     let inserts = has(MergeAction::inserts);
     let updates = has(|action| matches!(action, MergeAction::Update(_) | MergeAction::UpdateAll));
     let deletes = has(|action| matches!(action, MergeAction::Delete));
-    match (inserts, updates, deletes) {
-        (true, true, true) => counts!("inserted", "updated", "deleted"),
-        (true, true, false) => counts!("inserted", "updated"),
-        (true, false, true) => counts!("inserted", "deleted"),
-        (true, false, false) => counts!("inserted"),
-        (false, true, true) => counts!("updated", "deleted"),
-        (false, true, false) => counts!("updated"),
-        (false, false, _) => counts!("deleted"),
+    [inserts, updates, deletes]
+}
+
+pub(crate) fn mutation_columns(mutation: &Mutation) -> Columns {
+    match mutation_actions(mutation) {
+        [true, true, true] => counts!("inserted", "updated", "deleted"),
+        [true, true, false] => counts!("inserted", "updated"),
+        [true, false, true] => counts!("inserted", "deleted"),
+        [true, false, false] => counts!("inserted"),
+        [false, true, true] => counts!("updated", "deleted"),
+        [false, true, false] => counts!("updated"),
+        [false, false, _] => counts!("deleted"),
     }
 }

@@ -101,7 +101,24 @@ pub struct QueryPlan {
     pub started_on_ms: i64,
 }
 
+/// Where the rows of a [`QueryPlan`] come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum QueryInput {
+    /// A VALUES list in the statement, which takes little time.
+    Values,
+    Query,
+}
+
 impl QueryPlan {
+    /// Derived from the rendered SQL, since plans that earlier versions stored have no field for it.
+    pub(crate) fn input(&self) -> QueryInput {
+        if self.relations.is_empty() && self.sql.starts_with("VALUES") {
+            QueryInput::Values
+        } else {
+            QueryInput::Query
+        }
+    }
+
     fn sources(&self) -> impl Iterator<Item = &SourcePlan> {
         self.relations.iter().filter_map(|relation| match &relation.target {
             RelationTarget::Stage { source, .. } | RelationTarget::Schema { source, .. } => Some(source),

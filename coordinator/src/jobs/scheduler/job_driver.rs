@@ -37,7 +37,7 @@ use crate::cluster::pause_point::pause_point;
 use crate::cluster::supervisor::{Supervisor, propagate_panic};
 use crate::cluster::workers::Workers;
 use crate::context::Context;
-use crate::jobs::planner::plan::JobPlan;
+use crate::jobs::planner::plan::{JobPlan, QueryInput};
 use crate::jobs::planner::spec;
 use crate::tables::maintenance::TableMaintenance;
 use crate::tables::warehouse_health::WarehouseHealth;
@@ -526,7 +526,7 @@ fn is_small(view: &dyn ReadView, job: &Job) -> bool {
     match job.kind {
         JobKind::Copy => job.slices == 1 && job.bytes <= SMALL_BYTES,
         JobKind::Insert => {
-            matches!(plan(), Some(JobPlan::Query(query)) if query.relations.is_empty() && query.sql.starts_with("VALUES"))
+            matches!(plan(), Some(JobPlan::Query(query)) if query.input() == QueryInput::Values)
         }
         _ => false,
     }

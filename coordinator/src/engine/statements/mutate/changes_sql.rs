@@ -1,6 +1,7 @@
 //! The query of a DELETE, UPDATE or MERGE INTO: a row for each change.
 
 use stevedore_sql::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef};
+use stevedore_types::row_action::RowAction;
 use stevedore_types::schema::{Column, TableSchema};
 use stevedore_types::{Error, Result};
 
@@ -55,7 +56,7 @@ pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: Sourc
     };
     Ok(match &mutation.change {
         Change::Delete { from, filter } => {
-            format!("SELECT {row}, 2 AS \"__target_action\" {}", tail(from, filter))
+            format!("SELECT {row}, {} AS \"__target_action\" {}", RowAction::Delete, tail(from, filter))
         }
         Change::Update { from, filter, set } => {
             let set = assigned(schema, set, &mutation.table)?;
@@ -65,17 +66,21 @@ pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: Sourc
                 None => format!("{alias}.{}", quoted(&column.name)),
             };
             let new = values(schema, &mut |column| Ok(new(column)))?;
-            format!("SELECT {row}, 1 AS \"__target_action\", {lineage}, {new} {}", tail(from, filter))
+            format!(
+                "SELECT {row}, {} AS \"__target_action\", {lineage}, {new} {}",
+                RowAction::Update,
+                tail(from, filter)
+            )
         }
         Change::Merge { source, source_alias, on, clauses } => {
             let merge = Merge { alias, source_alias, schema, table: &mutation.table };
-            let action = merge.by_clause(clauses, "0", &mut |action| {
+            let action = merge.by_clause(clauses, &RowAction::Keep.to_string(), &mut |action| {
                 Ok(match action {
-                    MergeAction::Update(_) | MergeAction::UpdateAll => "1",
-                    MergeAction::Delete => "2",
-                    MergeAction::Insert { .. } | MergeAction::InsertAll => "3",
+                    MergeAction::Update(_) | MergeAction::UpdateAll => RowAction::Update,
+                    MergeAction::Delete => RowAction::Delete,
+                    MergeAction::Insert { .. } | MergeAction::InsertAll => RowAction::Insert,
                 }
-                .to_owned())
+                .to_string())
             })?;
             let new = values(schema, &mut |column| {
                 merge.by_clause(clauses, "NULL", &mut |action| merge.value(action, column))

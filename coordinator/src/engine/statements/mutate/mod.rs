@@ -24,7 +24,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 use tokio::time::timeout;
 
 use self::changes_sql::{SourceRows, changes_sql};
-use crate::engine::columns::statements::mutation_columns;
+use crate::engine::columns::statements::{mutation_actions, mutation_columns};
 use crate::engine::core::{Engine, Execution};
 use crate::engine::jobs::{MAX_RUNS, job_of_run, query_job};
 use crate::engine::query::streams::consumed;
@@ -122,14 +122,11 @@ impl Engine {
                 job => break job?,
             }
         };
-        let columns = mutation_columns(mutation);
-        let count = |name: &str| match name.rsplit(' ').next() {
-            Some("inserted") => job.rows,
-            Some("updated") => job.rows_updated,
-            _ => job.rows_deleted,
-        };
-        let counts: Vec<Value> = columns.iter().map(|(name, _)| count(name).into()).collect();
-        Ok(Execution::rows(columns, &[counts])?.with_affected(rows_changed(&job)))
+        let counts =
+            [job.rows, job.rows_updated, job.rows_deleted].into_iter().zip(mutation_actions(mutation));
+        let counts: Vec<Value> =
+            counts.filter(|(_, is_returned)| *is_returned).map(|(count, _)| count.into()).collect();
+        Ok(Execution::rows(mutation_columns(mutation), &[counts])?.with_affected(rows_changed(&job)))
     }
 
     /// Whether somebody else consumed what a run was to consume.
