@@ -1,122 +1,71 @@
-//! Holds the import rules of `docs/architecture.md`: which crates may see which, and which modules of the coordinator.
+//! Holds the import rules of `docs/internals/code-layout.md`: which crates may see which, and which modules of the coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
 }
 
-/// Crate → our crates among its normal dependencies, read from the manifests.
-fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
-    let folders = [
-        "proto",
-        "common",
-        "common/status",
-        "common/walk",
-        "coordinator",
-        "coordinator/state",
-        "coordinator/raft",
-        "coordinator/sql",
-        "worker",
-        "worker/decode",
-        "worker/encode",
-        "cli",
-    ];
-    folders
-        .iter()
-        .map(|folder| {
-            let text = std::fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
-            let mut section = "";
-            let mut name = String::new();
-            let mut ours = BTreeSet::new();
-            for line in text.lines() {
-                if line.starts_with('[') {
-                    section = line;
-                } else if section == "[package]" && line.starts_with("name = ") {
-                    name = line.trim_start_matches("name = ").trim_matches('"').to_owned();
-                } else if section == "[dependencies]" && line.starts_with("stevedore") {
-                    ours.insert(line.split(['.', ' ']).next().unwrap().to_owned());
-                }
-            }
-            (name, ours)
-        })
-        .collect()
-}
-
-fn set(names: &[&str]) -> BTreeSet<String> {
-    names.iter().map(|name| (*name).to_owned()).collect()
+/// The crates that `package` depends on, as `cargo build -p` would build it: directly with `depth` 1, else all.
+fn dependencies(package: &str, depth: u32) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .current_dir(root())
+        .args(["tree", "--offline", "--edges", "normal", "--prefix", "none", "--package", package])
+        .args(["--depth", &depth.to_string()])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let tree = String::from_utf8(output.stdout).unwrap();
+    tree.lines().skip(1).filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
 }
 
 #[test]
 fn crates_import_only_what_the_architecture_allows() {
-    let allowed = BTreeMap::from([
-        ("stevedore-proto", set(&[])),
-        ("stevedore-common", set(&[])),
-        ("stevedore-status", set(&["stevedore-common", "stevedore-proto"])),
-        ("stevedore-state", set(&["stevedore-common"])),
-        ("stevedore-raft", set(&["stevedore-common", "stevedore-state"])),
-        ("stevedore-walk", set(&[])),
-        ("stevedore-sql", set(&["stevedore-common", "stevedore-walk"])),
-        (
-            "stevedore-coordinator",
-            set(&[
-                "stevedore-common",
-                "stevedore-proto",
-                "stevedore-status",
-                "stevedore-state",
-                "stevedore-raft",
-                "stevedore-sql",
-            ]),
-        ),
-        ("stevedore-decode", set(&["stevedore-common"])),
-        ("stevedore-encode", set(&["stevedore-common", "stevedore-decode"])),
-        (
-            "stevedore-worker",
-            set(&[
-                "stevedore-common",
-                "stevedore-proto",
-                "stevedore-status",
-                "stevedore-decode",
-                "stevedore-encode",
-                "stevedore-walk",
-            ]),
-        ),
-        (
-            "stevedore",
-            set(&[
-                "stevedore-common",
-                "stevedore-proto",
-                "stevedore-status",
-                "stevedore-coordinator",
-                "stevedore-worker",
-                "stevedore-sql",
-            ]),
-        ),
-    ]);
-    for (name, ours) in dependencies() {
-        let allowed = &allowed[name.as_str()];
-        let extra: Vec<_> = ours.difference(allowed).collect();
-        assert!(extra.is_empty(), "{name} may not depend on {extra:?}");
+    let allowed = [
+        ("proto", ""),
+        ("walk", ""),
+        ("types", ""),
+        ("storage", "types"),
+        ("iceberg", "types"),
+        ("server", "types"),
+        ("status", "types server proto"),
+        ("common", "types storage iceberg server"),
+        ("state", "types"),
+        ("raft", "types state"),
+        ("sql", "types walk"),
+        ("decode", "types"),
+        ("encode", "types decode"),
+        ("coordinator", "types storage iceberg server status proto state raft sql"),
+        ("worker", "types storage iceberg server status proto walk decode encode"),
+    ];
+    let binary = ("stevedore".to_owned(), "types storage server status proto sql coordinator worker");
+    for (package, allowed) in
+        allowed.map(|(name, allowed)| (format!("stevedore-{name}"), allowed)).into_iter().chain([binary])
+    {
+        for dependency in dependencies(&package, 1) {
+            let Some(ours) = dependency.strip_prefix("stevedore-") else { continue };
+            assert!(allowed.split(' ').any(|name| name == ours), "{package} may not depend on {dependency}");
+        }
     }
 }
 
 #[test]
-fn the_control_plane_and_the_decoders_do_not_link_datafusion() {
-    for folder in [
-        "common",
-        "common/status",
-        "common/walk",
-        "coordinator",
-        "coordinator/state",
-        "coordinator/raft",
-        "coordinator/sql",
-        "worker/decode",
-        "worker/encode",
-    ] {
-        let text = std::fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
-        assert!(!text.contains("datafusion"), "{folder} must not link DataFusion");
+fn the_state_machine_the_parser_and_the_decoders_build_without_servers_stores_and_iceberg() {
+    for name in ["types", "state", "raft", "sql", "decode", "encode"] {
+        let all = dependencies(&format!("stevedore-{name}"), u32::MAX);
+        assert!(all.contains("serde"), "{all:?}");
+        for heavy in ["tonic", "iceberg", "axum", "reqwest", "rustls", "object_store", "datafusion"] {
+            assert!(!all.contains(heavy), "stevedore-{name} depends on {heavy}");
+        }
     }
+}
+
+#[test]
+fn only_the_worker_links_datafusion() {
+    assert!(dependencies("stevedore-worker", u32::MAX).contains("datafusion"));
+    assert!(!dependencies("stevedore-coordinator", u32::MAX).contains("datafusion"));
 }
 
 fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
@@ -130,9 +79,9 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The modules in the first table behind a heading of `docs/architecture.md`, from the top down.
+/// The modules in the first table behind a heading of `docs/internals/code-layout.md`, from the top down.
 fn modules_in_document(heading: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(root().join("docs/architecture.md")).unwrap();
+    let text = std::fs::read_to_string(root().join("docs/internals/code-layout.md")).unwrap();
     let lines = text.lines().skip_while(|line| *line != heading).skip_while(|line| !line.starts_with('|'));
     let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
     let modules = rows.flat_map(|row| {
@@ -200,46 +149,48 @@ fn named_in(module: &[String], text: &str) -> Vec<Vec<String>> {
 fn check_layers(folder: &str, heading: &str) {
     let source = root().join("coordinator/src");
     let order = modules_in_document(heading);
-    let place = |module: &str| order.iter().position(|known| known == module);
     let above: Vec<String> = folder.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
+    // A module of the table is `name` or `group::name`.
+    let index_of = |path: &[String]| {
+        let path = path.strip_prefix(above.as_slice())?;
+        order.iter().position(|known| (1..=path.len()).any(|length| path[..length].join("::") == *known))
+    };
     let mut files = Vec::new();
     rust_files(&source.join(folder), &mut files);
     let mut found = BTreeSet::new();
     for file in &files {
         let inside = file.strip_prefix(&source).unwrap().with_extension("");
-        let mut module: Vec<String> = inside
-            .iter()
-            .map(|part| part.to_str().unwrap().to_owned())
-            .filter(|part| part != "mod")
-            .collect();
-        if module.first().is_some_and(|part| part == "lib") {
-            module.clear();
+        let parts = inside.iter().map(|part| part.to_str().unwrap().to_owned());
+        let module: Vec<String> = parts.filter(|part| part != "mod" && part != "lib").collect();
+        let name = module[above.len()..].join("::");
+        // A module that holds others may import all of them, and `compat` re-exports released items from everywhere.
+        if name.is_empty()
+            || name == "compat"
+            || order.iter().any(|known| known.starts_with(&format!("{name}::")))
+        {
+            continue;
         }
-        // The module that holds the others may import all of them.
-        let Some(name) = module.get(above.len()).cloned() else { continue };
         let own =
-            place(&name).unwrap_or_else(|| panic!("'{name}' is missing in the table behind '{heading}'"));
+            index_of(&module).unwrap_or_else(|| panic!("'{name}' is missing in the table below '{heading}'"));
         for path in named_in(&module, &std::fs::read_to_string(file).unwrap()) {
-            let Some(other) = path.strip_prefix(above.as_slice()).and_then(|path| path.first()) else {
-                continue;
-            };
-            let Some(place) = place(other).filter(|place| *place != own) else { continue };
-            assert!(place > own, "{} imports {other}, which stands above {name}", file.display());
+            if let Some(other) = index_of(&path) {
+                assert!(other >= own, "{} imports {}, which is above it", file.display(), order[other]);
+            }
         }
-        found.insert(name);
+        found.insert(order[own].clone());
     }
     let known: BTreeSet<String> = order.iter().cloned().collect();
-    assert_eq!(found, known, "the table behind '{heading}' names others than there are in {folder}");
+    assert_eq!(found, known, "the table below '{heading}' lists modules that do not exist");
 }
 
 #[test]
 fn modules_of_the_coordinator_import_only_those_below_them() {
-    check_layers("", "### Modules of the coordinator");
+    check_layers("", "## Modules of the coordinator");
 }
 
 #[test]
 fn modules_of_the_engine_import_only_those_below_them() {
-    check_layers("engine", "### Modules of the engine");
+    check_layers("engine", "## Modules of the engine");
 }
 
 #[test]
@@ -253,8 +204,8 @@ fn imports_are_found_however_they_are_written() {
 }
 
 #[test]
-fn scheduler_and_committer_never_write_the_state() {
-    for folder in ["scheduler", "committer"] {
+fn the_scheduler_and_commits_never_write_the_state() {
+    for folder in ["jobs/scheduler", "tables"] {
         let mut files = Vec::new();
         rust_files(&root().join("coordinator/src").join(folder), &mut files);
         for file in files {

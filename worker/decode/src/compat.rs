@@ -47,3 +47,8 @@ pub mod in_parquet {
     #[deprecated(since = "0.3.0", note = "use `SourceChunk`")]
     pub use crate::parquet::SourceChunk as StoredChunk;
 }
+
+pub mod in_parse_datetime {
+    #[deprecated(since = "0.3.0", note = "use `parse::epoch::timestamp_from_integer`")]
+    pub use crate::parse::epoch::timestamp_from_integer;
+}

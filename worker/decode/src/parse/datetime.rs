@@ -16,6 +16,7 @@ use super::epoch_unit::Epochs;
 use super::number::plain_integer;
 use super::short::{eight_digits, three_pairs};
 use super::{Reason, trim};
+pub use crate::compat::in_parse_datetime::*;
 
 /// The reason for text that is no date.
 pub const INVALID_DATE: Reason = "invalid date, expected YYYY-MM-DD";
