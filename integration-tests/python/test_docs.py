@@ -3,7 +3,7 @@ page by page, on a server of its own, and the guide also from its first page to 
 that the README shows gives what it shows.
 
 A statement after a comment `-- error: text` must fail with that text. A block that opens with ```sql no-run
-is only shown. In the guide `fs:///data/` stands for the folder of the sample files, which every page gets afresh.
+is only shown. A ```text output block is compared with the rows: see doc_output.py. In the guide `fs:///data/` stands for the folder of the sample files, which every page gets afresh.
 
 The quickstart goes over the files that `stevedore quickstart` makes. Its blocks that open with ```sql s3 run where the
 files are in a bucket.
@@ -19,45 +19,55 @@ import boto3
 import pytest
 from moto.server import ThreadedMotoServer
 
+import doc_output
 import guide_files
 from stevedore_server import Server, binary, error_of, run
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 README = DOCS.parent / "README.md"
 PAGES = sorted(path for path in DOCS.glob("guide/*.md") if "```sql\n" in path.read_text(encoding="utf-8"))
+HOW_TO_PAGES = sorted(path for path in DOCS.glob("how-to/*.md") if "```sql\n" in path.read_text(encoding="utf-8"))
 QUICKSTARTS = {"en": DOCS / "quickstart.md", "zh": DOCS / "zh/quickstart.md"}
 EXPECTED_ERROR = re.compile(r"^\s*--\s*error:\s*(.+?)\s*$", re.MULTILINE)
 # A command that makes files, in a line of its own or within the text; or a statement and its answer.
 STEP_OF_A_SESSION = re.compile(
     r"^(mkdir [^\n]*|printf [^\n]*)$|`(printf [^`]*)`|^stevedore> (.*?;)\n(.*?)(?=\n\n|\n```)", re.MULTILINE | re.DOTALL
 )
+OUTPUT = re.compile(r"\s*```text output\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TASKS_END_WITHIN_SECONDS = 120
 
 
 def statements(page, kinds=("",)):
-    """(line, statement, expected error or None) of a page's blocks that open with ```sql and one of the words."""
+    """(line, statement, expected error, output) of a page's blocks that open with ```sql and one of the words."""
     text = page.read_text(encoding="utf-8")
     for block in re.finditer(r"^```sql ?([^\n]*)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
         if block.group(1) not in kinds:
             continue
         at = block.start(2)
+        output = OUTPUT.match(text, block.end())
+        found = []
         for statement in re.split(r"(?<=;)[ \t]*(?:--(?! error:)[^\n]*)?\n", block.group(2)):
             line = text.count("\n", 0, at) + 1
             at += len(statement) + 1
             expected = EXPECTED_ERROR.search(statement)
             sql = "\n".join(l for l in statement.splitlines() if not l.lstrip().startswith("--")).strip()
             if sql:
-                yield line, sql.rstrip(";"), expected and expected.group(1)
+                found.append([line, sql.rstrip(";"), expected and expected.group(1), None])
+        if output:
+            found[-1][3] = output.group(1)
+        yield from found
 
 
 def run_page(connection, page, replaced, kinds=("",)):
     """Runs a page, with some texts replaced; fails where something does not come out as the page says."""
-    for line, sql, expected in statements(page, kinds):
+    for line, sql, expected, output in statements(page, kinds):
         for text, other in replaced.items():
             sql = sql.replace(text, other)
         # The first failure ends the page: what follows might work on other objects than it means.
         try:
             outcome = run(connection, sql) if expected is None else error_of(connection, sql)
+            if output:
+                doc_output.check(output, outcome, ordered="ORDER BY" in sql)
         except Exception as error:
             raise AssertionError(f"{page.name}:{line}: {sql}\n  {error}") from error
         assert expected is None or expected.lower() in outcome.lower(), f"{page.name}:{line}: {sql}\n  {outcome}"
@@ -67,7 +77,7 @@ def test_the_guide_has_pages():
     assert len(PAGES) >= 10
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", PAGES + HOW_TO_PAGES, ids=lambda page: page.stem)
 def test_the_statements_of_a_page_run(page, tmp_path):
     folder = (tmp_path / "files").resolve()
     guide_files.write(folder)
@@ -88,22 +98,39 @@ def test_the_pages_run_one_after_the_other_in_one_database(tmp_path):
 
 def test_the_quickstart_has_the_same_statements_in_both_languages():
     def shown(page):
-        return [(re.sub(r"--.*", "--", sql), expected) for _, sql, expected in statements(page, ("", "s3", "no-run"))]
+        return [(re.sub(r"--.*", "--", sql), expected) for _, sql, expected, _ in statements(page, ("", "s3", "no-run"))]
 
     english, chinese = map(shown, QUICKSTARTS.values())
     assert len(english) > 30
     assert english == chinese
 
 
-def test_links_within_the_documents_lead_somewhere():
-    pages = [*DOCS.rglob("*.md"), *DOCS.parent.glob("*.md")]
-    dead = [
-        f"{page.relative_to(DOCS.parent)}: {target}"
-        for page in pages
-        for target in re.findall(r"\]\(([^)#\s]+)(?:#[^)\s]*)?\)", page.read_text(encoding="utf-8"))
-        if "://" not in target and not (page.parent / target).exists()
-    ]
+def prose(page):
+    return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
+
+
+def anchors(page):
+    """The anchors that GitHub gives to the headings of a page."""
+    headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
+    names = [re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings]
+    return {f"{name}-{names[:at].count(name)}" if name in names[:at] else name for at, name in enumerate(names)}
+
+
+def test_links_lead_to_existing_pages_and_headings():
+    dead = []
+    for page in [*DOCS.rglob("*.md"), *DOCS.parent.glob("*.md")]:
+        for link in re.findall(r"\]\(([^)\s]+)\)", prose(page)):
+            path, _, anchor = link.partition("#")
+            target = page.parent / path if path else page
+            if "://" not in link and not (target.exists() and (not anchor or anchor in anchors(target))):
+                dead.append(f"{page.relative_to(DOCS.parent)}: {link}")
     assert not dead
+
+
+def test_every_output_block_follows_a_statement_that_runs():
+    for page in [*PAGES, *HOW_TO_PAGES, *QUICKSTARTS.values()]:
+        checked = sum(bool(output) for *_, output in statements(page, ("", "s3")))
+        assert checked == page.read_text(encoding="utf-8").count("```text output"), page.name
 
 
 def test_the_session_of_the_readme_gives_what_it_shows(tmp_path):
