@@ -1,6 +1,6 @@
 """The documents are true: every ```sql block of the user guide and of the quickstart, in English and in Chinese, runs,
-page by page, on a server of its own, and the guide also from its first page to its last on one server; the session
-that the README shows gives what it shows.
+page by page, on a server of its own, and the guide also from its first page to its last on one server; the README's
+`stevedore load` prints what the README shows.
 
 A statement after a comment `-- error: text` must fail with that text. A block that opens with ```sql no-run
 is only shown. A ```text output block is compared with the rows: see doc_output.py. In the guide `fs:///data/` stands for the folder of the sample files, which every page gets afresh.
@@ -18,6 +18,7 @@ from pathlib import Path
 import boto3
 import pytest
 from moto.server import ThreadedMotoServer
+from pyiceberg.table import StaticTable
 
 import doc_output
 import guide_files
@@ -29,10 +30,6 @@ PAGES = sorted(path for path in DOCS.glob("guide/*.md") if "```sql\n" in path.re
 HOW_TO_PAGES = sorted(path for path in DOCS.glob("how-to/*.md") if "```sql\n" in path.read_text(encoding="utf-8"))
 QUICKSTARTS = {"en": DOCS / "quickstart.md", "zh": DOCS / "zh/quickstart.md"}
 EXPECTED_ERROR = re.compile(r"^\s*--\s*error:\s*(.+?)\s*$", re.MULTILINE)
-# A command that makes files, in a line of its own or within the text; or a statement and its answer.
-STEP_OF_A_SESSION = re.compile(
-    r"^(mkdir [^\n]*|printf [^\n]*)$|`(printf [^`]*)`|^stevedore> (.*?;)\n(.*?)(?=\n\n|\n```)", re.MULTILINE | re.DOTALL
-)
 OUTPUT = re.compile(r"\s*```text output\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 TASKS_END_WITHIN_SECONDS = 120
 
@@ -133,32 +130,30 @@ def test_every_output_block_follows_a_statement_that_runs():
         assert checked == page.read_text(encoding="utf-8").count("```text output"), page.name
 
 
-def test_the_session_of_the_readme_gives_what_it_shows(tmp_path):
-    def without_times(text):
-        return re.sub(r"\d+ ms", "… ms", text).strip()
+def test_the_readme_load_prints_what_it_shows_and_creates_the_table_it_reads(tmp_path):
+    def shell(script):
+        command = ["sh", "-ec", f"exec 2>&1; {script}"]
+        result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+        assert result.returncode == 0, result.stdout
+        return result.stdout
 
-    folder = (tmp_path / "tour").resolve()
+    def without_times(text):
+        return re.sub(r"\([\d.]+ m?s\)", "(…)", text)
+
+    (tmp_path / "target/debug").mkdir(parents=True)
+    (tmp_path / "target/debug/stevedore").symlink_to(Path(binary()).resolve())
     text = README.read_text(encoding="utf-8")
-    text = text[text.index("## Five minutes") : text.index("## What works today")].replace("/tmp/tour", str(folder))
-    steps = STEP_OF_A_SESSION.findall(text)
-    assert sum(bool(sql) for _, _, sql, _ in steps) > 10
-    subprocess.run(["mkdir", "-p", folder], check=True)
-    with Server(folder / "data", allow_fs=[folder]) as server:
-        before = ""
-        for line, inline, sql, shown in steps:
-            if not sql:
-                subprocess.run(["sh", "-c", line or inline], check=True)
-                continue
-            # A task that was just told to run may take a moment.
-            deadline = time.monotonic() + (TASKS_END_WITHIN_SECONDS if before.startswith("EXECUTE TASK") else 0)
-            while True:
-                answer = server.sql_shell("-e", sql)
-                found = without_times(answer.stdout + answer.stderr)
-                if found == without_times(shown) or time.monotonic() > deadline:
-                    break
-                time.sleep(0.1)
-            assert found == without_times(shown), sql
-            before = sql
+    session = re.search(r"^```console\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
+    steps = re.findall(r"^\$ (.*\n)((?:[^$].*\n)*)", session, re.MULTILINE)
+    assert any("stevedore load" in command for command, _ in steps)
+    for command, shown in steps:
+        assert without_times(shell(command)) == without_times(shown), command
+
+    # DuckDB downloads its Iceberg extension from the internet, so PyIceberg reads the path of the DuckDB example.
+    example = re.search(r"^## Read from DuckDB.*?^```sh\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
+    query = shell(f'duckdb() {{ echo "$2"; }}\n{example}')
+    table = StaticTable.from_metadata(re.search(r"iceberg_scan\('(.*?)'\)", query)[1])
+    assert table.scan().to_arrow()["customer"].to_pylist() == ["Ada", "Grace"]
 
 
 @pytest.fixture(scope="module")
