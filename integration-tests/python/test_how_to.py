@@ -1,0 +1,226 @@
+"""The examples in docs/how-to that test_docs.py cannot run: object stores, other engines, schedulers and task runs.
+
+Every store is an emulator on loopback. The Spark and Trino calls are covered by test_spark.py and test_trino.py.
+The DuckDB example is not run, because DuckDB downloads its Iceberg extension from the internet.
+"""
+
+import os
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+from unittest import mock
+
+import boto3
+import pytest
+from moto.server import ThreadedMotoServer
+
+import guide_files
+import test_azblob
+from fake_gcs import FakeGcs
+from stevedore_server import Server, binary, run
+from test_docs import DOCS, run_page, statements
+
+HOW_TO = DOCS / "how-to"
+ORDERS = guide_files.orders(1, 10).encode()
+CREATE_ORDERS = "CREATE TABLE orders (id BIGINT, customer VARCHAR, amount DECIMAL(10, 2), placed_at TIMESTAMP)"
+TIMEOUT_SECONDS = 120
+
+azurite = test_azblob.store
+
+
+def example(page, heading, language, replacements):
+    """The first code block in a language after a heading, with its placeholders replaced."""
+    section = (HOW_TO / page).read_text("utf-8").split(f"\n## {heading}\n")[1]
+    code = re.search(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL).group(1)
+    for old, new in replacements.items():
+        code = code.replace(old, new)
+    return code
+
+
+def run_script(connection, script):
+    """Returns the rows of the last statement."""
+    return [run(connection, sql) for sql in script.split(";\n") if sql.strip()][-1]
+
+
+def shell(script, environment):
+    """Runs a script that must succeed, without inheriting any credentials."""
+    environment = {"PATH": f"{Path(binary()).parent}:{os.defpath}", **environment}
+    result = subprocess.run(
+        ["sh", "-ec", script], env=environment, capture_output=True, text=True, timeout=TIMEOUT_SECONDS
+    )
+    assert result.returncode == 0, result.stderr
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+
+
+def count(connection, table):
+    return run(connection, f"SELECT count(*) AS n FROM {table}")[0]["n"]
+
+
+@pytest.fixture
+def samples(tmp_path):
+    directory = (tmp_path / "files").resolve()
+    guide_files.write(directory)
+    return directory
+
+
+@pytest.fixture
+def server(tmp_path, samples):
+    """A server for each test, because the pages reuse object names."""
+    with Server(tmp_path / "data", allow_fs=[samples], allow_private_network=True) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def s3_endpoint():
+    moto = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
+    moto.start()
+    try:
+        endpoint = f"http://127.0.0.1:{moto.get_host_and_port()[1]}"
+        keys = {"aws_access_key_id": "key", "aws_secret_access_key": "secret", "region_name": "us-east-1"}
+        client = boto3.client("s3", endpoint_url=endpoint, **keys)
+        client.create_bucket(Bucket="acme")
+        client.put_object(Bucket="acme", Key="orders/1.csv", Body=ORDERS)
+        yield endpoint
+        # Moto shares its buckets between the servers of a process.
+        client.delete_object(Bucket="acme", Key="orders/1.csv")
+        client.delete_bucket(Bucket="acme")
+    finally:
+        moto.stop()
+
+
+def check_store(server, connection, heading, replacements):
+    """The SQL and the command both load the file, and the command skips it once it is loaded."""
+    page = "load-from-object-storage.md"
+    sql, command = (example(page, heading, language, replacements) for language in ("sql no-run", "sh"))
+    assert "ENDPOINT_URL = 'http://127.0.0.1:" in sql
+    assert "--connection" in command or "AWS_ENDPOINT_URL=http://127.0.0.1:" in command
+    run_page(connection, HOW_TO / page, {})
+    assert [row["Rows_loaded"] for row in run_script(connection, sql)] == [10]
+    shell(command, {"STEVEDORE_ADDR": server.address})
+    assert count(connection, "orders") == 10
+    run(connection, "DROP TABLE orders")
+    shell(command, {"STEVEDORE_ADDR": server.address})
+    assert count(connection, "orders") == 10
+
+
+@pytest.mark.parametrize("heading", ["Amazon S3", "MinIO and other S3-compatible stores"])
+def test_load_from_s3(server, connection, s3_endpoint, heading):
+    replacements = {
+        "REGION =": f"ENDPOINT_URL = '{s3_endpoint}' REGION =",
+        "http://127.0.0.1:9000": s3_endpoint,
+        "<access key>": "key",
+        "<secret key>": "secret",
+    }
+    check_store(server, connection, heading, replacements)
+
+
+def test_load_from_azure(server, connection, azurite):
+    azurite.put("orders/1.csv", ORDERS)
+    replacements = {
+        "ACCOUNT_NAME = '<account>' ACCOUNT_KEY = '<account key>'": azurite.connection_options(),
+        "acme": test_azblob.CONTAINER,
+    }
+    check_store(server, connection, "Azure Blob Storage", replacements)
+
+
+def test_load_from_gcs(server, connection):
+    with FakeGcs("acme") as store:
+        store.put("orders/1.csv", ORDERS)
+        replacements = {"'<base64 key file>'": f"'{store.credential()}' ENDPOINT_URL = '{store.endpoint}'"}
+        check_store(server, connection, "Google Cloud Storage", replacements)
+
+
+def test_a_scheduled_load_succeeds_and_reports_the_skipped_file(connection, samples):
+    page = HOW_TO / "scheduled-loads.md"
+    (samples / "broken/orders-bad.csv").rename(samples / "orders/orders-bad.csv")
+    run_page(connection, page, {"fs:///data/": f"fs://{samples}/", "https://hooks.example.com": "http://127.0.0.1:1"})
+    queries = [sql for _, sql, *_ in statements(page) if sql.startswith("SELECT")]
+    per_file, runs, incomplete_runs, bad_files, last_load = queries
+    wait_until(lambda: [row["state"] for row in run(connection, runs)] == ["SUCCEEDED"])
+    loaded = {row["source_file"]: row["row_count"] for row in run(connection, per_file)}
+    assert loaded == {"orders-1.csv": 100, "orders-2.csv": 100, "orders-3.csv.gz": 100}
+    assert [row["files_failed"] for row in run(connection, incomplete_runs)] == [1]
+    assert [row["file_name"] for row in run(connection, bad_files)] == ["orders-bad.csv"]
+    assert run(connection, last_load)[0]["last_load"] is not None
+
+
+def test_reloading_a_corrected_file_leaves_no_duplicates(connection, samples):
+    run_page(connection, HOW_TO / "find-bad-rows.md", {"fs:///data/": f"fs://{samples}/"})
+    file = samples / "broken/orders-bad.csv"
+    file.write_text(file.read_text().replace("six", "6"))
+    run_script(connection, example("find-bad-rows.md", "Reload a corrected file", "sql no-run", {}))
+    assert [row["id"] for row in run(connection, "SELECT id FROM orders ORDER BY id")] == [1, 2, 3, 4, 5, 6, 7]
+
+
+def test_the_upsert_tasks_merge_a_new_file(connection):
+    run_page(connection, HOW_TO / "upsert.md", {})
+    changes = "(1, 4, NULL, true), (2, 1, 'Lima', false), (3, 4, 'Baku', false), (3, 4, 'Baku', false)"
+    run(connection, f"COPY INTO @feed/wednesday/ FROM (VALUES {changes})")
+    run(connection, "EXECUTE TASK load_customers")
+    expected = [{"id": 2, "city": "Quito"}, {"id": 3, "city": "Baku"}]
+    wait_until(lambda: run(connection, "SELECT * FROM customers ORDER BY id") == expected)
+
+
+@pytest.mark.parametrize("engine", ["PyIceberg", "Polars"])
+def test_python_engines_read_a_table(connection, engine):
+    page = "read-from-other-engines.md"
+    [row] = run_script(connection, example(page, "Find the table's location", "sql", {}))
+    location = row["metadata_location"]
+    directory = location.rsplit("/metadata/", 1)[0]
+    wait_until(Path(directory.removeprefix("file://"), "metadata/version-hint.text").exists)
+    names = {}
+    exec(example(page, engine, "python", {"<metadata_location>": location, "<table_directory>": directory}), names)
+    rows = names["orders"].to_dicts() if engine == "Polars" else names["orders"].to_pylist()
+    assert rows == [{"id": 1, "customer": "Ada"}]
+
+
+def cron_job(replacements):
+    *variables, line = example("airflow-and-cron.md", "cron", "crontab", replacements).splitlines()
+    return line.split(maxsplit=5)[5], dict(variable.split("=", 1) for variable in variables)
+
+
+def airflow_job(replacements):
+    """Airflow is mocked: only the operator's command and environment are tested."""
+    airflow = mock.MagicMock()
+    with mock.patch.dict(sys.modules, {"airflow.providers.standard.operators.bash": airflow, "airflow.sdk": airflow}):
+        exec(example("airflow-and-cron.md", "Airflow", "python", replacements), {})
+    arguments = airflow.BashOperator.call_args.kwargs
+    return arguments["bash_command"], arguments["env"]
+
+
+@pytest.mark.parametrize("job", [cron_job, airflow_job])
+def test_a_scheduler_loads_once_with_its_token(server, connection, s3_endpoint, tmp_path, job):
+    run(connection, "CREATE USER ada IDENTIFIED BY 'a long password' WITH DEFAULT_ROLE = 'account_admin'")
+    run(connection, CREATE_ORDERS)
+    options = f"ENDPOINT_URL = '{s3_endpoint}' ACCESS_KEY_ID = 'key' SECRET_ACCESS_KEY = 'secret'"
+    run(connection, f"CREATE CONNECTION aws STORAGE_TYPE = 's3' {options}")
+    [token] = run_script(connection, example("airflow-and-cron.md", "Create a user and a token", "sql no-run", {}))
+    (tmp_path / "token").write_text(token["token_secret"] + "\n")
+    replacements = {
+        "grpc+tls://stevedore.example.com:8900": server.address,
+        "/usr/local/bin/": "",
+        "/etc/stevedore/etl.token": str(tmp_path / "token"),
+        "{{ var.value.stevedore_secret }}": token["token_secret"],
+    }
+    command, environment = job(replacements)
+    assert environment["STEVEDORE_ADDR"] == server.address
+    for _ in range(2):
+        shell(command, environment)
+        assert count(connection, "orders") == 10
+
+
+def test_an_insert_with_an_idempotency_key_runs_once(server, connection):
+    run(connection, CREATE_ORDERS)
+    run(connection, "CREATE TABLE totals (n BIGINT)")
+    command = example("airflow-and-cron.md", "Retries and idempotency keys", "sh", {})
+    for _ in range(2):
+        shell(command, {"STEVEDORE_ADDR": server.address})
+        assert count(connection, "totals") == 1
