@@ -6,7 +6,7 @@
 #   docker compose up -d
 #   docker compose exec coordinator-1 stevedore sql
 #
-# COMPOSE_PROFILES=three, in .env too, makes it three coordinators, at the start or later.
+# For three coordinators, add COMPOSE_PROFILES=three to .env, at the first start or later.
 
 name: stevedore
 
@@ -19,7 +19,7 @@ x-stevedore: &stevedore
 x-coordinator: &coordinator
   <<: *stevedore
   command: [coordinator]
-  # It hands over its leadership first.
+  # Allows time to transfer leadership.
   stop_grace_period: 30s
 
 x-coordinator-environment: &coordinator-environment
@@ -29,10 +29,10 @@ x-coordinator-environment: &coordinator-environment
   STEVEDORE_CLUSTER_LISTEN: 0.0.0.0:8901
   STEVEDORE_HTTP: 0.0.0.0:8902
   STEVEDORE_HTTP_SQL: "true"
-  # No TLS here: only this machine reaches the ports below.
+  # No TLS: the ports below are published only on loopback.
   STEVEDORE_INSECURE: "true"
   STEVEDORE_SEALING_KEY: ${STEVEDORE_SEALING_KEY:?is missing in .env, see the first lines of compose.yaml}
-  # Stages may name the store below, and others in private networks.
+  # Lets stages reach the store below and other private addresses.
   STEVEDORE_ALLOW_PRIVATE_NETWORK: "true"
   STEVEDORE_WAREHOUSE: s3://tables/stevedore/
   AWS_ENDPOINT_URL: http://store:8333
@@ -96,7 +96,7 @@ services:
       STEVEDORE_FLIGHT_ADVERTISE: http://worker-2:8903
     volumes: [worker-2:/var/lib/stevedore]
 
-  # Any store that knows conditional writes (If-None-Match): they keep a cluster from being founded twice.
+  # Any store with conditional writes (If-None-Match), which prevent bootstrapping the cluster twice.
   store:
     image: chrislusf/seaweedfs:4.18
     entrypoint: [weed]

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Installs the program from the archive that lies beside this script, after a look at its checksum.
+# Verifies the checksum of the archive next to this script and installs the binary from it.
 #
-#   sh install.sh [FOLDER]      default: ~/.local/bin
+#   sh install.sh [DIRECTORY]      default: ~/.local/bin
 #
-# It fetches nothing, needs no other rights than to write to the folder, and changes nothing else.
+# It downloads nothing, needs only write access to the directory, and changes nothing else.
 set -eu
 from="$(cd "$(dirname "$0")" && pwd)"
 mkdir -p "${1:-$HOME/.local/bin}"
@@ -18,7 +18,7 @@ cd "$from"
 name="$(sed -n "s/^[0-9a-f]*  \(stevedore-.*-$(uname -m)-linux\.tar\.gz\)$/\1/p" SHA256SUMS)"
 [ -n "$name" ] || fail "$from/SHA256SUMS names no archive for this machine ($(uname -m), Linux)"
 grep -F "  $name" SHA256SUMS | sha256sum --check --status ||
-    fail "$from/$name is missing or damaged: get it and SHA256SUMS anew"
+    fail "$from/$name is missing or damaged: download it and SHA256SUMS again"
 
 new="$into/.stevedore-$$"
 trap 'rm -f "$new"' EXIT

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each says what users notice and what to do first.
+# Alert rules for Prometheus. Each states the symptom and the first action. See docs/operator/monitoring.md.
 # The labels `namespace` and `job` identify a cluster: give each cluster in one Prometheus its own pair.
 groups:
   - name: stevedore
@@ -8,29 +8,29 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No coordinator leads, so nothing is loaded or changed
-          description: Start coordinators until more than half of them run, and look into the log of one.
+          summary: The cluster has no leader, so loads and writes are blocked
+          description: Start coordinators until a majority is running, and check their logs.
       - alert: StevedoreCoordinatorAway
         expr: max by (namespace, job) (stevedore_raft_voters) > count by (namespace, job) (stevedore_raft_term)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A coordinator is away
-          description: The others go on. `stevedore status` names it; with one more away nothing can be written.
+          summary: A coordinator is unreachable
+          description: Run `stevedore status` to identify it. Writes stop if the cluster loses its majority.
       - alert: StevedoreCoordinatorBehind
         expr: max by (namespace, job) (stevedore_raft_commit_index) - on (namespace, job) group_right () stevedore_raft_applied_index > 10000
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Coordinator {{ $labels.instance }} is {{ $value }} entries behind
-          description: Its disk or its network is slower than those of the others.
+          description: Check its disk and network, which are slower than those of the other coordinators.
       - alert: StevedoreDiskNearlyFull
         expr: stevedore_disk_free_bytes / stevedore_disk_size_bytes < 0.2
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The disk of coordinator {{ $labels.instance }} has {{ $value | humanizePercentage }} left
-          description: A full disk ends the coordinator. Enlarge the volume, or lower job_history_days.
+          description: The coordinator exits if its disk is full. Enlarge the volume, or lower job_history_days.
       - alert: StevedoreNoBackup
         expr: >-
           time() - max by (namespace, job) (stevedore_last_backup_timestamp_seconds) > 2 * 86400
@@ -54,55 +54,55 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Jobs wait, and warehouse {{ $labels.warehouse }} has no worker
-          description: Start a worker of this group.
+          summary: Jobs are waiting because warehouse {{ $labels.warehouse }} has no workers
+          description: Start a worker in this group.
       - alert: StevedoreWorkerWithoutCoordinator
         expr: stevedore_worker_connected == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Worker {{ $labels.instance }} has no session with a coordinator
-          description: Check the addresses in its `coordinators`, and the network between them.
+          summary: Worker {{ $labels.instance }} is not connected to a coordinator
+          description: Check its `coordinators` setting and the network.
       - alert: StevedoreWorkerInTrouble
         expr: stevedore_worker_trouble == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Worker {{ $labels.instance }} has little disk or memory left
-          description: "`trouble` in system.workers says what to do."
+          summary: Worker {{ $labels.instance }} is low on disk space or memory
+          description: "The `trouble` column of system.workers shows the cause and the fix."
       - alert: StevedoreJobStuck
         expr: max by (namespace, job, phase) (stevedore_oldest_job_seconds) > 6 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A job has been {{ $labels.phase }} since {{ $value | humanizeDuration }}
+          summary: A job has been {{ $labels.phase }} for {{ $value | humanizeDuration }}
           description: "`stevedore status` lists the jobs with their progress."
       - alert: StevedoreJobsFail
         expr: sum by (namespace, job) (increase(stevedore_jobs_ended_total{outcome="aborted"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} jobs were aborted in the last 15 minutes"
-          description: Nothing of them was loaded. The error is in the job, and in the log of the leader.
+          description: These jobs loaded nothing. SHOW JOBS and the leader's log show the errors.
       - alert: StevedoreTasksFail
         expr: sum by (namespace, job) (increase(stevedore_task_runs_total{outcome="failed"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} runs of scheduled tasks failed in the last 15 minutes"
-          description: SHOW TASKS and the history of the task say why.
+          description: SHOW TASKS and system.task_history show the errors.
       - alert: StevedoreStoreRefuses
         expr: sum by (namespace, job, code) (rate(stevedore_store_request_seconds_count{code=~"4(01|03|29)|5..|none"}[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Object stores answer {{ $value | humanize }} requests a second with {{ $labels.code }}
-          description: 401 and 403 are about keys, 429 and 503 about load; `none` is no answer at all.
+          summary: Object store requests are failing at {{ $value | humanize }} per second with code {{ $labels.code }}
+          description: 401 and 403 indicate a credentials problem, 429 and 503 throttling, and `none` no response.
       - alert: StevedoreCertificateExpires
         expr: stevedore_certificate_expires_at_seconds - time() < 7 * 24 * 3600 or stevedore_certificate_refused == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.instance }} expires within a week, or its new one cannot be used
-          description: Put a new pair into {{ $labels.file }} and its key. The log says what is wrong with one.
+          summary: The certificate of {{ $labels.instance }} expires within a week, or its replacement is invalid
+          description: Replace {{ $labels.file }} and its key. The log shows why a certificate was rejected.
       - alert: StevedoreAway
         # A cluster that was deleted on purpose stops firing after a day, unless it was the only one.
         expr: >-
@@ -112,5 +112,5 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: No coordinator answers Prometheus
-          description: Either none runs, or Prometheus does not reach their HTTP port.
+          summary: Prometheus cannot scrape any coordinator
+          description: Check that the coordinators are running and that Prometheus can reach their HTTP port.

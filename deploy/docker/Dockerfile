@@ -1,24 +1,24 @@
-# The image of Stevedore: the program, the libraries that it links, and the certificates of public authorities.
+# The Stevedore image: the binary, its shared libraries and the public CA certificates.
 #
 #   docker build -t stevedore -f deploy/docker/Dockerfile .
 #
-# For a try of what you change, --build-arg PROFILE=dev builds sooner what then runs slower.
+# For development, --build-arg PROFILE=dev builds faster but produces a slower binary.
 #
-# amd64 and arm64 are built alike, each best on a machine of its own kind. Only amd64 has been tried.
+# The steps are the same for amd64 and arm64; prefer a native build. Only amd64 is tested.
 #
-# Without an image registry: build the program first, and take an image of the same system that has a shell, ldd and
-# ca-certificates. The context is then a folder that holds the program.
+# Without an image registry: build the binary first, and use an image of the same system that has a shell, ldd and
+# ca-certificates. The context is then a directory that contains the binary.
 #
 #   debootstrap --variant=minbase --include=ca-certificates bookworm base
 #   tar -C base -c . | podman import - debian
-#   podman build -t stevedore -f deploy/docker/Dockerfile --build-arg BUILD_IMAGE=debian --build-arg PROGRAM=stevedore folder
+#   podman build -t stevedore -f deploy/docker/Dockerfile --build-arg BUILD_IMAGE=debian --build-arg PROGRAM=stevedore directory
 
 ARG BUILD_IMAGE=rust:1-bookworm
 
 FROM ${BUILD_IMAGE} AS build
-# A program in the context, instead of building one.
+# A prebuilt binary in the context. If empty, the binary is built.
 ARG PROGRAM=
-# Cargo's: release or dev.
+# The Cargo profile: release or dev.
 ARG PROFILE=release
 WORKDIR /source
 COPY . .
@@ -43,7 +43,7 @@ RUN set -eu; \
 
 FROM scratch
 COPY --from=build /image/ /
-# The place for the data folder. With a volume there, the root file system can be read-only.
+# The data directory. With a volume there, the root file system can be read-only.
 COPY --from=build --chown=65532:65532 /data/ /var/lib/
 USER 65532:65532
 ENV PATH=/usr/bin

@@ -26,7 +26,7 @@ helm.sh/chart: {{ printf "%s-%s" (index . 0).Chart.Name (index . 0).Chart.Versio
 {{- /* What all pods have in common. */ -}}
 {{- define "stevedore.pod" -}}
 automountServiceAccountToken: false
-# The program could take their STEVEDORE_* variables for its own.
+# Their STEVEDORE_* variables could be mistaken for configuration.
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
@@ -54,7 +54,7 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- /* Where the pods find their certificate: they and clients in them use the same variables. */ -}}
+{{- /* Certificate paths. Servers and the clients run in their pods use the same variables. */ -}}
 {{- define "stevedore.tlsEnv" -}}
 {{- if .Values.tls.secret }}
 - name: STEVEDORE_TLS_CA
@@ -96,7 +96,7 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{- /* Whether nothing is reached without TLS: empty if something is. */ -}}
+{{- /* "true" if every port requires TLS, otherwise empty. */ -}}
 {{- define "stevedore.onlyTls" -}}
 {{- if and .Values.tls.secret (not .Values.tls.optional) }}true{{ end }}
 {{- end }}
@@ -129,7 +129,7 @@ topologySpreadConstraints:
 workers-{{ . }}
 {{- end }}
 
-{{- /* (root, group): its values, over those of workerDefaults. */ -}}
+{{- /* (root, group): the group's values, merged over workerDefaults. */ -}}
 {{- define "stevedore.workerValues" -}}
 {{- $root := index . 0 }}
 {{- $values := deepCopy $root.Values.workerDefaults }}

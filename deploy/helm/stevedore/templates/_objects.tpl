@@ -1,4 +1,4 @@
-{{- /* (root, text): prints the objects of the text, each changed by what `overrides` says of it. */ -}}
+{{- /* (root, text): prints the objects of the text, with `overrides` applied. */ -}}
 {{- define "stevedore.objects" -}}
 {{- $overrides := (index . 0).Values.overrides }}
 {{- range $text := splitList "\n---\n" (printf "\n%s\n" (index . 1)) }}
@@ -23,7 +23,7 @@
 {{- end }}
 {{- end }}
 
-{{- /* (map, changes): changes the map in place. Unlike with Helm's own functions null removes a key, and 0 and false replace one. */ -}}
+{{- /* (map, changes): changes the map in place. Unlike in Helm's own functions, null removes a key, and 0 and false replace one. */ -}}
 {{- define "stevedore.merge" -}}
 {{- $map := index . 0 }}
 {{- range $key, $value := index . 1 }}
@@ -37,7 +37,7 @@
 {{- end }}
 {{- end }}
 
-{{- /* {in, path, patch}: answers {"out": what `in` becomes by an operation of JSON Patch}. */ -}}
+{{- /* {in, path, patch}: returns {"out": `in` after one JSON Patch operation}. */ -}}
 {{- define "stevedore.patched" -}}
 {{- $patch := .patch }}
 {{- $key := first .path }}

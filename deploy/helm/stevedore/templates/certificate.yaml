@@ -12,11 +12,11 @@ spec:
   commonName: {{ $name }}
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
-  # By these the processes of the cluster know each other, whatever their addresses are.
+  # Coordinators and workers authenticate each other by these URIs, regardless of their addresses.
   uris:
     - stevedore://{{ $name }}/coordinator
     - stevedore://{{ $name }}/worker
-  # Under these they are reached by clients.
+  # The names that clients connect to.
   dnsNames:
     - {{ $name }}
     - {{ $name }}.{{ .Release.Namespace }}

@@ -6,7 +6,7 @@
   value: http://$(STEVEDORE_NAME).{{ $name }}-peers.{{ .Release.Namespace }}.svc:8901
 - name: STEVEDORE_CLIENT_ADDRESS
   value: http://$(STEVEDORE_NAME).{{ $name }}-peers.{{ .Release.Namespace }}.svc:8900
-# Always five: the pods stay the same when the cluster is scaled, and do not restart.
+# Always five, so that scaling neither changes nor restarts existing pods.
 - name: STEVEDORE_JOIN
   value: {{ range $i := until 5 }}{{ if $i }},{{ end }}http://{{ $name }}-{{ $i }}.{{ $name }}-peers.{{ $.Release.Namespace }}.svc:8901{{ end }}
 - name: STEVEDORE_SEALING_KEY
@@ -17,7 +17,7 @@
   valueFrom: {secretKeyRef: {name: {{ $.Values.warehouse.secret }}, key: {{ $key }}}}
 {{- end }}
 {{- end }}
-{{- /* Coordinators create no other first user than 'admin'. */}}
+{{- /* The first user that coordinators create is always 'admin'. */}}
 {{- if and .Values.admin.secret (eq .Values.admin.user "admin") }}
 - name: STEVEDORE_ADMIN_PASSWORD_FILE
   value: /etc/stevedore-admin/password
@@ -54,7 +54,7 @@ spec:
       terminationGracePeriodSeconds: 60
       {{- include "stevedore.spread" (list . "coordinator") | nindent 6 }}
       {{- with .Values.coordinators.restore }}
-      # Does nothing where the volume has a store.
+      # Does nothing if the volume already has a store.
       initContainers:
         - name: restore
           {{- include "stevedore.container" $ | nindent 10 }}
@@ -120,7 +120,7 @@ spec:
         {{- end }}
         resources: {requests: {storage: {{ .Values.coordinators.storage.size }}}}
 ---
-# For clients. Any coordinator will do.
+# For clients, which can use any coordinator.
 apiVersion: v1
 kind: Service
 metadata:
@@ -136,7 +136,7 @@ spec:
     - {name: client, port: 8900, targetPort: client, appProtocol: {{ if include "stevedore.onlyTls" . }}https{{ else }}kubernetes.io/h2c{{ end }}}
     - {name: http, port: 8902, targetPort: http}
 ---
-# For coordinators and workers, which look for each other before any pod is ready.
+# For coordinators and workers, which must find each other before any pod is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -180,12 +180,12 @@ automountServiceAccountToken: false
 {{- $create := printf "kubectl -n %s create secret generic %s" .Release.Namespace $name }}
 {{- if not .Values.admin.secret }}
 
-Whoever reaches this cluster could do everything. Set admin.secret={{ $name }}-admin after:
+Anyone who can reach this cluster would have full access. Set admin.secret={{ $name }}-admin after running:
   {{ $create }}-admin --from-literal=password="$(head -c 18 /dev/urandom | base64)"
 {{- end }}
 {{- if not .Values.tls.secret }}
 
-Whoever is on the network could read along. Set tls.secret={{ $name }}-tls, with tls.issuer for cert-manager, or after:
+Traffic would be unencrypted. Set tls.secret={{ $name }}-tls, with tls.issuer for cert-manager or after running:
   stevedore certs --out certs --cluster-id {{ $name }} --coordinator all={{ $name }},{{ $name }}.{{ .Release.Namespace }}.svc --worker all
   {{ $create }}-tls --from-file=certs/all
 {{- else if .Values.tls.optional }}
@@ -193,25 +193,25 @@ Whoever is on the network could read along. Set tls.secret={{ $name }}-tls, with
 tls.optional lets in connections without TLS. Set tls.optional=false.
 {{- end }}
 
-Or set insecure=true, in a network that you trust.
+Or set insecure=true on a trusted network.
 {{- end }}
 
 {{- if not .Values.warehouse.url }}
-{{- fail "\n\nSet warehouse.url: where table data lies, such as s3://bucket/path/" }}
+{{- fail "\n\nSet warehouse.url to the location of table data, such as s3://bucket/path/" }}
 {{- end }}
 {{- if not .Values.sealingKey.secret }}
-{{- fail "\n\nSet sealingKey.secret to a Secret with a key that you keep a copy of:\n  kubectl create secret generic stevedore --from-literal=sealing-key=\"$(head -c 32 /dev/urandom | base64)\"" }}
+{{- fail "\n\nSet sealingKey.secret to a Secret that holds the sealing key, and keep a copy of the key:\n  kubectl create secret generic stevedore --from-literal=sealing-key=\"$(head -c 32 /dev/urandom | base64)\"" }}
 {{- end }}
 {{- if and .Values.tls.issuer (not .Values.tls.secret) }}
-{{- fail "\n\nSet tls.secret to the name that cert-manager's Secret is to have" }}
+{{- fail "\n\nSet tls.secret to a name for cert-manager's Secret" }}
 {{- end }}
 {{- if and .Values.tls.optional (not .Values.tls.secret) }}
-{{- fail "\n\ntls.optional is set, and tls.secret is not" }}
+{{- fail "\n\ntls.optional is set, but tls.secret is not" }}
 {{- end }}
 {{- if not (or .Values.insecure (and (include "stevedore.onlyTls" .) .Values.admin.secret)) }}
 {{- fail (include "stevedore.howToSecure" .) }}
 {{- end }}
 {{- if and .Values.coordinators.restore (ne (int .Values.coordinators.replicas) 1) }}
-{{- fail "\n\ncoordinators.restore goes with coordinators.replicas=1: a backup is restored once, and the others join afterwards" }}
+{{- fail "\n\ncoordinators.restore requires coordinators.replicas=1: one coordinator restores the backup, and the others join afterwards" }}
 {{- end }}
 {{- include "stevedore.objects" (list . (include "stevedore.coordinators" .)) }}

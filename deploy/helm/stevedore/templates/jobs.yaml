@@ -28,7 +28,7 @@ env:
   {{- include "stevedore.env" . | nindent 2 }}
 {{- end }}
 
-{{- /* Removes coordinators from the cluster before their pods go, and lets those return that were removed earlier. */ -}}
+{{- /* Removes coordinators from the cluster before their pods are deleted, and re-adds previously removed ones. */ -}}
 {{- define "stevedore.members" }}
 {{- $name := include "stevedore.name" . }}
 {{- $replicas := int .Values.coordinators.replicas }}

@@ -58,7 +58,7 @@ metadata:
   name: {{ include "stevedore.name" . }}-dashboards
   labels:
     {{- include "stevedore.monitoringLabels" (list . "metrics") | nindent 4 }}
-    # By which Grafana's sidecar finds it.
+    # The label that the Grafana sidecar selects.
     grafana_dashboard: "1"
 data: {{- (.Files.Glob "dashboards/*.json").AsConfig | nindent 2 }}
 {{- end }}

@@ -24,7 +24,7 @@ spec:
     spec:
       {{- include "stevedore.pod" $root | nindent 6 }}
       serviceAccountName: {{ include "stevedore.name" $root }}
-      # The worker ends by itself before that.
+      # The worker exits before this deadline.
       terminationGracePeriodSeconds: {{ add $values.stopSeconds 30 }}
       {{- include "stevedore.spread" (list $root $component) | nindent 6 }}
       containers:
@@ -38,7 +38,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: STEVEDORE_FLIGHT_ADVERTISE
               value: http://$(POD_IP):8903
-            # Else it would use all cores of its node.
+            # Otherwise it would use all cores of its node.
             - name: STEVEDORE_CORES
               valueFrom:
                 resourceFieldRef: {resource: {{ if ($values.resources.limits | default dict).cpu }}limits{{ else }}requests{{ end }}.cpu}
@@ -80,7 +80,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "stevedore.labels" (list $root $component) | nindent 4 }}
 spec:
-  # Rounded up: a single worker may go.
+  # Rounded up: a single worker can be evicted.
   maxUnavailable: 50%
   selector:
     matchLabels: {{- include "stevedore.selector" (list $root $component) | nindent 6 }}
@@ -107,7 +107,7 @@ spec:
         valueLocation: slots_wanted
         targetValue: {{ .slots | toString | quote }}
         {{- if include "stevedore.onlyTls" $root }}
-        # A number, which is no secret: the cluster's CA need not be known to KEDA.
+        # The response is not sensitive, so KEDA does not need the cluster's CA.
         unsafeSsl: "true"
         {{- end }}
 {{- end }}
