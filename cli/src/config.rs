@@ -20,7 +20,6 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerFile {
-    /// Its id.
     pub id: u64,
     /// `http://host:8901`.
     pub cluster_address: String,
@@ -78,7 +77,6 @@ pub enum AuditFile {
     Stdout,
 }
 
-/// The file of a coordinator.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CoordinatorFile {
@@ -125,7 +123,6 @@ pub struct CoordinatorFile {
     pub admin_password_file: Option<PathBuf>,
     /// Single sign-on.
     pub issuer: IssuerFile,
-    /// TLS.
     pub tls: TlsFile,
     /// Listen on other addresses than loopback without TLS.
     pub insecure: Option<bool>,
@@ -167,7 +164,6 @@ pub struct CoordinatorFile {
     pub stop_grace_seconds: Option<u32>,
 }
 
-/// The file of a worker.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct WorkerFile {
@@ -199,7 +195,6 @@ pub struct WorkerFile {
     pub group: Option<String>,
     /// HTTP port.
     pub http: Option<String>,
-    /// TLS.
     pub tls: TlsFile,
     /// Asked to stop, it finishes what runs for so long, and gives the rest back.
     pub stop_grace_seconds: Option<u32>,

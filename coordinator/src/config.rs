@@ -20,7 +20,6 @@ pub(crate) const DAY_MS: i64 = 24 * 3600 * 1000;
 /// A voter of the group, this node included.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Its id.
     pub id: NodeId,
     /// Its name; empty where it is not known yet.
     pub name: String,
@@ -228,9 +227,7 @@ pub struct CoordinatorConfig {
     /// What of the replicated state is kept in memory, bytes as on disk (in memory up to four times as many);
     /// `None`: 64 MiB.
     pub state_cache_bytes: Option<u64>,
-    /// Limits.
     pub limits: Limits,
-    /// Scheduling.
     pub scheduling: Scheduling,
     /// Its end.
     pub stopping: Stopping,

@@ -38,7 +38,6 @@ pub struct ClusterConfig {
     pub coordinators: usize,
     /// They find their cluster by themselves, by way of the warehouse.
     pub join: bool,
-    /// Workers.
     pub workers: usize,
     /// Their groups, by number; those without one name none.
     pub groups: Vec<&'static str>,

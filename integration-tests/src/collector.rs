@@ -20,7 +20,6 @@ use tonic::{Request, Response, Status, transport};
 pub struct Span {
     /// The service whose process sent it.
     pub service: String,
-    /// Its name.
     pub name: String,
     /// The trace, as 32 hexadecimal digits.
     pub trace_id: String,

@@ -23,7 +23,6 @@ use tokio::task::JoinHandle;
 
 /// The one access key that it knows.
 pub const ACCESS_KEY: &str = "AKIASTEVEDORE";
-/// Its secret.
 pub const SECRET_KEY: &str = "a-very-secret-key";
 
 /// What is asked of the server.
@@ -80,7 +79,6 @@ struct Gate {
 /// What S3 answers instead of what it was asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct S3Error {
-    /// The status.
     pub status: u16,
     /// `Code` of the error.
     pub code: &'static str,

@@ -9,7 +9,6 @@ use stevedore_types::{Error, Result};
 
 use super::Header;
 
-/// The options of a format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FormatOptions {
     pub(super) kind: FormatKind,

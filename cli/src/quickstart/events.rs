@@ -1,6 +1,5 @@
 //! The made-up drives: what happened in each frame, always the same.
 
-/// Frames of a session.
 pub(super) const FRAMES_PER_SESSION: u64 = 1_000;
 /// Microseconds between two frames.
 const FRAME_MICROS: i64 = 100_000;

@@ -29,7 +29,6 @@ const LATE_DAY: &str = "2024_08_18";
 const CSV_HEADER: &str = "frame_id,session_id,frame_index,captured_at,event_type,risk_score";
 /// The line of the bad row in the file that has one; the header is line 1.
 pub(super) const BAD_LINE: u64 = 5;
-/// Rows of that file.
 pub(super) const BAD_FILE_ROWS: u64 = 10;
 
 /// How many rows there are of each.

@@ -28,9 +28,6 @@ fn survives(number: f64) -> bool {
 }
 
 /// The JSON of a data file.
-///
-/// # Errors
-/// Internal.
 pub fn to_json(file: DataFile, spec_id: i32, partition_type: &StructType) -> Result<String> {
     let mut as_text = BTreeMap::new();
     let mut has_numbers = false;
@@ -88,9 +85,6 @@ pub fn from_json(json: &str, spec_id: i32, partition_type: &StructType, schema: 
 }
 
 /// A data file whose partition has the types that its columns have now, where they were widened since it was written.
-///
-/// # Errors
-/// Internal.
 pub fn with_widened_partition(
     file: &DataFile,
     spec_id: i32,

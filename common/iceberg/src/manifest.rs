@@ -42,9 +42,6 @@ pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest>
 }
 
 /// A partition spec as manifests are to have it.
-///
-/// # Errors
-/// Internal.
 pub fn spec_with_avro_names(spec: &PartitionSpec) -> Result<PartitionSpec> {
     if spec.fields().iter().all(|field| is_avro_name(&field.name)) {
         return Ok(spec.clone());

@@ -99,7 +99,6 @@ pub enum LineageGap {
     },
     /// A snapshot replaced data files and did not keep which row is which.
     Replaced {
-        /// The snapshot.
         snapshot: i64,
         /// What it did, as its summary says.
         operation: String,

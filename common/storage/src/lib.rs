@@ -289,16 +289,12 @@ impl Store {
         Self { backend: Arc::new(object.clone()), object: Some(object), root }
     }
 
-    /// The root.
     pub fn root(&self) -> &Location {
         &self.root
     }
 
     /// Whether the operator's policy allows this place, as far as that can be told without the network:
     /// for local paths, whether they lie below an allowed folder.
-    ///
-    /// # Errors
-    /// Denied.
     pub fn check_allowed(&self, path: &str) -> Result<()> {
         self.backend.check_allowed(&self.full_prefix(path)?)
     }

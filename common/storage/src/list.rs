@@ -50,7 +50,6 @@ impl StagePattern {
 pub struct ListOptions {
     /// FILES: explicit names relative to the prefix; each must exist.
     pub files: Option<Vec<String>>,
-    /// PATTERN.
     pub pattern: Option<StagePattern>,
 }
 

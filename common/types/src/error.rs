@@ -213,7 +213,6 @@ impl Error {
         self
     }
 
-    /// The kind.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }

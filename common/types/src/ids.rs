@@ -43,7 +43,6 @@ number_ids! {
     DatabaseId(u64);
     /// A table, never reused: a table dropped and created again has another id.
     TableId(u64);
-    /// A connection.
     ConnectionId(u64);
     /// A stage, never reused; it names the folder of an internal stage.
     StageId(u64);
@@ -126,7 +125,6 @@ impl fmt::Display for WorkerId {
 /// One slice of one job: the unit that a worker leases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SliceKey {
-    /// The job.
     pub job: JobId,
     /// The slice within it.
     pub slice: SliceIndex,
@@ -135,7 +133,6 @@ pub struct SliceKey {
 /// One try at a slice. Reports from any attempt but the current one are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AttemptKey {
-    /// The slice.
     pub slice: SliceKey,
     /// The try.
     pub attempt: Attempt,

@@ -31,21 +31,14 @@ pub enum Privilege {
     AccessConnection,
     /// Use the workers of a warehouse; run a task.
     Usage,
-    /// Create databases.
     CreateDatabase,
-    /// Create connections.
     CreateConnection,
     /// Create stages and file formats.
     CreateStage,
-    /// Create tasks.
     CreateTask,
-    /// Create users.
     CreateUser,
-    /// Drop users.
     DropUser,
-    /// Create roles.
     CreateRole,
-    /// Drop roles.
     DropRole,
     /// Give privileges and roles to others.
     Grant,

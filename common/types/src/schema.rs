@@ -36,7 +36,6 @@ pub fn check_column_count(what: &str, count: usize) -> Result<()> {
         .hint("keep related values in one ARRAY, MAP or VARIANT column"))
 }
 
-/// A column.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
     /// Iceberg field id; 0 while the table does not exist yet.
@@ -51,7 +50,6 @@ pub struct Column {
     /// SQL text of the default, applied on write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
-    /// Comment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
 }
@@ -74,7 +72,6 @@ pub struct ColumnChange {
 /// The columns of a table, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSchema {
-    /// The columns.
     pub columns: Vec<Column>,
 }
 

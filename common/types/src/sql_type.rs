@@ -22,7 +22,6 @@ pub const JSON_EXTENSION: &str = "arrow.json";
 /// A column type of the dialect. Elements of ARRAY, MAP values and TUPLE fields are nullable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SqlType {
-    /// BOOLEAN.
     Boolean,
     /// TINYINT.
     Int8,
@@ -46,7 +45,6 @@ pub enum SqlType {
     Float64,
     /// DECIMAL(precision, scale), precision 1…38.
     Decimal(u8, u8),
-    /// DATE.
     Date,
     /// TIMESTAMP: microseconds, a UTC instant.
     Timestamp,
@@ -54,7 +52,6 @@ pub enum SqlType {
     TimestampTz,
     /// VARCHAR.
     String,
-    /// BINARY.
     Binary,
     /// ARRAY(T).
     Array(Box<SqlType>),

@@ -11,9 +11,7 @@ pub struct UnloadedFile {
     pub hidden: String,
     /// The name that it gets then.
     pub name: String,
-    /// Rows.
     pub rows: u64,
-    /// Bytes.
     pub bytes: u64,
 }
 

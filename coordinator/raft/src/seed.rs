@@ -54,19 +54,12 @@ impl Seed {
         self.state.view()
     }
 
-    /// Writes to it.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn write(&self, batch: &WriteBatch) -> Result<()> {
         let meta = (*self.state.meta()).clone();
         self.state.write(batch, StateMeta { applied: meta.applied + 1, ..meta })
     }
 
     /// Makes it the store of the only member of a cluster, and moves it to its place.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn finish(self, cluster_id: &str, id: NodeId) -> Result<Identity> {
         let identity = Identity::generate(cluster_id, id.0, vec![id.0]);
         let before = (*self.state.meta()).clone();

@@ -34,7 +34,6 @@ pub const SNAPSHOT_PIECE_BYTES: usize = 1024 * 1024;
 pub struct SnapshotManifest {
     /// The applied index that the snapshot is of.
     pub index: u64,
-    /// Its term.
     pub term: u64,
     /// The size of the file.
     pub bytes: u64,

@@ -42,7 +42,6 @@ pub struct Status {
     pub role: Role,
     /// Who leads, if known.
     pub leader: Option<NodeId>,
-    /// The term.
     pub term: u64,
     /// Leads, and has applied an entry of its own term: its state holds everything that any leader
     /// before it has committed. Only then may it decide on anything.

@@ -16,7 +16,6 @@ struct Nested(&'static [(u64, Nested)]);
 const FLAT: Nested = Nested(&[]);
 /// `entries`, and `snapshot.metadata.conf_state`.
 const MESSAGE: Nested = Nested(&[(7, FLAT), (9, Nested(&[(2, Nested(&[(1, FLAT)]))]))]);
-/// `changes`.
 const CONF_CHANGE_V2: Nested = Nested(&[(2, FLAT)]);
 
 /// Parses messages and rejects those that are not addressed to this node.

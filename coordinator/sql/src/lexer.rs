@@ -27,7 +27,6 @@ pub(crate) enum Tok {
     At(AtPath),
     /// An unquoted `scheme://…`.
     Uri(String),
-    /// `?`.
     Param,
     /// An operator or a mark.
     Sym(&'static str),

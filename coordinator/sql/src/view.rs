@@ -27,7 +27,6 @@ const MAX_READS: usize = 1000;
 /// The text of a statement with its views.
 const MAX_EXPANDED_BYTES: usize = 8 << 20;
 
-/// The query of a view.
 #[derive(Debug, Clone)]
 pub struct ViewQuery {
     /// What it reads: tables, views and named stages.

@@ -19,7 +19,6 @@ fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
     levels.into_iter().max().unwrap_or_default()
 }
 
-/// Of a slice.
 pub fn of_slice(spec: &SliceSpec) -> u32 {
     let SliceSpec {
         slice: _,

@@ -24,9 +24,7 @@ const LITTLE: u64 = 10 << 30;
 /// All of it. A clone is another handle to the same.
 #[derive(Debug, Clone)]
 pub struct NodeStats {
-    /// The queries.
     pub queries: Arc<Queries>,
-    /// The disk.
     pub disk: Arc<Disk>,
     pub(crate) warehouse: Arc<WarehouseHealth>,
     pub(crate) backups: Arc<Mutex<BackupStatus>>,

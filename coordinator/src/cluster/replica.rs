@@ -96,9 +96,6 @@ impl Replica {
     }
 
     /// The feature level of the state: what is above it is neither proposed nor asked of workers.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn level(&self) -> Result<u32> {
         let known = self.inner.level.load(Ordering::Relaxed);
         if known >= KNOWN_LEVEL {

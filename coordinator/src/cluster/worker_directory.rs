@@ -57,7 +57,6 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// clients that pause would hold up every other query.
 const CONNECTION_WINDOW: u32 = 1 << 30;
 
-/// The directory.
 pub struct WorkerDirectory {
     replica: Replica,
     peers: Arc<Peers>,

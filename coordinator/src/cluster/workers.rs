@@ -29,7 +29,6 @@ pub struct WorkerCapacity {
 pub struct WorkerView {
     /// Who.
     pub id: WorkerId,
-    /// Its group.
     pub group: WorkerGroup,
     /// The highest feature level that it knows.
     pub level: u32,
@@ -46,19 +45,16 @@ pub struct WorkerView {
 /// What a worker said of itself.
 #[derive(Debug, Clone)]
 pub struct WorkerInfo {
-    /// Its id.
     pub id: WorkerId,
     /// The process.
     pub incarnation: String,
     /// Where its Flight service answers.
     pub flight_address: String,
-    /// Cores.
     pub cores: u32,
     /// Slices at a time.
     pub slots: u32,
     /// The version of its program.
     pub version: String,
-    /// Its group.
     pub group: WorkerGroup,
     /// Bytes that its slices share.
     pub memory_budget: u64,

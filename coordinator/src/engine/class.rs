@@ -29,7 +29,6 @@ pub(super) struct Class<'a> {
 /// What a statement answers.
 #[derive(Debug, Clone)]
 pub(super) enum ResultKind<'a> {
-    /// Nothing.
     Nothing,
     /// Rows of these columns; it changes nothing.
     Rows(Columns),

@@ -36,7 +36,6 @@ pub struct JobProgress {
 /// A job that was submitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubmittedJob {
-    /// The job.
     pub job: JobId,
     /// The idempotency key was known: it is the earlier job.
     pub existing: bool,
@@ -105,9 +104,6 @@ impl Engine {
     }
 
     /// Waits a while for the job's end and tells how far it is.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn poll_job(&self, id: Uuid, patience: Duration) -> Result<JobProgress> {
         match timeout(patience, self.replica.wait_for_job(JobId(id))).await {
             Ok(job) => job.map(|_| JobProgress { ended: true, fraction: Some(1.0) }),

@@ -14,13 +14,11 @@ use stevedore_types::Result;
 pub enum ColumnKind {
     /// VARCHAR.
     Text,
-    /// INT.
     Int,
     /// BIGINT.
     BigInt,
     /// BIGINT UNSIGNED.
     UnsignedBigInt,
-    /// BOOLEAN.
     Boolean,
     /// TIMESTAMP, given in milliseconds.
     Timestamp,
@@ -29,7 +27,6 @@ pub enum ColumnKind {
 /// A value of a result row.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
-    /// NULL.
     Null,
     /// For [`ColumnKind::Text`].
     Text(String),

@@ -43,9 +43,6 @@ fn unknown(id: TransactionId) -> Error {
 
 impl Engine {
     /// The transaction that a session is in.
-    ///
-    /// # Errors
-    /// Unavailable.
     pub async fn transaction_of_session(&self, session: &str) -> Result<Option<TransactionRef>> {
         let view = self.replica.read().await?;
         let record = transactions::transaction_of_session(&*view, session)?;

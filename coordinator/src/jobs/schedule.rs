@@ -41,7 +41,6 @@ pub enum Ticks {
 /// Ticks that are due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Due {
-    /// The last one.
     pub last_ms: UnixMillis,
     /// How many, up to a limit.
     pub count: u32,

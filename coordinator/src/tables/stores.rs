@@ -43,7 +43,6 @@ pub struct SourcePlan {
     /// FILES, relative to the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<Vec<String>>,
-    /// PATTERN.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
     /// Which folders `name=value` of the files' paths are columns; none: none.
@@ -94,7 +93,6 @@ pub enum LocationPlan {
     Connection {
         /// The URI.
         url: String,
-        /// The connection.
         connection: String,
     },
     /// A URI with keys of its own.
@@ -284,15 +282,11 @@ impl Stores {
         Arc::new(Self { warehouse, sealing, policy, cache: StoreCache::default() })
     }
 
-    /// The warehouse.
     pub fn warehouse(&self) -> &Warehouse {
         &self.warehouse
     }
 
     /// Seals secrets for their owner.
-    ///
-    /// # Errors
-    /// Internal.
     pub fn seal_all(
         &self,
         owner: &str,
@@ -305,9 +299,6 @@ impl Stores {
     }
 
     /// Seals one secret for its owner.
-    ///
-    /// # Errors
-    /// Internal.
     pub fn seal(&self, owner: &str, secret: &Secret<String>) -> Result<Sealed> {
         self.sealing.seal(owner, secret)
     }

@@ -16,9 +16,7 @@ use crate::jobs::SliceFile;
 /// A table to create. Its first metadata file is written already.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTable {
-    /// The database.
     pub database: String,
-    /// The name.
     pub name: String,
     /// The UUID in the metadata.
     pub uuid: Uuid,
@@ -28,7 +26,6 @@ pub struct NewTable {
     pub schema_id: i32,
     /// The metadata's default partition spec.
     pub spec_id: i32,
-    /// The comment.
     pub comment: String,
     /// CREATE TRANSIENT TABLE.
     pub transient: bool,
@@ -57,9 +54,7 @@ pub struct TableContents {
 /// New metadata for a table outside of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableChange {
-    /// The table.
     pub table: TableId,
-    /// Its UUID.
     pub uuid: Uuid,
     /// The epoch it rests on.
     pub epoch: u64,
@@ -92,7 +87,6 @@ pub struct FieldIds {
 /// A column that the files of a load have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedColumn {
-    /// Its name.
     pub name: String,
     /// The type that holds its values in all files.
     pub ty: SqlType,
@@ -122,7 +116,6 @@ pub enum TableChangeKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StageChange {
-    /// SET URL.
     SetUrl(String),
     /// SET CONNECTION.
     SetSource(StageSource),
@@ -132,9 +125,7 @@ pub enum StageChange {
     UnsetFileFormat,
     /// SET COPY_OPTIONS.
     SetCopyOptions(Vec<(String, OptionValue)>),
-    /// SET COMMENT.
     SetComment(String),
-    /// UNSET COMMENT.
     UnsetComment,
 }
 
@@ -159,10 +150,8 @@ pub struct NewSlice {
     pub bytes: u64,
 }
 
-/// The commit of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobCommit {
-    /// The job.
     pub job: JobId,
     /// The tables that flip. Holds the job's table, unless it creates one.
     pub tables: Vec<TableCommit>,
@@ -182,9 +171,7 @@ pub struct GroupCommit {
 /// New metadata for one table of a [`JobCommit`] or a [`GroupCommit`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableCommit {
-    /// The table.
     pub table: TableId,
-    /// Its UUID.
     pub uuid: Uuid,
     /// The epoch that the job rests on.
     pub epoch: u64,

@@ -68,7 +68,6 @@ pub struct Envelope {
     pub sequence: u64,
     /// The clock of the coordinator that proposed it.
     pub time_ms: UnixMillis,
-    /// The command.
     pub command: Command,
 }
 
@@ -116,53 +115,40 @@ pub enum Command {
     /// Raises the feature level, once every coordinator knows it. This command never changes: members of all versions
     /// must be able to read it.
     RaiseLevel {
-        /// The level.
         level: u32,
         /// The first version of Stevedore that knows it.
         version: String,
     },
 
-    /// CREATE DATABASE.
     CreateDatabase {
-        /// The name.
         name: String,
         /// An existing one is no error.
         if_not_exists: bool,
         /// An existing one is dropped with its tables.
         or_replace: bool,
-        /// The comment.
         comment: String,
     },
     /// DROP DATABASE, with its tables.
     DropDatabase {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
-    /// CREATE TABLE.
     CreateTable(NewTable),
     /// DROP TABLE: aborts its live loads, keeps the record and the ledger for UNDROP.
     DropTable {
-        /// The database.
         database: String,
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
     /// UNDROP TABLE: brings back the one dropped last under this name.
     UndropTable {
-        /// The database.
         database: String,
-        /// The name.
         name: String,
     },
-    /// RENAME TABLE.
     RenameTable {
-        /// The database.
         database: String,
-        /// The name.
         name: String,
         /// The database afterwards.
         new_database: String,
@@ -172,9 +158,7 @@ pub enum Command {
     /// Flips a table to new metadata outside of a job: ALTER, TRUNCATE, SET OPTIONS, maintenance.
     CommitTable(TableChange),
 
-    /// CREATE CONNECTION.
     CreateConnection {
-        /// The name.
         name: String,
         /// STORAGE_TYPE.
         storage_type: String,
@@ -189,14 +173,11 @@ pub enum Command {
     },
     /// DROP CONNECTION; refused while a stage names it.
     DropConnection {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
-    /// CREATE STAGE.
     CreateStage {
-        /// The name.
         name: String,
         /// Where its files are.
         kind: StageKind,
@@ -204,7 +185,6 @@ pub enum Command {
         file_format: Option<StageFormat>,
         /// COPY_OPTIONS, as written.
         copy_options: Vec<(String, OptionValue)>,
-        /// The comment.
         comment: String,
         /// Who creates it.
         creator: String,
@@ -213,9 +193,7 @@ pub enum Command {
         /// An existing one is dropped; the new one has another id.
         or_replace: bool,
     },
-    /// ALTER STAGE.
     AlterStage {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
@@ -224,25 +202,19 @@ pub enum Command {
     },
     /// DROP STAGE. The files of an internal one are the caller's to delete, by the id in the result.
     DropStage {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
-    /// CREATE FILE FORMAT.
     CreateFileFormat {
-        /// The name.
         name: String,
-        /// The format.
         format: FileFormat,
         /// An existing one is no error.
         if_not_exists: bool,
         /// An existing one is replaced.
         or_replace: bool,
     },
-    /// DROP FILE FORMAT.
     DropFileFormat {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
@@ -267,7 +239,6 @@ pub enum Command {
     /// listing): a path that the job holds already keeps its index, the chunk's skipped files are
     /// recorded anew. A new listing that has fewer chunks sends the others empty.
     ClaimFiles {
-        /// The job.
         job: JobId,
         /// The number of the chunk, from 0 without gaps.
         chunk: u32,
@@ -277,7 +248,6 @@ pub enum Command {
     /// Records files of the listing that were found loaded already, or beyond MAX_FILES, and so were not sent to be
     /// claimed. It is a chunk of the listing as [`Command::ClaimFiles`] has them, and can be proposed again.
     SkipFiles {
-        /// The job.
         job: JobId,
         /// The number of the chunk.
         chunk: u32,
@@ -286,18 +256,15 @@ pub enum Command {
     },
     /// Adds slices `first..`. Proposed again with the same content it changes nothing.
     PlanSlices {
-        /// The job.
         job: JobId,
         /// The index of the first slice of this chunk.
         first: SliceIndex,
-        /// The slices.
         slices: Vec<NewSlice>,
     },
     /// Says which columns the files of a load have that its table lacks, and reserves field ids for them.
     /// While files are claimed it replaces what was said before. Once every slice is accepted it means that
     /// the table's columns have changed so that the data files do not fit: the slices are to run again.
     ReserveColumns {
-        /// The job.
         job: JobId,
         /// The table's schema that the columns were compared with.
         schema_id: i32,
@@ -308,14 +275,12 @@ pub enum Command {
     },
     /// Makes accepted slices pending again, some at a time, from where the last such command stopped.
     ReopenSlices {
-        /// The job.
         job: JobId,
         /// Slices at most.
         limit: u32,
     },
     /// Ends Claiming, if exactly so many files are claimed and planned.
     SealJob {
-        /// The job.
         job: JobId,
         /// Claimed files.
         files: u32,
@@ -327,11 +292,8 @@ pub enum Command {
     },
     /// Hands a slice to a worker under a new attempt.
     LeaseSlice {
-        /// The job.
         job: JobId,
-        /// The slice.
         slice: SliceIndex,
-        /// The worker.
         worker: WorkerId,
         /// The incarnation of its process.
         incarnation: String,
@@ -349,7 +311,6 @@ pub enum Command {
     },
     /// A chunk of an attempt's report; the last one accepts the slice.
     StageReport {
-        /// The attempt.
         attempt: AttemptKey,
         /// The number of the chunk, from 0.
         sequence: u32,
@@ -367,7 +328,6 @@ pub enum Command {
     },
     /// An attempt ended without a report.
     FailSlice {
-        /// The attempt.
         attempt: AttemptKey,
         /// Why.
         error: Error,
@@ -378,7 +338,6 @@ pub enum Command {
     },
     /// Running → Committing, once every slice is accepted.
     BeginCommit {
-        /// The job.
         job: JobId,
     },
     /// Flips the tables and ends the job, together.
@@ -387,7 +346,6 @@ pub enum Command {
     CommitJobs(GroupCommit),
     /// PURGE has dealt with these files of a committed job.
     RecordPurged {
-        /// The job.
         job: JobId,
         /// The files, each fully loaded, with what was found.
         files: Vec<(FileIndex, PurgeOutcome)>,
@@ -397,12 +355,10 @@ pub enum Command {
     },
     /// Purging → Committed.
     EndPurge {
-        /// The job.
         job: JobId,
     },
     /// Aborts or cancels a job that has not committed. One way.
     EndJob {
-        /// The job.
         job: JobId,
         /// How.
         end: JobEnding,
@@ -411,14 +367,12 @@ pub enum Command {
     /// Makes the ledger entries of an ended job explicit, some files at a time, from where the last
     /// such command stopped.
     SettleLedger {
-        /// The job.
         job: JobId,
         /// Files at most.
         limit: u32,
     },
     /// Deletes ledger entries of generations that a TRUNCATE left behind.
     SweepLedger {
-        /// The table.
         table: TableId,
         /// Entries at most.
         limit: u32,
@@ -437,7 +391,6 @@ pub enum Command {
         /// What is added.
         change: LedgerChange,
     },
-    /// Views.
     View(ViewCommand),
     /// Streams and their offsets.
     Stream(StreamCommand),
@@ -457,17 +410,14 @@ pub enum Command {
     Owned {
         /// Whose that is.
         owner: Grantee,
-        /// The command.
         command: Box<Command>,
     },
     /// A worker of this group lives.
     NoteWorkerGroup {
-        /// The group.
         group: WorkerGroup,
     },
     /// Forgets a group that nothing is left of.
     ForgetWorkerGroup {
-        /// The group.
         group: WorkerGroup,
         /// Since then at the latest no worker of it lived, as the leader knows it.
         unseen_since_ms: UnixMillis,

@@ -12,23 +12,14 @@ use crate::jobs::JobPhase;
 pub enum Event {
     /// A job began, moved on, or made progress.
     JobChanged {
-        /// The job.
         job: JobId,
         /// Its phase now.
         phase: JobPhase,
     },
     /// A slice was added, leased, released or accepted.
-    SliceChanged {
-        /// The job.
-        job: JobId,
-        /// The slice.
-        slice: SliceIndex,
-    },
+    SliceChanged { job: JobId, slice: SliceIndex },
     /// A table was created, dropped, renamed or committed to.
-    TableChanged {
-        /// The table.
-        table: TableId,
-    },
+    TableChanged { table: TableId },
     /// A database, connection, stage, file format or notification integration changed.
     CatalogChanged,
     /// A scheduled task changed, or a run of one began or ended.

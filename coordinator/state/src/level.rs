@@ -21,9 +21,6 @@ struct Raised {
 }
 
 /// The feature level of the state.
-///
-/// # Errors
-/// Storage.
 pub fn feature_level(view: &dyn ReadView) -> Result<u32> {
     let raised: Option<Raised> = keys::read(view, &keys::feature_level())?;
     Ok(raised.map_or(0, |raised| raised.level))

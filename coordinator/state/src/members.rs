@@ -22,7 +22,6 @@ pub const MAX_MEMBERS: usize = 9;
 /// A coordinator, as it says of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Its name.
     pub name: String,
     /// The random name of its disk.
     pub incarnation: String,
@@ -35,7 +34,6 @@ pub struct Description {
 /// A coordinator that takes part, or did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
     pub id: NodeId,
     /// What it says of itself.
     pub description: Description,
@@ -59,21 +57,14 @@ pub enum MemberCommand {
     },
     /// A coordinator that takes part says who and where it is.
     Describe {
-        /// Its id.
         id: NodeId,
         /// Who it is.
         description: Description,
     },
     /// A coordinator no longer takes part, and none of its name until it is allowed again.
-    Remove {
-        /// Its id.
-        id: NodeId,
-    },
+    Remove { id: NodeId },
     /// A coordinator of this name may join again.
-    Allow {
-        /// The name.
-        name: String,
-    },
+    Allow { name: String },
 }
 
 impl MemberCommand {
@@ -89,17 +80,11 @@ impl MemberCommand {
 }
 
 /// All coordinators that were ever known, by id.
-///
-/// # Errors
-/// Storage.
 pub fn members(view: &dyn ReadView) -> Result<Vec<Member>> {
     keys::read_all(view, &keys::members())
 }
 
 /// A coordinator by its id, also one that was removed.
-///
-/// # Errors
-/// Storage.
 pub fn member(view: &dyn ReadView, id: NodeId) -> Result<Option<Member>> {
     keys::read(view, &keys::member(id))
 }

@@ -61,9 +61,7 @@ pub struct RestoredFile {
 /// Files of a table that one job loaded.
 #[derive(Debug, Clone, Copy)]
 pub struct RestoredLoad<'a> {
-    /// The table.
     pub table: TableId,
-    /// The job.
     pub job: JobId,
     /// Where the files are.
     pub store: &'a StoreIdentity,
@@ -84,9 +82,6 @@ fn written(
 }
 
 /// Makes the state that of a new cluster: without members, and with nothing going on.
-///
-/// # Errors
-/// Storage.
 pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         if let Some(mut cluster) = catalog::cluster(writes.view())? {
@@ -237,9 +232,6 @@ pub fn undrop_table(
 }
 
 /// Removes a stream. Its privileges stay, for [`put_stream`].
-///
-/// # Errors
-/// Storage.
 pub fn remove_stream(view: &dyn ReadView, now_ms: UnixMillis, stream: &Stream) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         streams::define::remove(writes, stream);
@@ -316,9 +308,6 @@ pub fn record_loads(
 }
 
 /// Moves a stream that was consumed, if it stands where that began.
-///
-/// # Errors
-/// Storage.
 pub fn move_stream(view: &dyn ReadView, now_ms: UnixMillis, consumed: &StreamMove) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         let moves = [*consumed];

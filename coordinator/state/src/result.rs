@@ -24,7 +24,6 @@ pub enum CommandResult {
     },
     /// CREATE, UNDROP or RENAME TABLE.
     Table {
-        /// The table.
         table: TableId,
         /// False: it existed, under IF NOT EXISTS.
         created: bool,
@@ -45,7 +44,6 @@ pub enum CommandResult {
     TableCommit(TableCommitOutcome),
     /// CreateJob.
     JobCreated {
-        /// The job.
         job: JobId,
         /// The idempotency key was known: this is the earlier job.
         existing: bool,
@@ -73,10 +71,7 @@ pub enum CommandResult {
     },
     /// SealJob, ReleaseSlice, FailSlice, BeginCommit, EndPurge, EndJob: where the job stands now.
     /// EndJob on a committed job answers that it is committed.
-    Job {
-        /// The phase.
-        phase: JobPhase,
-    },
+    Job { phase: JobPhase },
     /// FailSlice and ReleaseSlice, when they cut the slice into its files.
     SliceCut {
         /// The first slice that replaces it.
@@ -192,7 +187,6 @@ pub enum CommitOutcome {
     Committed(CommitSummary),
     /// Somebody else committed to the table first: rebase on this and propose again.
     Moved {
-        /// The table.
         table: TableId,
         /// Its metadata now.
         current_location: String,
@@ -229,7 +223,6 @@ pub enum TransactionOutcome {
     },
     /// Prepare, Commit: the table is elsewhere: build on this and propose again.
     Moved {
-        /// The table.
         table: TableId,
         /// The metadata to build on.
         current_location: String,

@@ -57,15 +57,9 @@ pub enum SecretLocation {
         key: String,
     },
     /// The URL of a notification integration's webhook.
-    WebhookUrl {
-        /// The integration.
-        integration: String,
-    },
+    WebhookUrl { integration: String },
     /// The authorization header of a notification integration's webhook.
-    WebhookHeader {
-        /// The integration.
-        integration: String,
-    },
+    WebhookHeader { integration: String },
 }
 
 impl SecretLocation {
@@ -116,13 +110,9 @@ pub fn stage_owner(name: &str) -> String {
 #[serde(rename_all = "snake_case")]
 pub enum SealingCommand {
     /// From now on this key seals.
-    Use {
-        /// Its id.
-        key_id: String,
-    },
+    Use { key_id: String },
     /// Puts a secret that was sealed anew in its place, unless that has another one by now.
     Reseal {
-        /// Its place.
         place: SecretLocation,
         /// The nonce of the sealed value that it takes the place of.
         nonce: String,
@@ -150,17 +140,11 @@ impl SealingCommand {
 }
 
 /// The keys in use; `None` while nobody has said which.
-///
-/// # Errors
-/// Storage.
 pub fn sealing_keys(view: &dyn ReadView) -> Result<Option<SealingKeys>> {
     keys::read(view, &keys::sealing_keys())
 }
 
 /// All secrets, but those in the plans of jobs.
-///
-/// # Errors
-/// Storage.
 pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretLocation, Sealed)>> {
     let mut found = Vec::new();
     for connection in catalog::connections(view)? {

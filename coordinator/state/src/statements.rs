@@ -79,9 +79,6 @@ struct Recorded {
 }
 
 /// The result of a statement that has run.
-///
-/// # Errors
-/// Storage.
 pub fn result(view: &dyn ReadView, statement: &StatementKey) -> Result<Option<CommandResult>> {
     // The statement that creates the first user is retried by that user.
     for user in [statement.user.as_str(), ""] {
@@ -95,9 +92,6 @@ pub fn result(view: &dyn ReadView, statement: &StatementKey) -> Result<Option<Co
 }
 
 /// Whether a result was recorded before this time.
-///
-/// # Errors
-/// Storage.
 pub fn has_results_before(view: &dyn ReadView, before_ms: UnixMillis) -> Result<bool> {
     Ok(!recorded_before(view, before_ms, 1)?.is_empty())
 }

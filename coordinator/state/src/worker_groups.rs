@@ -31,17 +31,11 @@ pub struct KnownGroup {
 }
 
 /// The record of a group; `default` has none.
-///
-/// # Errors
-/// Storage.
 pub fn worker_group(view: &dyn ReadView, group: &WorkerGroup) -> Result<Option<KnownGroup>> {
     keys::read(view, &keys::worker_group(group.as_str()))
 }
 
 /// All groups but `default`, by name.
-///
-/// # Errors
-/// Storage.
 pub fn worker_groups(view: &dyn ReadView) -> Result<Vec<KnownGroup>> {
     keys::read_all(view, &keys::worker_groups())
 }
@@ -58,9 +52,6 @@ pub fn require_worker_group(view: &dyn ReadView, group: &WorkerGroup) -> Result<
 }
 
 /// What keeps a group from being forgotten, whether or not it has workers: a task or a live job.
-///
-/// # Errors
-/// Storage.
 pub fn user_of(view: &dyn ReadView, group: &WorkerGroup) -> Result<Option<String>> {
     if let Some(task) = tasks::tasks(view)?.iter().find(|task| task.definition.warehouse == *group) {
         return Ok(Some(format!("task '{}' names it", task.name)));

@@ -89,7 +89,6 @@ impl BatchPlan {
         }
     }
 
-    /// The type of a column.
     pub(crate) fn column_type(&self, column: usize) -> Option<&SqlType> {
         self.columns.get(column).map(|column| &column.ty)
     }

@@ -5,7 +5,6 @@ use crate::parse::Reason;
 
 /// One field.
 pub(crate) enum Cell<'a> {
-    /// NULL.
     Null,
     /// The column's default.
     Default,

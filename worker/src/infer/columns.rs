@@ -9,7 +9,6 @@ use super::column_type::ColumnType;
 /// Files of a column that are named; of the others only the number is told.
 const MAX_NAMES: usize = 20;
 
-/// A column of one file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FileColumn {
     pub(super) name: String,
@@ -20,7 +19,6 @@ pub(super) struct FileColumn {
 /// A column of files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InferredColumn {
-    /// Its name.
     pub name: String,
     /// The type that holds its values in all files.
     pub ty: SqlType,

@@ -51,9 +51,7 @@ pub struct ParquetInfo {
     pub created_by: Option<String>,
     /// Leaf columns.
     pub num_columns: u64,
-    /// Rows.
     pub num_rows: u64,
-    /// Row groups.
     pub num_row_groups: u64,
     /// Bytes of the footer.
     pub serialized_size: u64,

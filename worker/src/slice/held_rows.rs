@@ -20,7 +20,6 @@ use crate::read::{MemoryBudget, Reservation};
 /// Bytes in memory of one holder.
 const IN_MEMORY: u64 = 32 << 20;
 
-/// The rows.
 pub(super) struct HeldRows {
     budget: MemoryBudget,
     folder: PathBuf,

@@ -49,7 +49,6 @@ pub struct TransformRequest<'a> {
     /// The columns of the files, for formats whose files say them (Parquet, ORC, Avro) and where `sql` is
     /// not empty. Columns of NDJSON are VARIANT there.
     pub source_columns: &'a [(String, SqlType)],
-    /// The table.
     pub table: &'a TableSchema,
     /// The table's columns that the source's columns go to, in order; empty: all.
     pub field_ids: &'a [i32],
@@ -68,7 +67,6 @@ pub struct TransformRequest<'a> {
 /// The folder columns of some files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HivePartitions {
-    /// Their names.
     pub names: Vec<String>,
     /// CSV and TSV: records have a field for each column of the target but these.
     pub records_lack_them: bool,

@@ -46,7 +46,6 @@ const WAITING_BATCHES: usize = 2;
 /// What an unload has written.
 #[derive(Debug, Default)]
 pub(crate) struct Unloaded {
-    /// The files.
     pub files: Vec<UnloadedFile>,
     /// Bytes of the rows, in memory.
     pub input_bytes: u64,

@@ -47,9 +47,7 @@ pub struct WrittenFile {
     pub location: String,
     /// The Iceberg data file as JSON (`stevedore_iceberg::data_file_json`).
     pub json: String,
-    /// Rows.
     pub rows: u64,
-    /// Bytes.
     pub bytes: u64,
 }
 

@@ -130,14 +130,12 @@ keyword_enums! {
         Deflate = "DEFLATE" | "ZLIB",
         /// raw deflate (RFC 1951).
         RawDeflate = "RAW_DEFLATE",
-        /// xz.
         Xz = "XZ",
         /// A zip archive that holds one file.
         Zip = "ZIP",
     }
     /// EMPTY_FIELD_AS and QUOTED_EMPTY_FIELD_AS.
     EmptyFieldAs {
-        /// NULL.
         Null = "NULL",
         /// '' for strings, NULL for others.
         String = "STRING",
@@ -146,7 +144,6 @@ keyword_enums! {
     }
     /// NULL_FIELD_AS.
     NullFieldAs {
-        /// NULL.
         Null = "NULL",
         /// The column's default.
         FieldDefault = "FIELD_DEFAULT",
@@ -163,7 +160,6 @@ keyword_enums! {
     /// DECIMAL_SEPARATOR: what stands between the whole part and the fraction of a number.
     #[derive(Default)]
     DecimalSeparator {
-        /// A point.
         #[default]
         Point = ".",
         /// A comma, as spreadsheets write it in much of the world.

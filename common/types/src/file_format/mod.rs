@@ -24,7 +24,6 @@ use crate::error::{Error, Result};
 pub struct FileFormat {
     /// TYPE.
     pub kind: FormatKind,
-    /// COMPRESSION.
     pub compression: Compression,
     /// RECORD_DELIMITER (CSV, TSV): one byte, or `\r\n`. `\n` also accepts a preceding `\r`.
     pub record_delimiter: String,

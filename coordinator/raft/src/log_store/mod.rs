@@ -25,7 +25,6 @@ pub use sled_store::SledLogStore;
 pub struct LogStart {
     /// Index of the last entry that is no longer kept (0: none was ever cut off).
     pub index: u64,
-    /// Its term.
     pub term: u64,
 }
 

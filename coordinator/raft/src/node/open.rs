@@ -10,11 +10,9 @@ const MIN_CACHE: u64 = 1 << 20;
 
 /// What a node keeps, and where.
 pub struct Stores {
-    /// The log.
     pub log: Box<dyn LogStore>,
     /// The applied state.
     pub state: StateStore,
-    /// Snapshots.
     pub snapshots: SnapshotFolder,
 }
 

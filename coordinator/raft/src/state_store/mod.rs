@@ -74,7 +74,6 @@ pub struct StateMeta {
     pub incarnation: String,
     /// The last applied log index.
     pub applied: u64,
-    /// Its term.
     pub applied_term: u64,
     /// The index of the snapshot that was installed last (0: none).
     pub installed: u64,

@@ -16,18 +16,14 @@ pub enum Identified {
     WithJwt,
 }
 
-/// CREATE USER.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateUser {
-    /// Name.
     pub name: String,
     /// What to do when it exists.
     pub mode: CreateMode,
-    /// IDENTIFIED.
     pub identified: Identified,
     /// DEFAULT_ROLE.
     pub default_role: Option<String>,
-    /// DISABLED.
     pub disabled: bool,
 }
 
@@ -36,20 +32,15 @@ pub struct CreateUser {
 pub struct AlterUser {
     /// Name; none is `USER()`: whoever asks.
     pub name: Option<String>,
-    /// IF EXISTS.
     pub if_exists: bool,
-    /// IDENTIFIED.
     pub identified: Option<Identified>,
     /// DEFAULT_ROLE.
     pub default_role: Option<String>,
-    /// DISABLED.
     pub disabled: Option<bool>,
 }
 
-/// CREATE TOKEN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateToken {
-    /// Name.
     pub name: String,
     /// What to do when it exists.
     pub mode: CreateMode,
@@ -57,48 +48,37 @@ pub struct CreateToken {
     pub user: Option<String>,
     /// EXPIRES_IN.
     pub lives_for: Option<Duration>,
-    /// COMMENT.
     pub comment: String,
 }
 
 /// Who gets, has or loses something.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Grantee {
-    /// A role.
     Role(String),
-    /// A user.
     User(String),
 }
 
 /// What a privilege is on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GrantedOn {
-    /// `*.*`.
     Everything,
     /// `database.*`; none is the current one.
     Database(Option<String>),
     /// A table or a stream.
     Relation(ObjectRef),
-    /// A stage.
     Stage(String),
     /// A named file format.
     FileFormat(String),
-    /// A connection.
     Connection(String),
-    /// A warehouse.
     Warehouse(String),
-    /// A task.
     Task(String),
 }
 
 /// What GRANT gives and REVOKE takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Granted {
-    /// A role.
     Role(String),
-    /// Ownership.
     Ownership(GrantedOn),
-    /// Privileges.
     Privileges {
         /// Which; none is ALL.
         privileges: Vec<Privilege>,
@@ -110,7 +90,6 @@ pub enum Granted {
 /// GRANT and REVOKE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
-    /// What.
     pub what: Granted,
     /// Who.
     pub grantee: Grantee,
@@ -121,9 +100,7 @@ pub struct Grant {
 pub enum GrantsFilter {
     /// Those of whoever asks.
     Own,
-    /// FOR.
     Of(Grantee),
-    /// ON.
     On(GrantedOn),
     /// OF ROLE: who has the role.
     Holders(String),

@@ -67,10 +67,8 @@ pub struct CopyOptions {
     /// ON_ERROR.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_error: Option<OnError>,
-    /// FORCE.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub force: Option<bool>,
-    /// PURGE.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub purge: Option<bool>,
     /// MAX_FILES.
@@ -85,7 +83,6 @@ pub struct CopyOptions {
     /// DISABLE_VARIANT_CHECK.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disable_variant_check: Option<bool>,
-    /// LOSSLESS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lossless: Option<bool>,
     /// SCHEMA_EVOLUTION.

@@ -52,7 +52,6 @@ use crate::connection::ConnectionOptions;
 pub struct ObjectRef {
     /// The database; `None` is the session's current one.
     pub database: Option<String>,
-    /// The name.
     pub name: String,
 }
 
@@ -109,7 +108,6 @@ pub enum CreateMode {
 pub enum TransactionControl {
     /// BEGIN, START TRANSACTION.
     Begin,
-    /// COMMIT.
     Commit,
     /// ROLLBACK.
     RollBack,
@@ -126,138 +124,96 @@ impl TransactionControl {
     }
 }
 
-/// A statement.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Statement {
-    /// CREATE DATABASE.
     CreateDatabase {
-        /// Name.
         name: String,
         /// What to do when it exists.
         mode: CreateMode,
     },
-    /// DROP DATABASE.
     DropDatabase {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// SHOW DATABASES.
     ShowDatabases {
         /// LIKE: `%` and `_`.
         like: Option<String>,
     },
     /// DROP WAREHOUSE: forgets a group of workers that is gone.
     DropWarehouse {
-        /// The name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// SHOW WAREHOUSES.
     ShowWarehouses {
-        /// LIKE.
         like: Option<String>,
     },
-    /// USE.
     Use {
-        /// The database.
         database: String,
     },
     /// CREATE TABLE, also AS SELECT.
     CreateTable(Box<CreateTable>),
-    /// DROP TABLE.
     DropTable {
-        /// The table.
         table: ObjectRef,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// OPTIMIZE TABLE.
     OptimizeTable {
-        /// The table.
         table: ObjectRef,
-        /// What of it.
         what: OptimizeWhat,
         /// DRY RUN: only says what there is to do.
         dry_run: bool,
     },
-    /// TRUNCATE TABLE.
     TruncateTable {
-        /// The table.
         table: ObjectRef,
     },
-    /// DESC TABLE.
     DescTable {
-        /// The table.
         table: ObjectRef,
     },
-    /// SHOW TABLES.
     ShowTables {
         /// FROM or IN; `None` is the current database.
         database: Option<String>,
-        /// LIKE.
         like: Option<String>,
     },
     /// SHOW COLUMNS FROM.
     ShowColumns {
-        /// The table.
         table: ObjectRef,
-        /// LIKE.
         like: Option<String>,
     },
-    /// SHOW CREATE TABLE.
     ShowCreateTable {
-        /// The table.
         table: ObjectRef,
     },
-    /// UNDROP TABLE.
     UndropTable {
-        /// The table.
         table: ObjectRef,
     },
     /// RENAME TABLE, ALTER TABLE RENAME TO.
     RenameTable {
-        /// The table.
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
         /// Its new name; without a database it stays where it is.
         to: ObjectRef,
     },
-    /// ALTER TABLE DROP COLUMN.
     AlterTableDropColumn {
-        /// The table.
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
-        /// The column.
         column: String,
     },
-    /// ALTER TABLE RENAME COLUMN.
     AlterTableRenameColumn {
-        /// The table.
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
-        /// The column.
         column: String,
         /// Its new name.
         to: String,
     },
-    /// ALTER TABLE MODIFY COLUMN.
     AlterTableModifyColumns {
-        /// The table.
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
         /// What changes, at least one.
         changes: Vec<ColumnChange>,
     },
-    /// ALTER TABLE ADD COLUMN.
     AlterTableAddColumn {
-        /// The table.
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
@@ -266,94 +222,64 @@ pub enum Statement {
         /// The column, with id 0.
         column: Column,
     },
-    /// ALTER TABLE SET OPTIONS.
     AlterTableSetOptions {
-        /// The table.
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
         /// Names in lower case, in the statement's order.
         options: Vec<(String, String)>,
     },
-    /// CREATE CONNECTION.
     CreateConnection {
-        /// Name.
         name: String,
         /// What to do when it exists.
         mode: CreateMode,
         /// Type and keys.
         options: ConnectionOptions,
     },
-    /// DROP CONNECTION.
     DropConnection {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// DESC CONNECTION.
     DescConnection {
-        /// Name.
         name: String,
     },
-    /// SHOW CONNECTIONS.
     ShowConnections {
-        /// LIKE.
         like: Option<String>,
     },
-    /// CREATE STAGE.
     CreateStage(Box<CreateStage>),
-    /// DROP STAGE.
     DropStage {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// DESC STAGE.
     DescStage {
         /// Name; `~` is the user's own stage.
         name: String,
     },
-    /// SHOW STAGES.
     ShowStages {
-        /// LIKE.
         like: Option<String>,
     },
-    /// ALTER STAGE.
     AlterStage(Box<AlterStage>),
-    /// CREATE FILE FORMAT.
     CreateFileFormat {
-        /// Name.
         name: String,
         /// What to do when it exists.
         mode: CreateMode,
         /// The format, checked.
         format: Box<FileFormat>,
     },
-    /// DROP FILE FORMAT.
     DropFileFormat {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// SHOW FILE FORMATS.
     ShowFileFormats {
-        /// LIKE.
         like: Option<String>,
     },
-    /// LIST.
     List(ListFiles),
-    /// REMOVE.
     Remove(ListFiles),
-    /// PRESIGN.
     Presign(PresignFile),
     /// PUT: runs in the client.
     Put(PutFiles),
     /// GET: runs in the client.
     Get(GetFiles),
-    /// COPY INTO a table.
     CopyIntoTable(Box<CopyInto>),
     /// COPY INTO a location.
     Unload(Box<Unload>),
@@ -361,11 +287,8 @@ pub enum Statement {
     Insert(Box<Insert>),
     /// DELETE, UPDATE, MERGE INTO.
     Mutation(Box<Mutation>),
-    /// A query.
     Query(Box<AnalyzedQuery>),
-    /// EXPLAIN.
     Explain {
-        /// The query.
         query: Box<AnalyzedQuery>,
         /// EXPLAIN ANALYZE: runs it.
         analyze: bool,
@@ -386,7 +309,6 @@ pub enum Statement {
         /// What is wrong with its options, all of it.
         problems: Vec<Error>,
     },
-    /// SET.
     Set {
         /// SET GLOBAL.
         global: bool,
@@ -404,99 +326,65 @@ pub enum Statement {
     WithSettings {
         /// As for SET.
         settings: Vec<(String, String)>,
-        /// The statement.
         statement: Box<Statement>,
     },
-    /// SET VARIABLE.
     SetVariables {
         /// The variables, in lower case.
         names: Vec<String>,
         /// Gives one row with their values.
         query: Box<AnalyzedQuery>,
     },
-    /// UNSET VARIABLE.
     UnsetVariables {
         /// The variables, in lower case.
         names: Vec<String>,
     },
-    /// SHOW VARIABLES.
     ShowVariables {
-        /// LIKE.
         like: Option<String>,
     },
     /// BEGIN, COMMIT, ROLLBACK.
     Transaction(TransactionControl),
-    /// SHOW SETTINGS.
     ShowSettings {
-        /// LIKE.
         like: Option<String>,
     },
-    /// CREATE VIEW.
     CreateView(Box<CreateView>),
-    /// DROP VIEW.
     DropView {
-        /// The view.
         view: ObjectRef,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// SHOW VIEWS.
     ShowViews {
         /// FROM or IN; `None` is the current database.
         database: Option<String>,
-        /// LIKE.
         like: Option<String>,
     },
-    /// CREATE STREAM.
     CreateStream(Box<CreateStream>),
-    /// DROP STREAM.
     DropStream {
-        /// The stream.
         stream: ObjectRef,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// DESC STREAM.
     DescStream {
-        /// The stream.
         stream: ObjectRef,
     },
-    /// SHOW STREAMS.
     ShowStreams {
         /// FROM or IN; `None` is the current database.
         database: Option<String>,
-        /// LIKE.
         like: Option<String>,
     },
-    /// CONSUME STREAM.
     ConsumeStream {
-        /// The stream.
         stream: ObjectRef,
     },
-    /// CREATE TASK.
     CreateTask(Box<CreateTask>),
-    /// ALTER TASK.
     AlterTask(Box<AlterTask>),
-    /// DROP TASK.
     DropTask {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// DESC TASK.
     DescTask {
-        /// Name.
         name: String,
     },
-    /// SHOW TASKS.
     ShowTasks {
-        /// LIKE.
         like: Option<String>,
     },
-    /// EXECUTE TASK.
     ExecuteTask {
-        /// Name.
         name: String,
     },
     /// CREATE NOTIFICATION INTEGRATION.
@@ -510,106 +398,69 @@ pub enum Statement {
     AlterNotification {
         /// What changes.
         options: Box<NotificationOptions>,
-        /// IF EXISTS.
         if_exists: bool,
     },
     /// DROP NOTIFICATION INTEGRATION.
     DropNotification {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
     /// DESC NOTIFICATION INTEGRATION.
     DescNotification {
-        /// Name.
         name: String,
     },
     /// SHOW NOTIFICATION INTEGRATIONS.
     ShowNotifications {
-        /// LIKE.
         like: Option<String>,
     },
-    /// CREATE USER.
     CreateUser(Box<CreateUser>),
-    /// ALTER USER.
     AlterUser(Box<AlterUser>),
-    /// DROP USER.
     DropUser {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// SHOW USERS.
     ShowUsers {
-        /// LIKE.
         like: Option<String>,
     },
-    /// CREATE TOKEN.
     CreateToken(Box<CreateToken>),
-    /// DROP TOKEN.
     DropToken {
-        /// Name.
         name: String,
         /// FOR USER; none: whoever asks.
         user: Option<String>,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// SHOW TOKENS.
     ShowTokens {
-        /// LIKE.
         like: Option<String>,
     },
-    /// CREATE ROLE.
     CreateRole {
-        /// Name.
         name: String,
-        /// IF NOT EXISTS.
         if_not_exists: bool,
-        /// COMMENT.
         comment: String,
     },
-    /// DROP ROLE.
     DropRole {
-        /// Name.
         name: String,
-        /// IF EXISTS.
         if_exists: bool,
     },
-    /// SHOW ROLES.
     ShowRoles {
-        /// LIKE.
         like: Option<String>,
     },
-    /// SET ROLE.
     SetRole {
-        /// The role.
         role: String,
     },
-    /// SET SECONDARY ROLES.
     SetSecondaryRoles {
         /// ALL; else NONE.
         all: bool,
     },
-    /// GRANT.
     Grant(Box<Grant>),
-    /// REVOKE.
     Revoke(Box<Grant>),
-    /// SHOW GRANTS.
     ShowGrants {
-        /// Which.
         shown: Box<GrantsFilter>,
-        /// LIKE.
         like: Option<String>,
     },
-    /// SHOW JOBS.
     ShowJobs {
         /// LIKE, for the text of the statement.
         like: Option<String>,
     },
-    /// SHOW PROCESSLIST.
     ShowProcesslist {
         /// LIKE, for the text of the statement.
         like: Option<String>,

@@ -62,14 +62,12 @@ impl Mutation {
 /// What happens to the rows of a table.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Change {
-    /// DELETE.
     Delete {
         /// FROM, rendered.
         from: String,
         /// WHERE, rendered.
         filter: Option<String>,
     },
-    /// UPDATE.
     Update {
         /// FROM with the target and the statement's FROM, rendered.
         from: String,
@@ -112,20 +110,17 @@ pub struct MergeClause {
 /// What a clause of MERGE does.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MergeAction {
-    /// DELETE.
     Delete,
     /// UPDATE SET.
     Update(Vec<Assignment>),
     /// `UPDATE *`: every column from the source's of the same name.
     UpdateAll,
-    /// INSERT.
     Insert {
         /// The columns as written; `None` is all of them.
         columns: Option<Vec<String>>,
         /// Their values, rendered; `None` is DEFAULT.
         values: Vec<Option<String>>,
     },
-    /// `INSERT *`.
     InsertAll,
 }
 

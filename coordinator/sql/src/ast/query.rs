@@ -35,7 +35,6 @@ pub enum RelationTarget {
     Table(ObjectRef),
     /// A stream, read as its options say.
     Stream {
-        /// The stream.
         stream: ObjectRef,
         /// What stands in `WITH …` behind it.
         options: StreamOptions,
@@ -44,7 +43,6 @@ pub enum RelationTarget {
     Target(ObjectRef),
     /// A table as it was.
     TableAt {
-        /// The table.
         table: ObjectRef,
         /// When.
         at: TimeTravel,
@@ -82,7 +80,6 @@ pub struct StageSource {
     pub file_format: Option<FileFormatRef>,
     /// PATTERN, checked.
     pub pattern: Option<String>,
-    /// FILES.
     pub files: Option<Vec<String>>,
     /// CASE_SENSITIVE.
     pub case_sensitive: bool,
@@ -118,7 +115,6 @@ pub enum FunctionArg {
     Number(String),
     /// TRUE or FALSE.
     Bool(bool),
-    /// NULL.
     Null,
     /// A time that is to be evaluated, rendered.
     Time(String),

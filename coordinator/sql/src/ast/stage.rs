@@ -2,10 +2,8 @@
 
 use super::{ConnectionSpec, CopyOptions, CreateMode, FileFormatRef, LocationRef};
 
-/// CREATE STAGE.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateStage {
-    /// Name.
     pub name: String,
     /// What to do when it exists.
     pub mode: CreateMode,
@@ -15,16 +13,13 @@ pub struct CreateStage {
     pub file_format: Option<FileFormatRef>,
     /// COPY_OPTIONS.
     pub copy_options: CopyOptions,
-    /// COMMENT.
     pub comment: Option<String>,
 }
 
 /// ALTER STAGE: what is `None` stays.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AlterStage {
-    /// Name.
     pub name: String,
-    /// IF EXISTS.
     pub if_exists: bool,
     /// SET URL.
     pub url: Option<String>,
@@ -38,7 +33,6 @@ pub struct AlterStage {
     pub comment: Option<String>,
     /// UNSET FILE_FORMAT.
     pub unset_file_format: bool,
-    /// UNSET COMMENT.
     pub unset_comment: bool,
 }
 
@@ -51,20 +45,17 @@ pub struct ListFiles {
     pub pattern: Option<String>,
 }
 
-/// PRESIGN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PresignFile {
     /// The file.
     pub location: LocationRef,
     /// UPLOAD; else DOWNLOAD.
     pub upload: bool,
-    /// EXPIRE, seconds.
     pub expire_seconds: u32,
     /// CONTENT_TYPE of an upload.
     pub content_type: Option<String>,
 }
 
-/// PUT.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutFiles {
     /// `fs:///…`, may hold globs.
@@ -73,11 +64,9 @@ pub struct PutFiles {
     pub location: LocationRef,
     /// AUTO_COMPRESS.
     pub auto_compress: bool,
-    /// PARALLEL.
     pub parallel: Option<u32>,
 }
 
-/// GET.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GetFiles {
     /// The stage.
@@ -86,6 +75,5 @@ pub struct GetFiles {
     pub local: String,
     /// PATTERN, checked.
     pub pattern: Option<String>,
-    /// PARALLEL.
     pub parallel: Option<u32>,
 }

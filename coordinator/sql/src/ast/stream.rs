@@ -2,10 +2,8 @@
 
 use super::{CreateMode, ObjectRef, TimeTravel};
 
-/// CREATE STREAM.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateStream {
-    /// The stream.
     pub stream: ObjectRef,
     /// What to do when it exists.
     pub mode: CreateMode,
@@ -15,7 +13,6 @@ pub struct CreateStream {
     pub at: Option<StreamStart>,
     /// APPEND_ONLY; on by default.
     pub append_only: bool,
-    /// COMMENT.
     pub comment: Option<String>,
 }
 

@@ -14,28 +14,22 @@ pub enum OptimizeWhat {
     Compact,
     /// PURGE: old snapshots go, and files that no version names.
     Purge,
-    /// ALL.
     All,
 }
 
-/// CREATE TABLE.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateTable {
-    /// The table.
     pub table: ObjectRef,
     /// What to do when it exists.
     pub mode: CreateMode,
-    /// TRANSIENT.
     pub transient: bool,
     /// The columns, with ids 0; empty where AS SELECT gives them.
     pub columns: Vec<Column>,
-    /// PARTITION BY.
     pub partition_by: Vec<PartitionField>,
     /// CLUSTER BY: expressions, as written.
     pub cluster_by: Vec<String>,
     /// Names in lower case, in the statement's order, without the comment.
     pub options: Vec<(String, String)>,
-    /// COMMENT.
     pub comment: Option<String>,
     /// AS SELECT.
     pub as_query: Option<AnalyzedQuery>,
@@ -48,11 +42,9 @@ pub struct CreateTable {
 pub struct PartitionField {
     /// The column, as it is named in the table.
     pub column: String,
-    /// The transform.
     pub transform: PartitionTransform,
 }
 
-/// A partition transform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionTransform {
@@ -94,10 +86,8 @@ impl fmt::Display for PartitionField {
     }
 }
 
-/// INSERT.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Insert {
-    /// The table.
     pub table: ObjectRef,
     /// The columns as written; `None` is all of them.
     pub columns: Option<Vec<String>>,
@@ -116,17 +106,14 @@ pub enum InsertSource {
         query: AnalyzedQuery,
         /// Values in a row.
         width: usize,
-        /// Rows.
         rows: usize,
         /// The column, from 0, that each parameter is the value of; `None` where it is part of an expression.
         places: Vec<Option<usize>>,
     },
-    /// SELECT.
     Select(AnalyzedQuery),
 }
 
 impl InsertSource {
-    /// The query.
     pub fn query(&self) -> &AnalyzedQuery {
         match self {
             Self::Values { query, .. } | Self::Select(query) => query,

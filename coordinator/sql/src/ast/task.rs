@@ -4,7 +4,6 @@ use stevedore_types::secret::Secret;
 
 use super::CreateMode;
 
-/// SCHEDULE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TaskSchedule {
     /// `n MINUTE`, `n SECOND`, `n MILLISECOND`.
@@ -14,7 +13,6 @@ pub enum TaskSchedule {
     },
     /// `USING CRON 'expression' 'time zone'`, as written.
     Cron {
-        /// The expression.
         expression: String,
         /// The time zone.
         timezone: String,
@@ -47,30 +45,23 @@ impl GivenName {
 /// The options of a task, where given.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TaskOptions {
-    /// WAREHOUSE.
     pub warehouse: Option<String>,
-    /// SCHEDULE.
     pub schedule: Option<TaskSchedule>,
     /// SUSPEND_TASK_AFTER_NUM_FAILURES; 0 is never.
     pub suspend_after: Option<u32>,
     /// ERROR_INTEGRATION.
     pub error_integration: Option<GivenName>,
-    /// COMMENT.
     pub comment: Option<String>,
     /// Settings of its session, names in lower case.
     pub settings: Vec<(String, String)>,
 }
 
-/// CREATE TASK.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTask {
-    /// Name.
     pub name: String,
     /// What to do when it exists.
     pub mode: CreateMode,
-    /// Its options.
     pub options: TaskOptions,
-    /// AFTER.
     pub after: Vec<GivenName>,
     /// WHEN, checked, as written.
     pub condition: Option<String>,
@@ -78,12 +69,9 @@ pub struct CreateTask {
     pub body: String,
 }
 
-/// ALTER TASK.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterTask {
-    /// Name.
     pub name: String,
-    /// IF EXISTS.
     pub if_exists: bool,
     /// What changes.
     pub action: AlterTaskAction,
@@ -92,11 +80,8 @@ pub struct AlterTask {
 /// What ALTER TASK changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AlterTaskAction {
-    /// RESUME.
     Resume,
-    /// SUSPEND.
     Suspend,
-    /// SET.
     Set(TaskOptions),
     /// UNSET: names of options and settings, in lower case.
     Unset(Vec<String>),
@@ -104,16 +89,13 @@ pub enum AlterTaskAction {
     ModifyBody(String),
     /// MODIFY WHEN.
     ModifyCondition(String),
-    /// ADD AFTER.
     AddAfter(Vec<GivenName>),
-    /// REMOVE AFTER.
     RemoveAfter(Vec<GivenName>),
 }
 
 /// WEBHOOK, where given.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WebhookOptions {
-    /// url.
     pub url: Option<Secret<String>>,
     /// method, in upper case.
     pub method: Option<String>,
@@ -124,12 +106,8 @@ pub struct WebhookOptions {
 /// CREATE and ALTER NOTIFICATION INTEGRATION; what is `None` stays, or has its default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotificationOptions {
-    /// Name.
     pub name: String,
-    /// ENABLED.
     pub enabled: Option<bool>,
-    /// WEBHOOK.
     pub webhook: Option<WebhookOptions>,
-    /// COMMENT.
     pub comment: Option<String>,
 }

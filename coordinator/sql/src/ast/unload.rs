@@ -13,11 +13,9 @@ pub struct Unload {
     pub partitioned: bool,
     /// FILE_FORMAT; `None` is the stage's.
     pub file_format: Option<FileFormatRef>,
-    /// SINGLE.
     pub single: bool,
     /// MAX_FILE_SIZE, bytes.
     pub max_file_size: u64,
-    /// OVERWRITE.
     pub overwrite: bool,
     /// INCLUDE_QUERY_ID.
     pub include_query_id: bool,

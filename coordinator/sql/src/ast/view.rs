@@ -2,16 +2,13 @@
 
 use super::{CreateMode, ObjectRef, RelationRef};
 
-/// CREATE VIEW.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateView {
-    /// The view.
     pub view: ObjectRef,
     /// What to do when it exists.
     pub mode: CreateMode,
     /// Names for the columns of the query; `None`: its own.
     pub columns: Option<Vec<String>>,
-    /// COMMENT.
     pub comment: String,
     /// The query as written.
     pub text: String,

@@ -17,7 +17,6 @@ use crate::statement_text::split;
 pub enum Names {
     /// Tables and streams: of this database, else of the current one.
     Tables(Option<String>),
-    /// Databases.
     Databases,
     /// Stages, without their `@`.
     Stages,
@@ -25,15 +24,10 @@ pub enum Names {
     Locations,
     /// Tables and streams of the current database, and stages with their `@`.
     Relations,
-    /// Streams.
     Streams,
-    /// Connections.
     Connections,
-    /// File formats.
     FileFormats,
-    /// Tasks.
     Tasks,
-    /// Users.
     Users,
     /// Columns of these tables, and functions where `true`.
     Columns(Vec<ObjectRef>, bool),
@@ -46,7 +40,6 @@ pub struct Expected {
     pub start: usize,
     /// Keywords, in capitals.
     pub words: Vec<&'static str>,
-    /// Names.
     pub names: Option<Names>,
 }
 

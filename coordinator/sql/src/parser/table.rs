@@ -10,7 +10,6 @@ use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::{Parser, read_type, type_extent};
 
-/// The options of a table.
 const TABLE_OPTIONS: &str = "AUTO_OPTIMIZE, DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP, DATA_RETENTION_PERIOD_IN_HOURS, \
                              ENABLE_SCHEMA_EVOLUTION, RECOMPRESS, STORAGE_SERIALIZATION_POLICY, TARGET_FILE_SIZE, CHANGE_TRACKING";
 

@@ -36,7 +36,6 @@ pub(crate) struct Item {
 #[derive(Debug)]
 pub(crate) struct Pieces {
     pub(crate) items: Vec<String>,
-    /// FROM.
     pub(crate) from: String,
     /// What the target is joined with, as MERGE does: the source, what qualifies its columns, ON.
     pub(crate) join: Option<(String, String, String)>,

@@ -576,7 +576,6 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// `['key']`.
     fn key_at(&self, ahead: usize) -> Option<&'a str> {
         let closed = self.token(ahead + 2).is_some_and(|token| token.is_sym("]"));
         match self.token(ahead + 1).map(|token| &token.tok) {

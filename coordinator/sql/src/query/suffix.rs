@@ -16,7 +16,6 @@ pub(super) struct FoundSuffix {
     pub(super) suffix: Suffix,
 }
 
-/// A suffix.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Suffix {
     At(TimeTravel),

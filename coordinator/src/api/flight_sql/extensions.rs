@@ -12,7 +12,6 @@ pub const CLOSE_SESSION: &str = "CloseSession";
 /// The action that cancels a statement by its FlightInfo.
 pub const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 
-/// A list of strings.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StringListValue {
     /// The strings.
@@ -23,7 +22,6 @@ pub struct StringListValue {
 /// A value of an option; none at all unsets it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SessionOptionValue {
-    /// The value.
     #[prost(oneof = "OptionValue", tags = "1, 2, 3, 4, 5")]
     pub option_value: Option<OptionValue>,
 }
@@ -43,12 +41,10 @@ pub enum OptionValue {
     /// Floating point.
     #[prost(double, tag = "4")]
     Double(f64),
-    /// List.
     #[prost(message, tag = "5")]
     StringList(StringListValue),
 }
 
-/// Sets options.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SetSessionOptionsRequest {
     /// By name.
@@ -83,7 +79,6 @@ pub struct GetSessionOptionsResult {
 /// How a session was closed: 1 closed, 2 closing, 3 not closeable.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CloseSessionResult {
-    /// The status.
     #[prost(int32, tag = "1")]
     pub status: i32,
 }

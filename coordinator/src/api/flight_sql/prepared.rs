@@ -129,7 +129,6 @@ pub(super) fn schema_bytes(schema: &Schema) -> Result<bytes::Bytes> {
     Ok(message.0)
 }
 
-/// The schema of parameters.
 pub(super) fn parameter_schema(types: Vec<DataType>) -> Schema {
     let fields = types.into_iter().zip(1..).map(|(ty, n)| Field::new(format!("${n}"), ty, true));
     Schema::new(fields.collect::<Vec<_>>())

@@ -29,9 +29,6 @@ pub struct Header {
 }
 
 /// Writes a backup. Blocks.
-///
-/// # Errors
-/// Storage.
 pub fn write(view: &StateView, header: &Header, key: &SealingKey, out: impl Write) -> Result<()> {
     let json = serde_json::to_string(header)
         .map_err(|e| Error::internal(format!("a backup's header cannot be encoded: {e}")))?;

@@ -28,7 +28,6 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Its name.
     pub fn name(&self) -> &str {
         self.path.rsplit('/').next().unwrap_or_default()
     }
@@ -54,9 +53,6 @@ pub fn path_of(name: &str) -> String {
 }
 
 /// The backups of a warehouse, the newest first. Files of other names are nobody's.
-///
-/// # Errors
-/// Storage.
 pub async fn list(warehouse: &Store) -> Result<Vec<Backup>> {
     let files = warehouse.list(&format!("{FOLDER}/"), ListOptions::default());
     let backups = files.try_filter_map(|file| async move { Ok(Backup::of(file.path, file.version.size)) });

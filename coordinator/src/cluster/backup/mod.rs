@@ -72,9 +72,6 @@ impl Backups {
     }
 
     /// Those in the warehouse, the newest first.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn list(&self) -> Result<Vec<Backup>> {
         folder::list(&self.warehouse).await
     }

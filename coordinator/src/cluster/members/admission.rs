@@ -174,9 +174,6 @@ fn check_removal(
 }
 
 /// Lets a coordinator of this name join again. Answers whether it had been removed.
-///
-/// # Errors
-/// Unavailable.
 pub async fn allow(replica: &Replica, name: &str) -> Result<bool> {
     replica.require_level(LEVEL, "adding a coordinator")?;
     let command = Command::Member(MemberCommand::Allow { name: name.to_owned() });

@@ -71,9 +71,6 @@ pub async fn find_placement(
 }
 
 /// To be called once the store is there: it alone says now who this coordinator is.
-///
-/// # Errors
-/// Storage.
 pub fn is_founded(data_dir: &Path) -> Result<()> {
     match std::fs::remove_file(data_dir.join(FOUNDING_FILE)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),

@@ -67,9 +67,6 @@ fn is_gone(member: &Member, group: &Membership) -> bool {
 }
 
 /// Whether a coordinator that says hello no longer takes part: it was removed, or has an id that is another disk's.
-///
-/// # Errors
-/// Storage.
 pub fn was_removed(replica: &Replica, id: NodeId, incarnation: &str) -> Result<bool> {
     if incarnation.is_empty() {
         return Ok(false);

@@ -45,7 +45,6 @@ pub enum BackupSource {
     Newest,
     /// One in the warehouse, by its name.
     Named(String),
-    /// A file.
     File(PathBuf),
 }
 
@@ -80,7 +79,6 @@ pub struct RestoredTable {
 /// What was restored.
 #[derive(Debug, Clone)]
 pub struct Report {
-    /// The backup.
     pub backup: Header,
     /// All tables, by name.
     pub tables: Vec<RestoredTable>,

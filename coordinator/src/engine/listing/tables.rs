@@ -25,9 +25,7 @@ pub const STREAM: &str = "STREAM";
 /// A table for Flight SQL's GetTables.
 #[derive(Debug, Clone)]
 pub struct TableListing {
-    /// Its database.
     pub database: String,
-    /// Its name.
     pub name: String,
     /// Its columns; empty unless they were asked for.
     pub schema: Schema,
@@ -97,9 +95,6 @@ impl Engine {
     }
 
     /// The names of all databases that somebody sees, also of those that are not in the catalog.
-    ///
-    /// # Errors
-    /// Unavailable.
     pub async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
         let view = self.seen(who).await?;
         let mut names: Vec<String> =

@@ -168,7 +168,6 @@ fn history_rows(
     }
 }
 
-/// All runs.
 pub(crate) fn all_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<RecordBatch>> {
     history_rows(view, &HistoryFilter::default(), u64::MAX, awaited)
 }

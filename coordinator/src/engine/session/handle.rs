@@ -165,7 +165,6 @@ impl StatementHandle {
         identity::facts(&self.user, &self.database, self.settings.get(IDENTIFY_AS))
     }
 
-    /// The id of its transaction.
     pub fn transaction_id(&self) -> Option<TransactionId> {
         self.transaction.map(|transaction| transaction.id)
     }

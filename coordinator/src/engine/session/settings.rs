@@ -9,11 +9,8 @@ use super::identity::{DATABEND, IDENTIFY_AS};
 use super::tuning::only_tunes;
 use crate::jobs::statement_timeout;
 
-/// A setting.
 pub(crate) struct Setting {
-    /// Its name.
     pub name: &'static str,
-    /// Its default.
     pub default: &'static str,
     /// What it does.
     pub description: &'static str,
@@ -92,7 +89,6 @@ pub(crate) const WAREHOUSE: &str = "warehouse";
 pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency_key";
 /// The setting that says how long a transaction may be idle.
 const TRANSACTION_IDLE_TIMEOUT: &str = "transaction_idle_timeout";
-/// Its default, seconds.
 pub(crate) const DEFAULT_IDLE_SECONDS: i64 = 600;
 
 /// How long a transaction that begins with these settings may be idle, milliseconds.

@@ -71,7 +71,6 @@ pub enum IngestMode {
 pub struct IngestRequest {
     /// The database; `None` is the session's current one.
     pub database: Option<String>,
-    /// The table.
     pub table: String,
     /// What becomes of it.
     pub mode: IngestMode,

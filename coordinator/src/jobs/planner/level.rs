@@ -6,7 +6,6 @@ use stevedore_types::scan_optimizations;
 use super::plan::{CopyPlan, JobPlan, MutationPlan, QueryPlan, RelationTarget, SchemaQuestion};
 use crate::tables::stores::SourcePlan;
 
-/// Of a plan.
 pub fn of_plan(plan: &JobPlan) -> u32 {
     of_options(plan).max(scan_optimizations::level(plan.settings().get(scan_optimizations::SETTING)))
 }

@@ -24,7 +24,6 @@ const MAX_STORED: u64 = 256 << 20;
 pub struct CopyPlan {
     /// What is read.
     pub source: SourcePlan,
-    /// Its format.
     pub format: FileFormat,
     /// The transform and the relation name that it reads from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,7 +34,6 @@ pub struct CopyPlan {
     pub case_sensitive: bool,
     /// DISABLE_VARIANT_CHECK.
     pub disable_variant_check: bool,
-    /// LOSSLESS.
     #[serde(default)]
     pub lossless: bool,
     /// ON_ERROR.
@@ -146,9 +144,7 @@ pub struct RelationPlan {
 pub enum RelationTarget {
     /// A table, pinned to the metadata that was current when the statement was planned.
     Table {
-        /// The table.
         table: TableId,
-        /// Its metadata.
         metadata_location: String,
         /// Whether it has no snapshot yet.
         empty: bool,
@@ -158,9 +154,7 @@ pub enum RelationTarget {
     },
     /// What changed in a table between two snapshots.
     Stream {
-        /// The stream.
         stream: StreamId,
-        /// Its table.
         table: TableId,
         /// The table's metadata.
         metadata_location: String,
@@ -218,21 +212,15 @@ pub enum SchemaQuestion {
 /// The table of a CREATE TABLE AS; its empty metadata is written before the job begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTablePlan {
-    /// The database.
     pub database: String,
-    /// The name.
     pub name: String,
     /// The metadata that the commit builds on.
     pub metadata_location: String,
-    /// The comment.
     pub comment: String,
-    /// TRANSIENT.
     pub transient: bool,
     /// Table options.
     pub options: BTreeMap<String, String>,
-    /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// OR REPLACE.
     pub or_replace: bool,
 }
 
@@ -243,9 +231,7 @@ pub struct UnloadPlan {
     pub query: QueryPlan,
     /// The folder that the files go into, or the path of the only one.
     pub target: SourcePlan,
-    /// Their format.
     pub format: FileFormat,
-    /// SINGLE.
     pub single: bool,
     /// MAX_FILE_SIZE.
     pub max_file_bytes: u64,
@@ -336,9 +322,6 @@ fn encode<T: Serialize>(value: &T) -> Result<String> {
 
 impl JobPlan {
     /// The text for the job's record; a large plan is written to the warehouse first.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn store(&self, job: JobId, warehouse: &Store) -> Result<String> {
         let inline = encode(self)?;
         if inline.len() <= MAX_INLINE {

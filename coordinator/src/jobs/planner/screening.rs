@@ -91,9 +91,6 @@ struct Namesake {
 
 impl<'a> Screening<'a> {
     /// `fingerprint` is only awaited if there are files whose rows were all rejected. Without one they count as new.
-    ///
-    /// # Errors
-    /// Storage.
     pub(crate) async fn open(
         replica: &'a Replica,
         table: &Table,

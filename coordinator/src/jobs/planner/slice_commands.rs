@@ -17,9 +17,6 @@ use crate::cluster::replica::Replica;
 const PARTS_A_COMMAND: usize = 500;
 
 /// Plans slices in commands of bounded size.
-///
-/// # Errors
-/// Refusals.
 pub async fn plan_slices(replica: &Replica, job: JobId, slices: Vec<NewSlice>) -> Result<u32> {
     let (sender, commands) = mpsc::channel(PROPOSAL_CONCURRENCY);
     let cutting = tokio::task::spawn_blocking(move || {

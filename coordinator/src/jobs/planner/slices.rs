@@ -23,7 +23,6 @@ use crate::config::MIN_SLICE_BYTES;
 /// Most files of a lane: what their names take in one message to a worker.
 const MAX_LANE_FILES: usize = 16 << 10;
 
-/// A file to pack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PackFile {
     /// Its place within the job.
@@ -38,7 +37,6 @@ pub struct PackFile {
 /// A part of a file, `[start, end)`; both 0 for the whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FilePart {
-    /// The file.
     pub file: FileIndex,
     /// First byte.
     pub start: u64,
@@ -70,7 +68,6 @@ pub struct PackRule {
     pub slice_files: usize,
     /// Files above this size are split where they can be, bytes.
     pub split_above_bytes: u64,
-    /// Workers.
     pub workers: u32,
     /// Input bytes that whole files are gathered to; `None`: they make slices as parts of files do.
     pub lane_bytes: Option<u64>,

@@ -26,7 +26,6 @@ use crate::tables::stores::{Stores, access_of};
 /// What slices are built from.
 #[derive(Debug, Clone, Copy)]
 pub struct SpecContext<'a> {
-    /// The stores.
     pub stores: &'a Stores,
     /// The tables' metadata.
     pub committer: &'a Committer,

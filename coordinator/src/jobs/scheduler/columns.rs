@@ -179,9 +179,6 @@ pub(super) async fn reserve_again(context: &Context, job: JobId, conflict: Error
 }
 
 /// Makes the accepted slices of a job pending again.
-///
-/// # Errors
-/// Refusals.
 pub(super) async fn reopen(context: &Context, job: JobId) -> Result<()> {
     let command = Command::ReopenSlices { job, limit: SLICE_BATCH_SIZE };
     while context.replica.propose(command.clone()).await? == (CommandResult::Progress { done: false }) {}

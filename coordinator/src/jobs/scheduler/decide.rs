@@ -49,9 +49,7 @@ pub struct JobView {
 /// A slice for a worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
-    /// The slice.
     pub slice: SliceKey,
-    /// The worker.
     pub worker: WorkerId,
 }
 

@@ -12,9 +12,6 @@ use crate::tables::committer::load_record::{Line, LineWriter, LoadedFile};
 const PAGE: usize = 1_000;
 
 /// What is to be said of a job whose slices are accepted.
-///
-/// # Errors
-/// Storage.
 pub(super) async fn loads_of(context: &Context, job: &Job, spec: &JobSpec) -> Result<Loads> {
     if job.files == 0 && spec.consumes.is_empty() {
         return Ok(Loads::None);

@@ -28,9 +28,6 @@ fn folder_of(stores: &Stores, view: &dyn ReadView, plan: &UnloadPlan) -> Result<
 }
 
 /// The files of a job whose slices are accepted.
-///
-/// # Errors
-/// Storage.
 pub(crate) fn unloaded_files(view: &dyn ReadView, job: &Job) -> Result<Vec<UnloadedFile>> {
     jobs::data_files(view, job)?.written.iter().map(|file| UnloadedFile::parse(file)).collect()
 }
@@ -69,9 +66,6 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
 
 /// Deletes what an ended job left under hidden names, and the files of an aborted one that had their names
 /// already; answers how many.
-///
-/// # Errors
-/// Storage.
 pub(super) async fn sweep(stores: &Stores, view: &dyn ReadView, job: &Job, plan: &UnloadPlan) -> Result<u64> {
     let (source, folder) = match folder_of(stores, view, plan) {
         Ok(found) => found,

@@ -123,9 +123,6 @@ impl AuditLog {
     }
 
     /// The newest records of this coordinator: those of a user, or all.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn newest(&self, user: Option<String>) -> Result<Newest> {
         self.written().await;
         let folder = self.0.folder.clone();

@@ -73,13 +73,11 @@ pub struct Record {
     /// The client's address; none: a task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
-    /// The session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
     /// What was asked for, as its name in SQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<String>,
-    /// The objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<Touched>,
     /// What became of it.

@@ -29,7 +29,6 @@ pub(super) const DROPPED: &str = "stevedore_audit_records_dropped_total";
 pub(super) enum Text {
     #[default]
     None,
-    /// A statement.
     Statement(String),
     /// What cannot be read as one: anything in it may be a secret.
     Unreadable(String),

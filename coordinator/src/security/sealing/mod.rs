@@ -29,9 +29,6 @@ use crate::security::key_ring::KeyRing;
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Takes over which keys the replicated state says are used.
-///
-/// # Errors
-/// Storage.
 pub fn take_over(replica: &Replica, keys: &KeyRing) -> Result<Option<SealingKeys>> {
     let known = sealing_keys(&*replica.local())?;
     if let Some(known) = &known {

@@ -41,9 +41,6 @@ pub fn existing_keys(config: &CoordinatorConfig) -> Result<Option<Vec<SealingKey
 }
 
 /// Writes the keys that a configuration has into its data folder, for a coordinator that is not given any.
-///
-/// # Errors
-/// Storage.
 pub fn store_keys(config: &CoordinatorConfig) -> Result<()> {
     let (Some(text), path) = (&config.sealing_key, key_file(config)) else { return Ok(()) };
     replace_private(&path, text.trim_end()).map_err(|e| of_file(&path, e))

@@ -34,9 +34,6 @@ pub struct FirstUser {
 }
 
 /// Whether this coordinator is to create one. `given` is of the operator's password. Call it before the Raft store is made.
-///
-/// # Errors
-/// Storage.
 pub async fn plan(
     config: &CoordinatorConfig,
     given: Option<PasswordHash>,

@@ -67,7 +67,6 @@ pub enum Caller {
     Anybody,
     /// A user who has signed in.
     User {
-        /// The name.
         name: String,
         /// The session whose token the call shows; none: it shows the password.
         session: Option<SessionToken>,

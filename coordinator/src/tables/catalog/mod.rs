@@ -35,7 +35,6 @@ pub(crate) struct TableVersion {
     pub(crate) metadata: TableMetadataRef,
 }
 
-/// The changes of one table.
 #[derive(Debug)]
 pub(crate) struct TableChanges {
     pub(crate) base: TableVersion,

@@ -27,7 +27,6 @@ pub struct NewTable {
     pub location: String,
     /// The columns; their ids are assigned here.
     pub schema: TableSchema,
-    /// PARTITION BY.
     pub partition_by: Vec<PartitionField>,
     /// Table properties beside those of the columns.
     pub properties: HashMap<String, String>,
@@ -36,7 +35,6 @@ pub struct NewTable {
 /// A table that exists as files and waits for the command that names it.
 #[derive(Debug, Clone)]
 pub struct Created {
-    /// Its metadata.
     pub metadata: TableMetadata,
     /// Where that stands.
     pub metadata_location: String,

@@ -41,7 +41,6 @@ pub struct Retention {
 /// The times that decide which snapshots go.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
-    /// Now.
     pub now_ms: UnixMillis,
     /// What was replaced before is read by nobody any more.
     pub unread_ms: UnixMillis,
@@ -158,9 +157,6 @@ impl Committer {
     ///
     /// A file that left a table does not come back, so that a snapshot can share files only with those that stay next
     /// to it. Where the history has branches or gaps, all are compared.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn only_in(&self, metadata: &TableMetadata, snapshots: &[i64]) -> Result<ExpiredFiles> {
         let gone: HashSet<i64> = snapshots.iter().copied().collect();
         let mut line: Vec<&SnapshotRef> = metadata.snapshots().collect();
@@ -202,9 +198,6 @@ impl Committer {
     }
 
     /// The names of all files that a version of a table refers to, without their folders.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn named_files(&self, metadata_location: &str) -> Result<HashSet<String>> {
         let metadata = self.load(metadata_location).await?;
         let snapshots: Vec<&SnapshotRef> = metadata.snapshots().collect();
@@ -224,9 +217,6 @@ impl Committer {
     }
 
     /// The bytes of a file.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn size_of(&self, location: &str) -> Result<u64> {
         let size = async { self.file_io.new_input(location)?.metadata().await };
         Ok(size.await.map_err(|e| failed(&format!("asking for the size of {location}"), e))?.size)

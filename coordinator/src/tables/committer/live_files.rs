@@ -47,9 +47,6 @@ impl LiveFile {
 
 impl Committer {
     /// The data files that are below a size or have delete files, up to about a number of them.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn compaction_candidates(
         &self,
         metadata: &TableMetadataRef,

@@ -91,17 +91,11 @@ pub struct LineWriter(BufWriter<zstd::Encoder<'static, Vec<u8>>>);
 
 impl LineWriter {
     /// Nothing yet.
-    ///
-    /// # Errors
-    /// Internal.
     pub fn new() -> Result<Self> {
         Ok(Self(BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?)))
     }
 
     /// Adds a line.
-    ///
-    /// # Errors
-    /// Internal.
     pub fn add(&mut self, line: &Line) -> Result<()> {
         serde_json::to_writer(&mut self.0, line)
             .map_err(|e| Error::internal(format!("a record of loaded files cannot be encoded: {e}")))?;
@@ -109,9 +103,6 @@ impl LineWriter {
     }
 
     /// What they are in a record.
-    ///
-    /// # Errors
-    /// Internal.
     pub fn finish(self) -> Result<Bytes> {
         Ok(self.0.into_inner().map_err(std::io::Error::from)?.finish()?.into())
     }

@@ -86,7 +86,6 @@ const CACHE_BYTES: u64 = 128 << 20;
 pub struct Prepared {
     /// The location to flip to.
     pub metadata_location: String,
-    /// The table.
     pub table_uuid: String,
     /// The current snapshot of the new version, if it has one.
     pub snapshot_id: Option<i64>,
@@ -180,9 +179,6 @@ impl Committer {
     }
 
     /// Has the folder of a table lead readers to a version of it, as DuckDB, PyIceberg and others look for it.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn write_hint(&self, metadata_location: &str) -> Result<()> {
         let Some((folder, name)) = metadata_location.rsplit_once('/') else { return Ok(()) };
         let version = name.trim_end_matches(METADATA_SUFFIX).to_owned();

@@ -17,13 +17,11 @@ use super::{Append, COMMIT_ID, Committer, JOB_ID, JOB_IDS};
 /// What a table holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Data files.
     pub data_files: u64,
     /// Rows, before deletes that other engines keep beside them.
     pub records: u64,
     /// Bytes of data and delete files.
     pub bytes: u64,
-    /// Delete files.
     pub delete_files: u64,
     /// Rows named by position deletes.
     pub position_deletes: u64,

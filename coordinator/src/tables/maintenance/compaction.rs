@@ -125,9 +125,6 @@ pub struct Candidates {
 
 impl Candidates {
     /// Looks at a table.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn of(context: &Context, table: &Table) -> Result<Self> {
         let metadata = context.committer.load(&table.metadata_location).await?;
         let target = options::target_file_bytes(&table.options, &context.scheduling);

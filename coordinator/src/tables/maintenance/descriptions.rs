@@ -23,11 +23,8 @@ pub struct Description {
     pub uuid: Uuid,
     /// The name of its database.
     pub database: String,
-    /// Its name.
     pub name: String,
-    /// Its metadata folder.
     pub metadata_folder: String,
-    /// Its comment.
     pub comment: String,
     /// CREATE TRANSIENT TABLE.
     pub transient: bool,
@@ -54,9 +51,6 @@ impl Description {
     }
 
     /// Leaves it in the warehouse.
-    ///
-    /// # Errors
-    /// Storage.
     pub async fn write(&self, warehouse: &Store) -> Result<()> {
         let json = serde_json::to_vec_pretty(self)
             .map_err(|e| Error::internal(format!("a table's description cannot be encoded: {e}")))?;

@@ -17,9 +17,6 @@ use crate::tables::committer::{ExpiredFiles, Moment, last_expiry_ms, load_record
 const PLANNING_MS: i64 = 30_000;
 
 /// Since when what was replaced may still be read: by queries and jobs that began before, by open transactions.
-///
-/// # Errors
-/// Unavailable.
 pub async fn moment(context: &Context) -> Result<Moment> {
     let now_ms = context.replica.now_ms();
     let view = context.replica.read().await?;
@@ -56,9 +53,6 @@ fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
 }
 
 /// The snapshots of a table that are kept no longer.
-///
-/// # Errors
-/// Storage.
 pub async fn expired(context: &Context, table: &Table, moment: Moment) -> Result<Vec<i64>> {
     let metadata = context.committer.load(&table.metadata_location).await?;
     let offsets = offsets(&*context.replica.local(), table)?;
@@ -151,9 +145,6 @@ pub(crate) async fn delete_orphans(context: &Context, table: &Table, paths: &[St
 
 /// Files in a table's folder that no version of it names: what writers left that were lost. Only those are among them
 /// that are older than any writer takes, and none that a live job or an open transaction may have written.
-///
-/// # Errors
-/// Storage.
 pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
     let older_than_ms = context.replica.now_ms() - context.scheduling.orphans_after_ms;
     let store = context.stores.warehouse().store();

@@ -15,79 +15,59 @@ use crate::write_set::{Outcome, WriteSet};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccountCommand {
-    /// CREATE USER.
     CreateUser {
-        /// The name.
         name: String,
         /// What the password is compared with.
         password: PasswordHash,
         /// DEFAULT_ROLE: granted with it.
         default_role: Option<String>,
-        /// DISABLED.
         disabled: bool,
         /// An existing one is no error.
         if_not_exists: bool,
         /// An existing one is dropped.
         or_replace: bool,
     },
-    /// ALTER USER.
     AlterUser {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
         /// What changes, in order.
         changes: Vec<UserChange>,
     },
-    /// DROP USER.
     DropUser {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
-    /// CREATE ROLE.
     CreateRole {
-        /// The name.
         name: String,
-        /// COMMENT.
         comment: String,
         /// An existing one is no error.
         if_not_exists: bool,
     },
-    /// DROP ROLE.
     DropRole {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
-    /// GRANT ROLE.
     GrantRole {
-        /// The role.
         role: String,
         /// Who gets it.
         to: Grantee,
     },
-    /// REVOKE ROLE.
     RevokeRole {
-        /// The role.
         role: String,
         /// Who loses it.
         from: Grantee,
     },
-    /// GRANT.
     Grant {
-        /// The object.
         object: Object,
         /// What.
         privileges: BTreeSet<Privilege>,
         /// Who gets it.
         to: Grantee,
     },
-    /// REVOKE.
     Revoke {
-        /// The object.
         object: Object,
         /// What.
         privileges: BTreeSet<Privilege>,
@@ -96,32 +76,26 @@ pub enum AccountCommand {
     },
     /// GRANT OWNERSHIP: an object has one owner.
     GiveOwnership {
-        /// The object.
         object: Object,
         /// Whose it is from now on.
         to: Grantee,
     },
-    /// CREATE TOKEN.
     CreateToken {
-        /// The token.
         token: NewToken,
         /// An existing one is no error.
         if_not_exists: bool,
         /// An existing one ends.
         or_replace: bool,
     },
-    /// DROP TOKEN.
     DropToken {
         /// Whose it is.
         user: String,
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
     /// A session is closed: its token is refused from now on.
     CloseSession {
-        /// The session.
         session: Uuid,
         /// When the last of its tokens would have ended.
         ends_on_ms: UnixMillis,

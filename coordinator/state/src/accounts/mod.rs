@@ -63,10 +63,8 @@ impl fmt::Debug for PasswordHash {
     }
 }
 
-/// A user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
-    /// The name.
     pub name: String,
     /// What the password is compared with.
     pub password: PasswordHash,
@@ -91,12 +89,10 @@ pub struct User {
 /// A role that somebody made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// The name.
     pub name: String,
     /// Roles that were granted to it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<String>,
-    /// COMMENT.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub comment: String,
     /// When it was created.
@@ -109,12 +105,10 @@ pub struct Role {
 pub enum Grantee {
     /// All who have the role.
     Role(String),
-    /// One user.
     User(String),
 }
 
 impl Grantee {
-    /// The name.
     pub fn name(&self) -> &str {
         match self {
             Self::Role(name) | Self::User(name) => name,
@@ -139,7 +133,6 @@ impl fmt::Display for Grantee {
 /// What somebody may do to an object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The object.
     pub object: Object,
     /// Who.
     pub to: Grantee,
@@ -150,7 +143,6 @@ pub struct Grant {
 /// Who has an object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owned {
-    /// The object.
     pub object: Object,
     /// Who.
     pub by: Grantee,

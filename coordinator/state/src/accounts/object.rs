@@ -19,21 +19,16 @@ pub enum Object {
     Everything,
     /// A database, and what is in it.
     Database(DatabaseId),
-    /// A table.
     Table(TableId),
-    /// A stream.
     Stream(StreamId),
-    /// A stage.
     Stage(StageId),
     /// A named file format: everybody may use it.
     FileFormat(FileFormatId),
-    /// A connection.
     Connection(ConnectionId),
     /// A warehouse. It needs no worker yet.
     Warehouse(WorkerGroup),
     /// A scheduled task.
     Task(TaskId),
-    /// A view.
     View(ViewId),
 }
 
@@ -42,23 +37,14 @@ pub enum Object {
 pub enum Kind {
     /// The cluster.
     Everything,
-    /// A database.
     Database,
-    /// A table.
     Table,
-    /// A stream.
     Stream,
-    /// A stage.
     Stage,
-    /// A file format.
     FileFormat,
-    /// A connection.
     Connection,
-    /// A warehouse.
     Warehouse,
-    /// A task.
     Task,
-    /// A view.
     View,
 }
 

@@ -10,33 +10,20 @@ use crate::keys;
 use crate::view::ReadView;
 
 /// Whether there are accounts: from the first user on, who is nobody may do nothing.
-///
-/// # Errors
-/// Storage.
 pub fn has_users(view: &dyn ReadView) -> Result<bool> {
     Ok(!view.scan(&keys::users(), None, 1)?.is_empty())
 }
 
-/// A user.
-///
-/// # Errors
-/// Storage.
 pub fn user(view: &dyn ReadView, name: &str) -> Result<Option<User>> {
     keys::read(view, &keys::user(name))
 }
 
 /// All users, by name.
-///
-/// # Errors
-/// Storage.
 pub fn users(view: &dyn ReadView) -> Result<Vec<User>> {
     keys::read_all(view, &keys::users())
 }
 
 /// The roles that somebody made, by name.
-///
-/// # Errors
-/// Storage.
 pub fn roles(view: &dyn ReadView) -> Result<Vec<Role>> {
     keys::read_all(view, &keys::roles())
 }
@@ -46,17 +33,11 @@ pub(crate) fn role(view: &dyn ReadView, name: &str) -> Result<Option<Role>> {
 }
 
 /// Whether there is such a role, built in or made.
-///
-/// # Errors
-/// Storage.
 pub fn role_exists(view: &dyn ReadView, name: &str) -> Result<bool> {
     Ok(BUILT_IN_ROLES.contains(&name) || role(view, name)?.is_some())
 }
 
 /// These roles with all that they have, at any depth.
-///
-/// # Errors
-/// Storage.
 pub fn with_their_roles(
     view: &dyn ReadView,
     start: impl IntoIterator<Item = String>,
@@ -74,41 +55,26 @@ pub fn with_their_roles(
 }
 
 /// Whether a user may do everything.
-///
-/// # Errors
-/// Storage.
 pub fn is_administrator(view: &dyn ReadView, user: &User) -> Result<bool> {
     Ok(with_their_roles(view, user.roles.iter().cloned())?.contains(ACCOUNT_ADMIN))
 }
 
 /// Who owns an object; none: whoever is `account_admin`.
-///
-/// # Errors
-/// Storage.
 pub fn owner(view: &dyn ReadView, object: &Object) -> Result<Option<Grantee>> {
     Ok(keys::read::<Owned>(view, &keys::owner(object))?.map(|owned| owned.by))
 }
 
 /// Who owns what, where somebody does.
-///
-/// # Errors
-/// Storage.
 pub fn owners(view: &dyn ReadView) -> Result<Vec<Owned>> {
     keys::read_all(view, &keys::owners())
 }
 
 /// The grants on one object, or on all.
-///
-/// # Errors
-/// Storage.
 pub fn grants(view: &dyn ReadView, on: Option<&Object>) -> Result<Vec<Grant>> {
     keys::read_all(view, &on.map_or_else(keys::grants, keys::grants_on))
 }
 
 /// Whether a session was closed before its token has ended.
-///
-/// # Errors
-/// Storage.
 pub fn is_closed(view: &dyn ReadView, session: Uuid) -> Result<bool> {
     Ok(view.get(&keys::closed_session(session))?.is_some())
 }

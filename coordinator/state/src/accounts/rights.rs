@@ -23,7 +23,6 @@ pub enum Principal {
     /// Nobody has signed in.
     #[default]
     Nobody,
-    /// A user.
     User(String),
     /// Whoever owns a task or a view: it may do what the owner may, and no more.
     Owner(Grantee),
@@ -239,18 +238,12 @@ impl Rights {
 
     /// Whether somebody may see and end what was asked for so: it is one's own, or that of a role that one has, or one looks
     /// after the cluster.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn may_see_work(&self, asked_by: Option<&Requester>) -> Result<bool> {
         let is_own = |holder: &Holder| asked_by.is_some_and(|asked| holder.grantees.contains(&asked.by));
         Ok(self.holder.as_ref().is_none_or(is_own) || self.may(Privilege::Super, &Object::Everything)?)
     }
 
     /// As [`Rights::may_see_work`], for work that began at this time. That of an earlier user of the same name is not one's own.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn may_see_work_of(&self, asked_by: Option<&Requester>, began_ms: UnixMillis) -> Result<bool> {
         let is_of_namesake = |asked: &&Requester| {
             self.holder
@@ -261,9 +254,6 @@ impl Rights {
     }
 
     /// Whether somebody may see and cancel what runs under an id. An id that is not a job's hides nothing.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn may_see_job(&self, id: JobId) -> Result<bool> {
         match (jobs::job(&*self.view, id)?, jobs::job_spec(&*self.view, id)?) {
             (Some(job), Some(spec)) => self.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms),
@@ -277,17 +267,11 @@ impl Rights {
     }
 
     /// The answer.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn may(&self, privilege: Privilege, object: &Object) -> Result<bool> {
         Ok(self.is_unlimited() || self.held(object)?.contains(&privilege))
     }
 
     /// Whether there is such an object for this one: nobody is told of objects to which he may do nothing.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn sees(&self, object: &Object) -> Result<bool> {
         if self.is_unlimited() || matches!(object, Object::FileFormat(_) | Object::Everything) {
             return Ok(true);

@@ -33,7 +33,6 @@ pub struct AccessToken {
     pub name: String,
     /// The SHA-256 of its secret.
     pub hash: String,
-    /// COMMENT.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub comment: String,
     /// When it was made.
@@ -47,11 +46,9 @@ pub struct AccessToken {
 pub struct NewToken {
     /// Whose it is to be.
     pub user: String,
-    /// The name.
     pub name: String,
     /// The SHA-256 of its secret.
     pub hash: String,
-    /// COMMENT.
     #[serde(default)]
     pub comment: String,
     /// How long it is taken, ms.
@@ -59,17 +56,11 @@ pub struct NewToken {
 }
 
 /// The access token of this number.
-///
-/// # Errors
-/// Storage.
 pub fn access_token(view: &dyn ReadView, id: u64) -> Result<Option<AccessToken>> {
     keys::read(view, &keys::access_token(id))
 }
 
 /// All access tokens, the oldest first.
-///
-/// # Errors
-/// Storage.
 pub fn access_tokens(view: &dyn ReadView) -> Result<Vec<AccessToken>> {
     keys::read_all(view, &keys::access_tokens())
 }

@@ -28,20 +28,15 @@ pub fn quoted_name(name: &str) -> String {
 /// The cluster, as Bootstrap made it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Its id.
     pub id: String,
     /// When it was bootstrapped.
     pub created_on_ms: UnixMillis,
 }
 
-/// A database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Database {
-    /// Its id.
     pub id: DatabaseId,
-    /// Its name.
     pub name: String,
-    /// Its comment.
     pub comment: String,
     /// When it was created.
     pub created_on_ms: UnixMillis,
@@ -50,11 +45,8 @@ pub struct Database {
 /// A table. The metadata file holds its schema; this record says which file that is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
-    /// Its id.
     pub id: TableId,
-    /// Its database.
     pub database: DatabaseId,
-    /// Its name.
     pub name: String,
     /// The UUID in its metadata.
     pub uuid: Uuid,
@@ -76,7 +68,6 @@ pub struct Table {
     pub created_on_ms: UnixMillis,
     /// The last change.
     pub updated_on_ms: UnixMillis,
-    /// Its comment.
     pub comment: String,
     /// CREATE TRANSIENT TABLE.
     pub transient: bool,
@@ -96,12 +87,10 @@ fn is_zero(id: &i32) -> bool {
     *id == 0
 }
 
-/// A connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Connection {
     /// Its id; OR REPLACE keeps it.
     pub id: ConnectionId,
-    /// Its name.
     pub name: String,
     /// STORAGE_TYPE.
     pub storage_type: String,
@@ -115,12 +104,9 @@ pub struct Connection {
     pub version: u64,
 }
 
-/// A stage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stage {
-    /// Its id.
     pub id: StageId,
-    /// Its name.
     pub name: String,
     /// Where its files are.
     pub kind: StageKind,
@@ -128,7 +114,6 @@ pub struct Stage {
     pub file_format: Option<StageFormat>,
     /// COPY_OPTIONS, as written.
     pub copy_options: Vec<(String, OptionValue)>,
-    /// Its comment.
     pub comment: String,
     /// Who created it.
     pub creator: String,
@@ -154,7 +139,6 @@ pub enum StageKind {
     Internal,
     /// Under a URL.
     External {
-        /// The URL.
         url: String,
         /// How to reach it.
         source: StageSource,
@@ -188,14 +172,10 @@ pub enum StageFormat {
     Inline(Box<FileFormat>),
 }
 
-/// A named file format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedFileFormat {
-    /// Its id.
     pub id: FileFormatId,
-    /// Its name.
     pub name: String,
-    /// The format.
     pub format: FileFormat,
     /// When it was created.
     pub created_on_ms: UnixMillis,

@@ -9,33 +9,20 @@ use crate::keys;
 use crate::view::ReadView;
 
 /// The cluster; none before Bootstrap.
-///
-/// # Errors
-/// Storage.
 pub fn cluster(view: &dyn ReadView) -> Result<Option<Cluster>> {
     keys::read(view, &keys::cluster())
 }
 
 /// All databases, by name.
-///
-/// # Errors
-/// Storage.
 pub fn databases(view: &dyn ReadView) -> Result<Vec<Database>> {
     keys::read_all(view, &keys::databases())
 }
 
-/// A database.
-///
-/// # Errors
-/// Storage.
 pub fn database(view: &dyn ReadView, name: &str) -> Result<Option<Database>> {
     keys::read(view, &keys::database(name))
 }
 
 /// The tables of a database, by name.
-///
-/// # Errors
-/// Storage.
 pub fn tables(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Table>> {
     let mut tables = Vec::new();
     for (key, value) in keys::scan_all(view, &keys::table_names(database))? {
@@ -45,9 +32,6 @@ pub fn tables(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Table>> {
 }
 
 /// A table by its names.
-///
-/// # Errors
-/// Storage.
 pub fn table(view: &dyn ReadView, database: &str, name: &str) -> Result<Option<Table>> {
     let Some(database) = self::database(view, database)? else { return Ok(None) };
     let id: Option<TableId> = keys::read(view, &keys::table_name(database.id, name))?;
@@ -55,25 +39,15 @@ pub fn table(view: &dyn ReadView, database: &str, name: &str) -> Result<Option<T
 }
 
 /// A table by its id, also a dropped one.
-///
-/// # Errors
-/// Storage.
 pub fn table_by_id(view: &dyn ReadView, id: TableId) -> Result<Option<Table>> {
     keys::read(view, &keys::table(id))
 }
 
 /// All connections, by name.
-///
-/// # Errors
-/// Storage.
 pub fn connections(view: &dyn ReadView) -> Result<Vec<Connection>> {
     keys::read_all(view, &keys::connections())
 }
 
-/// A connection.
-///
-/// # Errors
-/// Storage.
 pub fn connection(view: &dyn ReadView, name: &str) -> Result<Option<Connection>> {
     keys::read(view, &keys::connection(name))
 }
@@ -87,17 +61,10 @@ pub fn require_connection(view: &dyn ReadView, name: &str) -> Result<Connection>
 }
 
 /// All stages, by name.
-///
-/// # Errors
-/// Storage.
 pub fn stages(view: &dyn ReadView) -> Result<Vec<Stage>> {
     keys::read_all(view, &keys::stages())
 }
 
-/// A stage.
-///
-/// # Errors
-/// Storage.
 pub fn stage(view: &dyn ReadView, name: &str) -> Result<Option<Stage>> {
     keys::read(view, &keys::stage(name))
 }
@@ -111,17 +78,11 @@ pub fn require_stage(view: &dyn ReadView, name: &str) -> Result<Stage> {
 }
 
 /// All named file formats, by name.
-///
-/// # Errors
-/// Storage.
 pub fn file_formats(view: &dyn ReadView) -> Result<Vec<NamedFileFormat>> {
     keys::read_all(view, &keys::file_formats())
 }
 
 /// A named file format.
-///
-/// # Errors
-/// Storage.
 pub fn file_format(view: &dyn ReadView, name: &str) -> Result<Option<NamedFileFormat>> {
     keys::read(view, &keys::file_format(name))
 }

@@ -23,14 +23,12 @@ use crate::{catalog, keys, streams};
 #[serde(transparent)]
 pub struct ViewId(pub u64);
 
-/// A view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
     /// Its id; OR REPLACE makes another view.
     pub id: ViewId,
     /// Its database, where names of its query are looked up.
     pub database: DatabaseId,
-    /// Its name.
     pub name: String,
     /// What CREATE VIEW said.
     pub definition: ViewDefinition,
@@ -45,11 +43,9 @@ pub struct ViewDefinition {
     pub query: String,
     /// The columns that the query gave when the view was made.
     pub columns: Vec<ViewColumn>,
-    /// COMMENT.
     pub comment: String,
 }
 
-/// A column of a view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewColumn {
     /// Its name in the view.
@@ -64,9 +60,7 @@ pub struct ViewColumn {
 /// A change of the view of a name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewCommand {
-    /// The database.
     pub database: String,
-    /// The name.
     pub name: String,
     /// What happens.
     pub change: ViewChange,
@@ -109,26 +103,17 @@ impl ViewChange {
 }
 
 /// A view by its names.
-///
-/// # Errors
-/// Storage.
 pub fn named(state: &dyn ReadView, database: &str, name: &str) -> Result<Option<View>> {
     let Some(database) = catalog::database(state, database)? else { return Ok(None) };
     keys::read(state, &keys::view_name(database.id, name))?.map_or(Ok(None), |id| by_id(state, id))
 }
 
 /// A view by its id.
-///
-/// # Errors
-/// Storage.
 pub fn by_id(state: &dyn ReadView, id: ViewId) -> Result<Option<View>> {
     keys::read(state, &keys::view(id))
 }
 
 /// The views of a database, by name.
-///
-/// # Errors
-/// Storage.
 pub fn of_database(state: &dyn ReadView, database: DatabaseId) -> Result<Vec<View>> {
     let ids: Vec<ViewId> = keys::read_all(state, &keys::view_names(database))?;
     ids.into_iter().filter_map(|id| by_id(state, id).transpose()).collect()

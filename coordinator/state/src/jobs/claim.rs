@@ -146,7 +146,6 @@ fn is_limited(reason: SkipReason) -> bool {
 /// What a COPY says about the files that it may take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClaimRule {
-    /// FORCE.
     pub force: bool,
     /// MAX_FILES.
     pub max_files: Option<u32>,
@@ -160,9 +159,6 @@ impl ClaimRule {
 }
 
 /// What would become of a listed file if a COPY that has taken `taken` files claimed it now.
-///
-/// # Errors
-/// Storage.
 pub fn preview_claim(
     view: &dyn ReadView,
     table: &Table,

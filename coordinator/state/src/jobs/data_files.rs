@@ -20,9 +20,6 @@ pub struct DataFiles {
 }
 
 /// The data files of a job's accepted slices, in order.
-///
-/// # Errors
-/// Storage.
 pub fn data_files(view: &dyn ReadView, job: &Job) -> Result<DataFiles> {
     let mut files = DataFiles::default();
     for reported in of_accepted_slices(view, job, &keys::data_files(job.id))? {

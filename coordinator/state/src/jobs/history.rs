@@ -27,7 +27,6 @@ pub struct HistoryEntry {
     pub ended_on_ms: Option<UnixMillis>,
     /// The snapshot that the job's commit made.
     pub snapshot_id: Option<i64>,
-    /// The file.
     pub file: HistoryFile,
 }
 
@@ -63,9 +62,6 @@ enum HistoryPosition {
 
 /// A page of the load history of a table, newest job first, and where to go on; none: that was all. A
 /// page may be empty, and exceed its limit by the skipped files of one command.
-///
-/// # Errors
-/// Storage.
 pub fn load_history(
     view: &dyn ReadView,
     table: &Table,

@@ -59,15 +59,11 @@ pub const MAX_SKIPPED_NAMES: u64 = 1000;
 pub enum JobKind {
     /// COPY INTO a table.
     Copy,
-    /// INSERT.
     Insert,
-    /// CREATE TABLE AS.
     CreateTableAs,
     /// COPY INTO a location.
     Unload,
-    /// DELETE.
     Delete,
-    /// UPDATE.
     Update,
     /// MERGE INTO.
     Merge,
@@ -126,7 +122,6 @@ impl ErrorMode {
 /// ON_ERROR with its number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OnError {
-    /// The mode.
     pub mode: ErrorMode,
     /// N, where the mode has one.
     pub limit: u64,
@@ -135,7 +130,6 @@ pub struct OnError {
 /// What a job is; never changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
-    /// The kind.
     pub kind: JobKind,
     /// The statement, secrets masked.
     pub statement: String,
@@ -153,9 +147,7 @@ pub struct JobSpec {
     pub store: Option<StoreIdentity>,
     /// ON_ERROR.
     pub on_error: OnError,
-    /// FORCE.
     pub force: bool,
-    /// PURGE.
     pub purge: bool,
     /// MAX_FILES.
     pub max_files: Option<u32>,
@@ -297,11 +289,9 @@ impl SkipReason {
 /// A job's counters and standing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// Its id.
     pub id: JobId,
     /// Counts jobs: newer ones have greater numbers.
     pub number: u64,
-    /// The kind.
     pub kind: JobKind,
     /// The target; after its commit also that of CREATE TABLE AS.
     pub table: Option<TableId>,
@@ -332,7 +322,6 @@ pub struct Job {
     pub commit_number: u64,
     /// Files claimed.
     pub files: u32,
-    /// Their bytes.
     pub bytes: u64,
     /// Chunks of the listing so far.
     pub chunks: u32,
@@ -351,7 +340,6 @@ pub struct Job {
     /// The slice from which on accepted ones are to run again, while there are such.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reopening: Option<SliceIndex>,
-    /// Slices accepted.
     pub accepted_slices: u32,
     /// Parts of files in accepted slices.
     pub accepted_parts: u32,
@@ -481,7 +469,6 @@ fn whole() -> u32 {
 /// A file task of a slice: a file, or a part of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SliceFile {
-    /// The file.
     #[serde(rename = "f")]
     pub file: FileIndex,
     /// Where the part begins. Both 0: the whole file.
@@ -513,7 +500,6 @@ pub enum SliceState {
     Pending,
     /// A worker holds it.
     Leased {
-        /// The worker.
         worker: WorkerId,
         /// The incarnation of its process.
         incarnation: String,
@@ -562,7 +548,6 @@ pub struct SliceTotals {
     pub files: u64,
     /// Rows in the data files.
     pub rows: u64,
-    /// Data files.
     pub data_files: u64,
     /// Bytes read.
     pub input_bytes: u64,
@@ -598,9 +583,7 @@ pub enum FileOutcome {
 /// A worker's report on a file task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileReport {
-    /// The file.
     pub file: FileIndex,
-    /// The part.
     #[serde(default, skip_serializing_if = "is_first")]
     pub part: u32,
     /// What became of it.
@@ -627,13 +610,11 @@ pub struct FileReport {
 /// A file task as planned, with the last report staged for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FilePart {
-    /// Its slice.
     pub slice: SliceIndex,
     /// Of how many parts.
     pub parts: u32,
     /// The attempt that reported; the report counts once the slice is accepted under it.
     pub attempt: Attempt,
-    /// The report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<FileReport>,
 }
@@ -670,7 +651,6 @@ impl FileStatusKind {
 /// A file of a job with its parts' accepted reports merged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileStatus {
-    /// The file.
     pub file: FileIndex,
     /// The path within the store.
     pub path: String,

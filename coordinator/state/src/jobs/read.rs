@@ -17,42 +17,27 @@ use crate::keys;
 use crate::view::ReadView;
 
 /// A job's standing.
-///
-/// # Errors
-/// Storage.
 pub fn job(view: &dyn ReadView, id: JobId) -> Result<Option<Job>> {
     keys::read(view, &keys::job(id))
 }
 
 /// What a job is.
-///
-/// # Errors
-/// Storage.
 pub fn job_spec(view: &dyn ReadView, id: JobId) -> Result<Option<JobSpec>> {
     keys::read(view, &keys::job_spec(id))
 }
 
 /// The job of an idempotency key.
-///
-/// # Errors
-/// Storage.
 pub fn job_by_key(view: &dyn ReadView, idempotency_key: &str) -> Result<Option<JobId>> {
     keys::read(view, &keys::job_key(idempotency_key))
 }
 
 /// The jobs that have not ended, oldest first (purging ones among them).
-///
-/// # Errors
-/// Storage.
 pub fn live_jobs(view: &dyn ReadView) -> Result<Vec<JobId>> {
     keys::read_all(view, &keys::live_jobs())
 }
 
 /// The workers' slots that live jobs could use now, by group: their slices that wait or run. A job that has none yet is
 /// about to have one.
-///
-/// # Errors
-/// Storage.
 pub fn wanted_slots(view: &dyn ReadView) -> Result<BTreeMap<WorkerGroup, u64>> {
     let mut wanted = BTreeMap::new();
     for id in live_jobs(view)? {
@@ -68,17 +53,11 @@ pub fn wanted_slots(view: &dyn ReadView) -> Result<BTreeMap<WorkerGroup, u64>> {
 }
 
 /// The jobs that may still load into a table, oldest first.
-///
-/// # Errors
-/// Storage.
 pub fn live_jobs_of_table(view: &dyn ReadView, table: TableId) -> Result<Vec<JobId>> {
     keys::read_all(view, &keys::loads(table))
 }
 
 /// A live job that changes rows of a table, and so rests on the files that hold them.
-///
-/// # Errors
-/// Storage.
 pub fn row_change(view: &dyn ReadView, table: TableId) -> Result<Option<Job>> {
     for id in live_jobs_of_table(view, table)? {
         if let Some(job) = job(view, id)?.filter(|job| job.kind.changes_rows()) {
@@ -89,9 +68,6 @@ pub fn row_change(view: &dyn ReadView, table: TableId) -> Result<Option<Job>> {
 }
 
 /// Ended jobs that want `SettleLedger`, oldest first.
-///
-/// # Errors
-/// Storage.
 pub fn unsettled_jobs(view: &dyn ReadView, limit: usize) -> Result<Vec<JobId>> {
     view.scan(&keys::unsettled_jobs(), None, limit)?
         .iter()
@@ -100,9 +76,6 @@ pub fn unsettled_jobs(view: &dyn ReadView, limit: usize) -> Result<Vec<JobId>> {
 }
 
 /// Jobs that ended before a time, oldest first: those that `TrimJobs` would forget.
-///
-/// # Errors
-/// Storage.
 pub fn ended_before(view: &dyn ReadView, before_ms: UnixMillis, limit: usize) -> Result<Vec<Job>> {
     let mut ended = Vec::new();
     for (key, value) in view.scan(&keys::ended_jobs(), None, limit)? {
@@ -116,9 +89,6 @@ pub fn ended_before(view: &dyn ReadView, before_ms: UnixMillis, limit: usize) ->
 }
 
 /// All jobs, newest first; `before`: the number of the last job of the page before.
-///
-/// # Errors
-/// Storage.
 pub fn jobs(view: &dyn ReadView, before: Option<u64>, limit: usize) -> Result<Vec<Job>> {
     let after = before.map(keys::job_by_number);
     let mut jobs = Vec::new();
@@ -129,18 +99,12 @@ pub fn jobs(view: &dyn ReadView, before: Option<u64>, limit: usize) -> Result<Ve
 }
 
 /// A claimed file.
-///
-/// # Errors
-/// Storage.
 pub fn job_file(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<Option<JobFile>> {
     keys::read(view, &keys::job_file(job, file))
 }
 
 /// How many parts of a file have slices, and of how many parts it is; `None`: it is not planned yet. They are
 /// planned in order.
-///
-/// # Errors
-/// Storage.
 pub fn planned_parts(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<Option<(u32, u32)>> {
     let Some(first) = keys::read::<FilePart>(view, &keys::file_part(job, file, 0))? else { return Ok(None) };
     let (mut planned, mut after) = (1, 0);
@@ -155,17 +119,11 @@ pub fn planned_parts(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result
 }
 
 /// The columns that a load brings; `None` for one that takes the table as it is.
-///
-/// # Errors
-/// Storage.
 pub fn job_columns(view: &dyn ReadView, job: JobId) -> Result<Option<JobColumns>> {
     keys::read(view, &keys::job_columns(job))
 }
 
 /// The claimed files of a job as they were listed, in claiming order.
-///
-/// # Errors
-/// Storage.
 pub fn job_files(
     view: &dyn ReadView,
     job: JobId,
@@ -180,9 +138,6 @@ pub fn job_files(
 }
 
 /// The claimed files of a job with what became of them, in claiming order.
-///
-/// # Errors
-/// Storage.
 pub fn file_statuses(
     view: &dyn ReadView,
     job: &Job,
@@ -321,9 +276,6 @@ impl Merged {
 
 /// The skipped files of a job, a few chunks of its listing at a time: the groups, and the chunk to
 /// pass as `after` for more.
-///
-/// # Errors
-/// Storage.
 pub fn skipped_files(
     view: &dyn ReadView,
     job: JobId,
@@ -342,9 +294,6 @@ pub fn skipped_files(
 }
 
 /// A slice's standing.
-///
-/// # Errors
-/// Storage.
 pub fn slice(view: &dyn ReadView, job: JobId, slice: SliceIndex) -> Result<Option<Slice>> {
     keys::read(view, &keys::slice(job, slice))
 }
@@ -359,9 +308,6 @@ pub fn slice_files(view: &dyn ReadView, key: SliceKey) -> Result<Vec<SliceFile>>
 }
 
 /// The slices of a job, in order.
-///
-/// # Errors
-/// Storage.
 pub fn slices(
     view: &dyn ReadView,
     job: JobId,
@@ -376,9 +322,6 @@ pub fn slices(
 }
 
 /// The slices of a job that wait for a worker, in order.
-///
-/// # Errors
-/// Storage.
 pub fn pending_slices(
     view: &dyn ReadView,
     job: JobId,
@@ -393,9 +336,6 @@ pub fn pending_slices(
 }
 
 /// The slices of a job that a worker holds, in order.
-///
-/// # Errors
-/// Storage.
 pub fn leased_slices(
     view: &dyn ReadView,
     job: JobId,
@@ -413,9 +353,6 @@ pub fn leased_slices(
 
 /// The files of a purging job that PURGE may delete and has not dealt with: those fully loaded.
 /// With where to go on; none: that was all.
-///
-/// # Errors
-/// Storage.
 pub fn purgeable_files(
     view: &dyn ReadView,
     job: &Job,

@@ -33,7 +33,6 @@ pub enum LedgerChange {
     RecordRejections {
         /// See [`Rejection::fingerprint`].
         fingerprint: String,
-        /// The files.
         files: Vec<FileIndex>,
     },
 }

@@ -58,7 +58,6 @@ impl LedgerEntry {
 /// A job's claim of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// The job.
     pub job: JobId,
     /// The file within it.
     pub file: FileIndex,
@@ -67,7 +66,6 @@ pub struct Claim {
 /// A committed load of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedBy {
-    /// The job.
     pub job: JobId,
     /// The file within it.
     pub file: FileIndex,
@@ -117,9 +115,6 @@ pub(crate) struct KnownJobs(BTreeMap<JobId, Option<Job>>);
 
 impl KnownJobs {
     /// A job's record.
-    ///
-    /// # Errors
-    /// Storage.
     pub(crate) fn job(&mut self, view: &dyn ReadView, id: JobId) -> Result<Option<Job>> {
         if let Some(known) = self.0.get(&id) {
             return Ok(known.clone());
@@ -133,9 +128,6 @@ impl KnownJobs {
 /// What an entry means once its claims' jobs are looked up: `loaded_by`, and the claims of jobs
 /// that can still load. `job` answers a job's record; it is a parameter so that callers who ask for
 /// many entries look a job up once.
-///
-/// # Errors
-/// Storage.
 pub fn resolve(
     view: &dyn ReadView,
     entry: LedgerEntry,

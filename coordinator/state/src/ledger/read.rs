@@ -10,9 +10,6 @@ use crate::ledger::{LedgerEntry, StoreLedger};
 use crate::view::ReadView;
 
 /// What the ledger of a table says about a path: `loaded_by`, and the claims of live jobs.
-///
-/// # Errors
-/// Storage.
 pub fn ledger_entry(
     view: &dyn ReadView,
     table: &Table,
@@ -23,9 +20,6 @@ pub fn ledger_entry(
 }
 
 /// Tables that want `SweepLedger`.
-///
-/// # Errors
-/// Storage.
 pub fn sweepable_ledgers(view: &dyn ReadView, limit: usize) -> Result<Vec<TableId>> {
     view.scan(&keys::sweepable_ledgers(), None, limit)?
         .iter()

@@ -36,9 +36,6 @@ pub struct StoreLedger {
 
 impl StoreLedger {
     /// For these stores and all that are linked with them.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn open(view: &dyn ReadView, table: &Table, stores: &[StoreIdentity]) -> Result<Self> {
         let mut ledger = Self::empty(table);
         for store in stores {
@@ -51,9 +48,6 @@ impl StoreLedger {
     }
 
     /// For the stages of all users who have uploaded local files for the table.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn of_uploads(view: &dyn ReadView, table: &Table) -> Result<Self> {
         Self::empty(table).with_uploads(view)
     }
@@ -81,25 +75,16 @@ impl StoreLedger {
     }
 
     /// Whether a store is one of this ledger's.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn covers(&self, view: &dyn ReadView, store: &StoreIdentity) -> Result<bool> {
         Ok(store_number(view, store)?.is_some_and(|number| self.stores.contains(&number)))
     }
 
     /// Whether no file is recorded.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn is_empty(&self, view: &dyn ReadView) -> Result<bool> {
         Ok(self.first_under(view, "")?.is_none())
     }
 
     /// The latest load of a path, and the claims of live jobs.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn entry(&self, view: &dyn ReadView, path: &str) -> Result<LedgerEntry> {
         let mut merged = LedgerEntry::default();
         for store in &self.stores {
@@ -111,9 +96,6 @@ impl StoreLedger {
     }
 
     /// As [`StoreLedger::entry`], together with the paths that are linked with this one.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn entry_with_links(&self, view: &dyn ReadView, path: &str) -> Result<LedgerEntry> {
         let mut merged = self.entry(view, path)?;
         for links in self.file_links() {
@@ -125,9 +107,6 @@ impl StoreLedger {
     }
 
     /// Of paths with their present targets, those for which the ledger has another target.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn changed_links(
         &self,
         view: &dyn ReadView,
@@ -148,9 +127,6 @@ impl StoreLedger {
     }
 
     /// Whether any symbolic link is recorded. Local files have only one store.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn has_links(&self, view: &dyn ReadView) -> Result<bool> {
         self.file_links().next().map_or(Ok(false), |links| Ok(!links.is_empty(view)?))
     }
@@ -164,9 +140,6 @@ impl StoreLedger {
     }
 
     /// The entry of one path with this prefix that is loaded or claimed.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn first_under(&self, view: &dyn ReadView, prefix: &str) -> Result<Option<LedgerEntry>> {
         for store in &self.stores {
             let (prefix, mut after) = (self.key(*store, prefix), None);
@@ -182,17 +155,11 @@ impl StoreLedger {
     }
 
     /// Whether any [`Rejection`] is recorded for the table.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn has_rejections(&self, view: &dyn ReadView) -> Result<bool> {
         Ok(!view.scan(&keys::rejections(self.table, self.generation), None, 1)?.is_empty())
     }
 
     /// Whether a load with this fingerprint has rejected all rows of this version of a file.
-    ///
-    /// # Errors
-    /// Storage.
     pub fn was_rejected(
         &self,
         view: &dyn ReadView,
@@ -259,9 +226,6 @@ pub(super) fn linked_stores(
 }
 
 /// The stores of a kind that any job has read.
-///
-/// # Errors
-/// Storage.
 pub fn known_stores(view: &dyn ReadView, kind: &str) -> Result<Vec<StoreIdentity>> {
     let prefix = keys::stores().text(kind).end();
     let identity = |key: &[u8]| {

@@ -22,9 +22,7 @@ pub enum StreamCommand {
     },
     /// DROP STREAM.
     Drop {
-        /// The database.
         database: String,
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
@@ -39,17 +37,13 @@ pub enum StreamCommand {
 /// A stream to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewStream {
-    /// The database.
     pub database: String,
-    /// The name.
     pub name: String,
-    /// The table.
     pub table: TableId,
     /// APPEND_ONLY.
     pub append_only: bool,
     /// Where it begins.
     pub offset: Option<i64>,
-    /// COMMENT.
     pub comment: String,
     /// Who creates it.
     pub owner: String,

@@ -15,12 +15,10 @@ use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{DatabaseId, StreamId, TableId};
 
-/// A stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stream {
     /// Its id; OR REPLACE makes another stream.
     pub id: StreamId,
-    /// Its database.
     pub database: DatabaseId,
     /// Its name; no table of the database has it.
     pub name: String,
@@ -34,7 +32,6 @@ pub struct Stream {
     pub created_on_ms: UnixMillis,
     /// When it was consumed last, or created.
     pub updated_on_ms: UnixMillis,
-    /// Its comment.
     pub comment: String,
     /// Who created it.
     pub owner: String,
@@ -43,7 +40,6 @@ pub struct Stream {
 /// A consumption: the changes between two snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamMove {
-    /// The stream.
     pub stream: StreamId,
     /// The offset that it rests on.
     pub from: Option<i64>,

@@ -9,27 +9,17 @@ use crate::view::ReadView;
 use crate::{catalog, keys};
 
 /// A stream by its names.
-///
-/// # Errors
-/// Storage.
 pub fn stream(view: &dyn ReadView, database: &str, name: &str) -> Result<Option<Stream>> {
     let Some(database) = catalog::database(view, database)? else { return Ok(None) };
     let id: Option<StreamId> = keys::read(view, &keys::stream_name(database.id, name))?;
     id.map_or(Ok(None), |id| stream_by_id(view, id))
 }
 
-/// A stream by its id.
-///
-/// # Errors
-/// Storage.
 pub fn stream_by_id(view: &dyn ReadView, id: StreamId) -> Result<Option<Stream>> {
     keys::read(view, &keys::stream(id))
 }
 
 /// The streams of a database, by name.
-///
-/// # Errors
-/// Storage.
 pub fn streams_of(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Stream>> {
     let mut streams = Vec::new();
     for (key, value) in keys::scan_all(view, &keys::stream_names(database))? {
@@ -44,9 +34,6 @@ pub fn is_change_column(name: &str) -> bool {
 }
 
 /// Why a table may not take a column of this name, if a stream on it would hide the column.
-///
-/// # Errors
-/// Storage.
 pub fn hides_column(view: &dyn ReadView, table: TableId, name: &str) -> Result<Option<Error>> {
     if !is_change_column(name) {
         return Ok(None);
@@ -65,9 +52,6 @@ pub fn hides_column(view: &dyn ReadView, table: TableId, name: &str) -> Result<O
 }
 
 /// The streams of consumptions as they stand; the inner error: one of them was consumed otherwise.
-///
-/// # Errors
-/// Storage.
 pub fn unmoved(view: &dyn ReadView, moves: &[StreamMove]) -> Result<std::result::Result<Vec<Stream>, Error>> {
     let mut streams = Vec::with_capacity(moves.len());
     for wanted in moves {

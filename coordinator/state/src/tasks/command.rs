@@ -16,7 +16,6 @@ use crate::write_set::{Outcome, WriteSet};
 pub enum TaskCommand {
     /// CREATE TASK. It begins suspended.
     Create {
-        /// The name.
         name: String,
         /// Who creates it.
         owner: String,
@@ -29,7 +28,6 @@ pub enum TaskCommand {
     },
     /// ALTER TASK: the whole of what it is afterwards.
     Alter {
-        /// The name.
         name: String,
         /// The version that this rests on.
         version: u64,
@@ -44,7 +42,6 @@ pub enum TaskCommand {
     AlterAs {
         /// The user.
         owner: String,
-        /// The name.
         name: String,
         /// The version that this rests on.
         version: u64,
@@ -57,14 +54,12 @@ pub enum TaskCommand {
     },
     /// DROP TASK; refused while another one waits for it.
     Drop {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
     },
     /// EXECUTE TASK.
     Execute {
-        /// The name.
         name: String,
         /// The id of the run.
         run: Uuid,
@@ -72,13 +67,9 @@ pub enum TaskCommand {
     /// Takes a tick of a schedule: a run begins, or is recorded as skipped.
     TakeTick(Tick),
     /// The statements of a run begin.
-    BeginRun {
-        /// The run.
-        run: TaskRun,
-    },
+    BeginRun { run: TaskRun },
     /// Statements of a run are done.
     AdvanceRun {
-        /// The run.
         run: TaskRun,
         /// How many are.
         step: u32,
@@ -87,7 +78,6 @@ pub enum TaskCommand {
     },
     /// A run ended. Those that wait for it begin.
     EndRun {
-        /// The run.
         run: TaskRun,
         /// How.
         end: RunEnd,
@@ -103,13 +93,9 @@ pub enum TaskCommand {
     },
     /// CREATE NOTIFICATION INTEGRATION.
     CreateIntegration {
-        /// The name.
         name: String,
-        /// ENABLED.
         enabled: bool,
-        /// WEBHOOK.
         webhook: Webhook,
-        /// COMMENT.
         comment: String,
         /// An existing one is no error.
         if_not_exists: bool,
@@ -118,20 +104,15 @@ pub enum TaskCommand {
     },
     /// ALTER NOTIFICATION INTEGRATION: the whole of what it is afterwards.
     AlterIntegration {
-        /// The name.
         name: String,
         /// The version that this rests on.
         version: u64,
-        /// ENABLED.
         enabled: bool,
-        /// WEBHOOK.
         webhook: Webhook,
-        /// COMMENT.
         comment: String,
     },
     /// DROP NOTIFICATION INTEGRATION; refused while a task names it.
     DropIntegration {
-        /// The name.
         name: String,
         /// A missing one is no error.
         if_exists: bool,
@@ -148,7 +129,6 @@ pub enum TaskCommand {
 pub struct Tick {
     /// The task's name.
     pub name: String,
-    /// The task.
     pub task: TaskId,
     /// The version that the schedule is of.
     pub version: u64,
@@ -170,7 +150,6 @@ pub struct Tick {
 pub enum RunEnd {
     /// All statements succeeded.
     Succeeded,
-    /// One failed.
     Failed(Error),
     /// One was cancelled.
     Cancelled(Error),

@@ -63,7 +63,6 @@ impl fmt::Display for Schedule {
 pub struct TaskDefinition {
     /// The database that names without one are of: that of the session which created it.
     pub database: String,
-    /// WAREHOUSE.
     pub warehouse: WorkerGroup,
     /// SCHEDULE; excludes `after`.
     pub schedule: Option<Schedule>,
@@ -75,7 +74,6 @@ pub struct TaskDefinition {
     pub suspend_after: Option<u32>,
     /// ERROR_INTEGRATION.
     pub error_integration: Option<String>,
-    /// COMMENT.
     pub comment: String,
     /// The session's settings while it runs.
     pub settings: BTreeMap<String, String>,
@@ -83,12 +81,10 @@ pub struct TaskDefinition {
     pub body: String,
 }
 
-/// A task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
     /// Its id; OR REPLACE makes another task.
     pub id: TaskId,
-    /// Its name.
     pub name: String,
     /// The user who last wrote its statements or its condition; it runs as them.
     pub owner: String,
@@ -156,11 +152,9 @@ impl RunState {
 /// A run of a task, with the definition that it runs by.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Its number.
     pub number: TaskRun,
     /// Its id: what the ids of its statements are made from.
     pub id: Uuid,
-    /// The task.
     pub task: TaskId,
     /// The task's name.
     pub name: String,
@@ -208,13 +202,9 @@ pub(crate) struct Graph {
 /// Where notifications go.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationIntegration {
-    /// Its name.
     pub name: String,
-    /// ENABLED.
     pub enabled: bool,
-    /// The webhook.
     pub webhook: Webhook,
-    /// COMMENT.
     pub comment: String,
     /// When it was created.
     pub created_on_ms: UnixMillis,
@@ -222,14 +212,12 @@ pub struct NotificationIntegration {
     pub version: u64,
 }
 
-/// WEBHOOK.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
     /// url: sealed, since many services put their secret into it.
     pub url: Sealed,
     /// What of the url may be shown: scheme and host.
     pub shown_url: String,
-    /// method.
     pub method: String,
     /// authorization_header.
     pub authorization_header: Option<Sealed>,
@@ -255,9 +243,6 @@ pub fn require_task(view: &dyn crate::view::ReadView, name: &str) -> Result<Task
 }
 
 /// Whether the user that a task runs as was dropped, and another user has the name now.
-///
-/// # Errors
-/// Storage.
 pub fn owner_is_replaced(view: &dyn crate::view::ReadView, task: &Task) -> Result<bool> {
     let user = crate::accounts::user(view, &task.owner)?;
     Ok(user.is_some_and(|user| user.stage.is_some() && user.created_on_ms > task.last_committed_on_ms))

@@ -19,7 +19,6 @@ use crate::write_set::{Counters, Outcome, WriteSet, next, refuse};
 pub enum TransactionCommand {
     /// BEGIN. Changes nothing where the transaction is there already, or its session is in another one.
     Begin {
-        /// Its id.
         id: TransactionId,
         /// The session whose statements belong to it.
         session: Option<String>,
@@ -37,7 +36,6 @@ pub enum TransactionCommand {
     Consume {
         /// The transaction.
         id: TransactionId,
-        /// The moves.
         moves: Vec<StreamMove>,
     },
     /// Puts a job's rows into the transaction's version of their table.
@@ -87,9 +85,7 @@ pub enum TransactionCommand {
 /// A version of a table with the rows of a job of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobPreparation {
-    /// The job.
     pub job: JobId,
-    /// Its table.
     pub table: TableId,
     /// The metadata that `new_location` was built on.
     pub expected_location: String,

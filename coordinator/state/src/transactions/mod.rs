@@ -66,10 +66,8 @@ impl TransactionPhase {
     }
 }
 
-/// A transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientTransaction {
-    /// Its id.
     pub id: TransactionId,
     /// Counts transactions.
     pub number: u64,
@@ -143,10 +141,8 @@ impl ClientTransaction {
     }
 }
 
-/// A version of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableVersion {
-    /// The epoch.
     pub epoch: u64,
     /// The metadata file.
     pub location: String,
@@ -201,9 +197,7 @@ pub enum TableChangeShape {
 /// A table as a transaction has changed it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionTable {
-    /// The table.
     pub table: TableId,
-    /// Its UUID.
     pub uuid: Uuid,
     /// `database.table`, for messages.
     pub name: String,
@@ -224,10 +218,8 @@ pub struct TransactionTable {
     pub committed_location: Option<String>,
 }
 
-/// A job of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionJob {
-    /// The job.
     pub job: JobId,
     /// The version with its rows, once it is prepared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -237,7 +229,6 @@ pub struct TransactionJob {
 /// What was written for a job of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedJob {
-    /// The table.
     pub table: TableId,
     /// Counts the prepared jobs of the transaction.
     pub order: u32,

@@ -12,18 +12,11 @@ use crate::catalog::{self, Table};
 use crate::view::ReadView;
 use crate::{jobs, keys};
 
-/// A transaction.
-///
-/// # Errors
-/// Storage.
 pub fn transaction(view: &dyn ReadView, id: TransactionId) -> Result<Option<ClientTransaction>> {
     keys::read(view, &keys::transaction(id))
 }
 
 /// The transactions that are remembered, oldest first, at most `limit`.
-///
-/// # Errors
-/// Storage.
 pub fn transactions(view: &dyn ReadView, limit: usize) -> Result<Vec<ClientTransaction>> {
     view.scan(&keys::transactions(), None, limit)?
         .iter()
@@ -32,9 +25,6 @@ pub fn transactions(view: &dyn ReadView, limit: usize) -> Result<Vec<ClientTrans
 }
 
 /// The transaction that a session is in: an open one, or one that failed and was not left yet.
-///
-/// # Errors
-/// Storage.
 pub fn transaction_of_session(view: &dyn ReadView, session: &str) -> Result<Option<ClientTransaction>> {
     match keys::read(view, &keys::session_transaction(session))? {
         Some(id) => transaction(view, id),
@@ -43,25 +33,16 @@ pub fn transaction_of_session(view: &dyn ReadView, session: &str) -> Result<Opti
 }
 
 /// Transactions that are open, oldest first.
-///
-/// # Errors
-/// Storage.
 pub fn open_transactions(view: &dyn ReadView) -> Result<Vec<ClientTransaction>> {
     by_index(view, &keys::open_transactions(), usize::MAX)
 }
 
 /// Transactions that ended and whose own files were not looked after yet, oldest first.
-///
-/// # Errors
-/// Storage.
 pub fn unswept_transactions(view: &dyn ReadView, limit: usize) -> Result<Vec<ClientTransaction>> {
     by_index(view, &keys::unswept_transactions(), limit)
 }
 
 /// Whether a transaction that was looked after ended before this time: `Trim` would forget it.
-///
-/// # Errors
-/// Storage.
 pub fn has_old_transactions(view: &dyn ReadView, before_ms: UnixMillis) -> Result<bool> {
     let oldest = by_index(view, &keys::ended_transactions(), 1)?.pop();
     Ok(oldest.and_then(|record| record.ended_on_ms).is_some_and(|ended| ended < before_ms))
@@ -76,25 +57,16 @@ fn by_index(view: &dyn ReadView, prefix: &[u8], limit: usize) -> Result<Vec<Clie
 }
 
 /// The jobs of a transaction, in the order in which they were created.
-///
-/// # Errors
-/// Storage.
 pub fn transaction_jobs(view: &dyn ReadView, id: TransactionId) -> Result<Vec<TransactionJob>> {
     keys::read_all(view, &keys::transaction_jobs(id))
 }
 
 /// The tables that a transaction has changed.
-///
-/// # Errors
-/// Storage.
 pub fn transaction_tables(view: &dyn ReadView, id: TransactionId) -> Result<Vec<TransactionTable>> {
     keys::read_all(view, &keys::transaction_tables(id))
 }
 
 /// An open transaction whose version of a table can only take the place of the very version that it was built on.
-///
-/// # Errors
-/// Storage.
 pub fn open_rewrite(view: &dyn ReadView, table: TableId) -> Result<Option<TransactionId>> {
     for record in open_transactions(view)? {
         let own: Option<TransactionTable> = keys::read(view, &keys::transaction_table(record.id, table))?;
@@ -106,9 +78,6 @@ pub fn open_rewrite(view: &dyn ReadView, table: TableId) -> Result<Option<Transa
 }
 
 /// A job of the transaction that still runs.
-///
-/// # Errors
-/// Storage.
 pub fn running_job(view: &dyn ReadView, id: TransactionId) -> Result<Option<JobId>> {
     for entry in transaction_jobs(view, id)?.into_iter().rev() {
         if entry.prepared.is_none() && jobs::job(view, entry.job)?.is_some_and(|job| job.phase.is_loading()) {

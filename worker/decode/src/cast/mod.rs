@@ -40,7 +40,6 @@ use crate::spec::CastOptions;
 pub struct CastContext {
     /// Its number, from 1.
     pub column_number: usize,
-    /// Its name.
     pub column_name: String,
 }
 

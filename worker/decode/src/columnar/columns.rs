@@ -14,7 +14,6 @@ use crate::names::name_unnamed;
 /// A top-level column of a file.
 #[derive(Debug, Clone)]
 pub struct FileColumn {
-    /// Its name.
     pub name: String,
     /// What the file says it is, in Arrow, JSON marked by the extension `arrow.json`.
     pub field: Field,

@@ -243,7 +243,6 @@ impl Builder for VariantColumn {
     }
 }
 
-/// A BINARY column.
 pub(crate) struct BinaryColumn {
     slices: Slices,
     scratch: Vec<u8>,

@@ -131,7 +131,6 @@ impl<P: ValueText> Builder for PrimitiveColumn<P> {
     }
 }
 
-/// A BOOLEAN column.
 pub(crate) struct BooleanColumn {
     values: Bitmap,
     valid: Bitmap,

@@ -80,7 +80,6 @@ pub trait Float: fast_float2::FastFloat {
     fn exact(mantissa: u64, power: usize, negative: bool) -> Self;
     /// Whether it is infinite.
     fn infinite(self) -> bool;
-    /// Not a number.
     const NOT_A_NUMBER: Self;
     /// Whether all whole numbers near it are exact, and it is not 0, which a small number may have become.
     fn rounds_fractions_only(self) -> bool;

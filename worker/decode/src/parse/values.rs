@@ -70,7 +70,6 @@ pub(crate) struct TextRules {
     pub(crate) truncate: bool,
     /// The text of NaN, besides those that everybody knows.
     pub(crate) nan: Vec<u8>,
-    /// LOSSLESS.
     pub(crate) lossless: bool,
     /// How numbers and dates are written.
     pub(crate) notation: Notation,
@@ -242,7 +241,6 @@ impl ValueText for DecimalText {
     }
 }
 
-/// DATE.
 pub(crate) struct DateText;
 
 impl ValueText for DateText {
@@ -258,7 +256,6 @@ impl ValueText for DateText {
     }
 }
 
-/// TIMESTAMP.
 pub(crate) struct TimestampText {
     /// The zone of text without one.
     pub(crate) zone: Zone,

@@ -4,7 +4,6 @@ use arrow::array::{Array, StringArray, StringBuilder};
 
 use super::scan;
 
-/// One step of a path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum PathStep {
     /// The member of an object; case-sensitive.

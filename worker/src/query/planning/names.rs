@@ -20,7 +20,6 @@ use datafusion::sql::sqlparser::ast::{
 use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
-/// The columns of one relation.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RelationColumns {
     /// All of them, in order.

@@ -205,7 +205,6 @@ impl ExecutionPlan for ComparedScanExec {
     }
 }
 
-/// Rows of one origin.
 #[derive(Debug, Default)]
 struct OriginRows {
     as_they_were: RowSet,

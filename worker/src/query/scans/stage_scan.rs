@@ -89,7 +89,6 @@ impl StageFile {
 /// Some rows of a stage file.
 #[derive(Debug, Clone)]
 pub struct StageBatch {
-    /// The file.
     pub file: Arc<StageFile>,
     /// Its rows, and those that were rejected.
     pub rows: DecodedBatch,

@@ -252,7 +252,6 @@ impl IcebergTable {
         self.files.open(file.file_path(), file.file_size_in_bytes())
     }
 
-    /// The live files.
     pub(crate) async fn live_files(&self) -> Result<SnapshotFiles> {
         let snapshot = match &self.contents {
             Contents::Nothing => return Ok(SnapshotFiles::default()),

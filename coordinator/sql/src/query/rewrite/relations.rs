@@ -347,7 +347,6 @@ fn is_text(expr: &Expr) -> bool {
     matches!(expr, Expr::Value(value) if matches!(value.value, Value::SingleQuotedString(_)))
 }
 
-/// The value of a literal.
 fn literal_value(expr: &Expr) -> Option<FunctionArg> {
     Some(match expr {
         Expr::Value(value) => match &value.value {

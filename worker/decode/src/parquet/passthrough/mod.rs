@@ -63,7 +63,6 @@ impl fmt::Debug for ParquetLayout {
     }
 }
 
-/// A column of a table.
 struct TableColumn {
     field: TypePtr,
     leaves: Vec<ColumnDescPtr>,
@@ -155,7 +154,6 @@ pub struct PassthroughTarget {
     pub layout: Arc<ParquetLayout>,
     /// For each of them the wanted column that it is; `None`: its default.
     pub columns: Vec<Option<usize>>,
-    /// The defaults.
     pub defaults: Arc<dyn ColumnDefaults>,
     /// Row groups of fewer rows go row by row, unless they are large.
     pub least_rows: u64,
