@@ -36,7 +36,7 @@ impl CachedRange {
     /// Conflict if the file changed; what the system says.
     pub fn read(&self, part: Range<u64>) -> Result<Bytes> {
         if part.start < self.range.start || part.end > self.range.end {
-            return Err(Error::internal(format!("bytes {part:?} were read of {:?}", self.range)));
+            return Err(Error::internal(format!("byte range {part:?} is outside the cached range {:?}", self.range)));
         }
         let started = Instant::now();
         let read = self.file.read_now(part);

@@ -75,15 +75,15 @@ impl Rule {
             let others = self.others.examples(&name_of);
             let more = self.others.count();
             notes.push(format!(
-                "a path is a prefix: beside '{name}' it takes {more} more {}, {others}; FILES = ('{name}') in its \
-                 folder takes the one",
+                "the path is a prefix: besides '{name}' it matches {more} more {}, {others}; to select only \
+                 that file, use its directory with FILES = ('{name}')",
                 self.others.noun()
             ));
         }
         if self.unnameable.count() > 0 {
             notes.push(format!(
-                "{} {} left out, {}: names that begin or end with '/', or hold '.' or '..' between slashes, cannot be \
-                 read; rename them",
+                "{} {} skipped, {}: names that begin or end with '/', or contain '.' or '..' between \
+                 slashes, cannot be read; rename them",
                 self.unnameable.count(),
                 self.unnameable.noun(),
                 self.unnameable.examples(&name_of)
@@ -91,8 +91,8 @@ impl Rule {
         }
         if self.hidden.count() > 0 {
             notes.push(format!(
-                "{} marker or hidden {} left out, {}: names that begin with '_' or '.' are no data unless FILES or \
-                 the path names them",
+                "{} marker or hidden {} skipped, {}: names that begin with '_' or '.' are ignored unless \
+                 FILES or the path names them",
                 self.hidden.count(),
                 self.hidden.noun(),
                 self.hidden.examples(&name_of)

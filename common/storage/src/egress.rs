@@ -58,7 +58,7 @@ impl fmt::Display for EgressRefused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the host '{}' is in a private or reserved network, which the egress policy refuses",
+            "the host '{}' is in a private or reserved network, which the egress policy blocks",
             self.host
         )
     }
@@ -97,7 +97,7 @@ pub(crate) struct StillBusy {
 
 impl fmt::Display for StillBusy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "answered {} for {} seconds", self.status, self.spent.as_secs())
+        write!(f, "kept returning {} for {} seconds", self.status, self.spent.as_secs())
     }
 }
 
@@ -144,7 +144,7 @@ impl EgressPolicy {
         let authorities = reqwest::Certificate::from_pem_bundle(authorities)
             .map_err(|e| Error::invalid(format!("the certificates cannot be read: {}", root_cause(&e))))?;
         if authorities.is_empty() {
-            return Err(Error::invalid("there is no certificate in it").hint("a PEM file is expected"));
+            return Err(Error::invalid("no certificate found").hint("a PEM file is expected"));
         }
         self.client_with(|builder| {
             let builder = builder.read_timeout(READ_TIMEOUT);
@@ -229,7 +229,7 @@ impl Resolve for PolicyResolver {
                 Err(_) => return Err(format!("resolving the name '{host}' timed out").into()),
             };
             if found.is_empty() {
-                return Err(format!("the name '{host}' has no address").into());
+                return Err(format!("the name '{host}' resolves to no address").into());
             }
             let allowed: Vec<SocketAddr> = found.into_iter().filter(|a| policy.permits(a.ip())).collect();
             if allowed.is_empty() {

@@ -37,7 +37,8 @@ impl StoreLabel {
         if find_source::<ConnectFailed>(&error).is_some() {
             return Error::unavailable(format!("cannot connect to {place}: {}", root_cause(&error)))
                 .hint(if self.keys.contains("ACCESS_KEY_SECRET") {
-                    "check ENDPOINT_URL of the connection and the network; a domain of the bucket's own is CUSTOM_DOMAIN"
+                    "check ENDPOINT_URL of the connection and the network; if the bucket has its own domain, \
+                     set CUSTOM_DOMAIN"
                 } else {
                     "check ENDPOINT_URL of the connection (for S3, REGION too) and the network"
                 });
@@ -47,8 +48,9 @@ impl StoreLabel {
                 .hint("run the statement again later");
         }
         if find_source::<CutOff>(&error).is_some() {
-            return Error::storage(format!("{place} cuts its listing off and does not say where it goes on"))
-                .hint("it answers an older listing than S3's ListObjectsV2; FILES = ('…') names files without one");
+            return Error::storage(format!("{place} returned a truncated listing without a continuation token"))
+                .hint("the store uses a listing API older than S3's ListObjectsV2; use FILES = ('…') to name \
+                     files without listing them");
         }
         let cause = root_cause(&error);
         let (status, code) = (status_of(&error), code_of(&cause));
@@ -58,11 +60,11 @@ impl StoreLabel {
         }
         if matches!(code, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") {
             return Error::not_supported(format!("reading '{path}', which is archived in {place}"))
-                .hint("restore it to a storage class that can be read, or leave it out by PATTERN");
+                .hint("restore it to a readable storage class, or exclude it with PATTERN");
         }
         let credentials = |reason: &str| {
             let what = if path.is_empty() { String::new() } else { format!(" to '{path}'") };
-            Error::denied(format!("access{what} was refused by {place}{reason}")).hint(self.keys_hint())
+            Error::denied(format!("access{what} was denied by {place}{reason}")).hint(self.keys_hint())
         };
         match &error {
             E::NotFound { .. } if path.is_empty() => Error::not_found(format!("{place} does not exist")),
@@ -77,10 +79,10 @@ impl StoreLabel {
             }
             E::Precondition { .. } | E::NotModified { .. } => changed(path),
             E::AlreadyExists { .. } => {
-                Error::already_exists(format!("file '{path}' exists already in {place}"))
+                Error::already_exists(format!("file '{path}' already exists in {place}"))
             }
-            E::InvalidPath { source } => Error::not_supported(format!("a file's name in {place}: {source}"))
-                .hint("rename the file, or choose a prefix that leaves it out"),
+            E::InvalidPath { source } => Error::not_supported(format!("a file name in {place}: {source}"))
+                .hint("rename the file, or choose a prefix that excludes it"),
             // A short or over-long range is an error of the library's own: the file has shrunk.
             _ if status == Some(416)
                 || cause.starts_with("Requested ")

@@ -84,7 +84,7 @@ impl HttpBackend {
             size += bytes.map_err(|e| self.web.explain(&e, shown(path)))?.len() as u64;
             if size > MAX_COUNTED {
                 return Err(Error::exhausted(format!(
-                    "'{}' does not tell the size of '{}', which has more than {MAX_COUNTED} bytes",
+                    "'{}' does not report the size of '{}', which is larger than {MAX_COUNTED} bytes",
                     self.root,
                     shown(path)
                 )));
@@ -130,7 +130,7 @@ impl HttpBackend {
     }
 
     fn no_size(&self, path: &str) -> Error {
-        Error::not_supported(format!("'{}' does not tell the size of '{}'", self.root, shown(path)))
+        Error::not_supported(format!("'{}' does not report the size of '{}'", self.root, shown(path)))
     }
 }
 
@@ -176,7 +176,7 @@ impl Backend for HttpBackend {
         let paths = match location.and_then(|location| {
             if location.is_folder() {
                 return Err(Error::not_supported(format!(
-                    "listing '{location}': web servers have no listing"
+                    "listing '{location}': web servers cannot list files"
                 ))
                 .hint("name the files: https://host/path/file{1,2,3}.csv, or FILES = ('…')"));
             }

@@ -84,7 +84,7 @@ impl HubBackend {
             .value("token")
             .map(|token| header(&format!("Bearer {token}")))
             .transpose()
-            .map_err(|_| Error::invalid("option TOKEN holds characters that no token has"))?;
+            .map_err(|_| Error::invalid("option TOKEN contains invalid characters"))?;
         let place = format!(
             "{} '{repository}' (revision '{revision}') at '{}'",
             kind.trim_end_matches('s'),
@@ -138,7 +138,8 @@ impl HubBackend {
             Some("RevisionNotFound") => Error::not_found(format!("{place} does not exist: no such revision"))
                 .hint("check REVISION of the connection: a branch, a tag or a commit"),
             Some("GatedRepo") => Error::denied(format!("{place} is gated"))
-                .hint("ask for access on its page, and give a TOKEN of that account in the connection"),
+                .hint("request access on the repository's page, and set TOKEN of the connection to a token of \
+                     that account"),
             // The Hub tells nobody whether a private repository exists.
             Some("RepoNotFound") => Error::not_found(format!("{place} does not exist, or is private"))
                 .hint(self.web.label().keys_hint()),
@@ -154,7 +155,7 @@ impl HubBackend {
         let body = self.web.body(response, MAX_RESPONSE_BYTES, path).await?;
         serde_json::from_slice(&body).map_err(|e| {
             Error::storage(format!(
-                "the answer of {} is not what the Hub answers: {e}",
+                "the response from {} is not a valid Hub response: {e}",
                 self.web.label().place
             ))
         })
@@ -178,7 +179,7 @@ impl HubBackend {
         let next = next_page(response.headers()).and_then(|next| url.join(next).ok());
         if next.as_ref().is_some_and(|next| next.origin() != url.origin()) {
             return Err(Error::denied(format!(
-                "the listing of {} goes on at another server, which is refused",
+                "the listing of {} continues on another server, which is not allowed",
                 self.web.label().place
             )));
         }
@@ -272,7 +273,7 @@ impl Backend for HubBackend {
         let etag = of("x-linked-etag").or_else(|| of("etag")).map(plain_etag);
         let (Some(etag), Some(commit)) = (etag, of("x-repo-commit")) else {
             return Err(Error::storage(format!(
-                "{} does not tell the version of '{path}', as the Hub does",
+                "{} does not report the version of '{path}' as the Hub does",
                 self.web.label().place
             )));
         };

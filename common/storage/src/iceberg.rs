@@ -60,7 +60,7 @@ impl StoreStorage {
         let store = self.store.as_ref().ok_or_else(|| {
             iceberg::Error::new(
                 iceberg::ErrorKind::Unexpected,
-                "a storage handle was deserialised, which leaves it unconnected",
+                "a deserialised storage handle is not connected to a store",
             )
         })?;
         let path = store.path_of_uri(uri).map_err(explain)?;
@@ -155,7 +155,7 @@ struct StoreWrite {
 }
 
 fn closed() -> iceberg::Error {
-    iceberg::Error::new(iceberg::ErrorKind::Unexpected, "the file is closed already")
+    iceberg::Error::new(iceberg::ErrorKind::Unexpected, "the file is already closed")
 }
 
 #[async_trait]

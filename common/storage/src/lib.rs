@@ -124,7 +124,7 @@ impl StorageSpec {
     ) -> Result<Self> {
         let root = Location::parse(root)?;
         if !root.is_folder() {
-            return Err(Error::invalid(format!("the root '{root}' of a store must be a folder")));
+            return Err(Error::invalid(format!("the root '{root}' of a store must be a directory")));
         }
         Ok(Self { root, params, secrets, policy })
     }
@@ -248,7 +248,7 @@ impl Store {
     /// Invalid parameters; what the policy refuses; what is not built yet.
     pub fn build(spec: &StorageSpec) -> Result<Self> {
         if !spec.root.is_folder() {
-            return Err(Error::invalid(format!("the root '{}' of a store must be a folder", spec.root)));
+            return Err(Error::invalid(format!("the root '{}' of a store must be a directory", spec.root)));
         }
         let root = Arc::new(spec.root.clone());
         match spec.root.storage_type() {
@@ -268,7 +268,7 @@ impl Store {
                 let backend = HttpBackend::new(&spec.root, spec.secrets.clone(), spec.policy.egress())?;
                 Ok(Self { backend: Arc::new(backend), object: None, root })
             }
-            StorageType::Memory => Err(Error::not_supported("stores in memory outside of tests")),
+            StorageType::Memory => Err(Error::not_supported("in-memory stores outside of tests")),
         }
     }
 
@@ -280,7 +280,7 @@ impl Store {
             hides_prefix: false,
             copies_later: false,
             signing: Signing::NoKey,
-            label: StoreLabel { place: "the store in memory".into(), keys: "" },
+            label: StoreLabel { place: "the in-memory store".into(), keys: "" },
         };
         Self::of_object(object, Arc::new(Location::memory()))
     }
@@ -305,7 +305,7 @@ impl Store {
     /// Internal, if the location is in another store.
     pub fn at(&self, root: Location) -> Result<Self> {
         if root.store_root() != self.root.store_root() || !root.is_folder() {
-            return Err(Error::internal(format!("'{root}' is not a folder in '{}'", self.root.store_root())));
+            return Err(Error::internal(format!("'{root}' is not a directory in '{}'", self.root.store_root())));
         }
         Ok(Self { root: Arc::new(root), ..self.clone() })
     }
@@ -510,7 +510,7 @@ impl Store {
     /// What the store says; invalid input for an empty or unslashed prefix.
     pub async fn delete_folder(&self, folder: &str) -> Result<u64> {
         if !folder.ends_with('/') {
-            return Err(Error::invalid(format!("'{folder}' is not a folder")));
+            return Err(Error::invalid(format!("'{folder}' is not a directory")));
         }
         let this = self;
         self.list_raw(folder)

@@ -115,7 +115,7 @@ impl Store {
                 async move {
                     store.head(&path).await.map_err(|e| match e.kind() {
                         ErrorKind::NotFound => Error::not_found(format!(
-                            "the file '{file}' of FILES does not exist in '{}{prefix}'",
+                            "the file '{file}' named in FILES does not exist in '{}{prefix}'",
                             store.root()
                         ))
                         .hint("names in FILES are relative to the location"),

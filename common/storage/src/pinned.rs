@@ -94,7 +94,7 @@ impl PinnedFile {
         }
         if !self.can_split() && range != (0..self.version.size) {
             return Err(Error::not_supported(format!(
-                "reading a part of '{}': its store gives no etag and version",
+                "reading part of '{}': its store reports neither an etag nor a version",
                 self.path
             )));
         }
@@ -111,7 +111,7 @@ impl PinnedFile {
                 Ok(bytes) if bytes.len() as u64 == range.end - range.start => return Ok(bytes),
                 Ok(_) => return Err(changed(&self.path)),
                 Err(e) if e.is_retryable() && attempt < ATTEMPTS => {
-                    tracing::debug!(path = %self.path, attempt, error = %e, "a ranged read is tried again");
+                    tracing::debug!(path = %self.path, attempt, error = %e, "retrying a ranged read");
                     tokio::time::sleep(backoff(attempt)).await;
                     attempt += 1;
                 }
@@ -146,7 +146,7 @@ impl PinnedFile {
                     .checked_sub(1)
                     .and_then(|at| fetched.get(at))
                     .filter(|(fetch, _)| fetch.end >= range.end)
-                    .ok_or_else(|| Error::internal("a range was not covered by what was fetched"))?;
+                    .ok_or_else(|| Error::internal("the fetched data does not cover a requested range"))?;
                 let offset = |at: u64| usize::try_from(at - fetch.start).unwrap_or(usize::MAX);
                 Ok(bytes.slice(offset(range.start)..offset(range.end)))
             })
@@ -160,7 +160,7 @@ impl PinnedFile {
     pub async fn read_all(&self, limit: u64) -> Result<Bytes> {
         if self.size() > limit {
             return Err(Error::exhausted(format!(
-                "file '{}' has {} bytes and must be held in memory, where {limit} are allowed",
+                "file '{}' has {} bytes and must be held in memory, but the limit is {limit}",
                 self.path,
                 self.size()
             )));

@@ -38,7 +38,7 @@ impl Warehouse {
         if location.storage_type() == StorageType::Fs {
             let folder = Path::new("/").join(location.path());
             let failed = |e: std::io::Error| {
-                Error::from(e).context(format!("making the warehouse folder '{}'", folder.display()))
+                Error::from(e).context(format!("creating the warehouse directory '{}'", folder.display()))
             };
             std::fs::create_dir_all(&folder).map_err(failed)?;
             // One spelling of the root, whatever links lead to it: it ends up in table metadata.

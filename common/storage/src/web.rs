@@ -82,7 +82,7 @@ impl WebClient {
                         (
                             failure,
                             Error::unavailable(format!(
-                                "{place} answered {} for '{name}'",
+                                "{place} returned {} for '{name}'",
                                 response.status()
                             )),
                         )
@@ -118,11 +118,11 @@ impl WebClient {
             let next =
                 response.headers().get(LOCATION).and_then(|l| l.to_str().ok()).and_then(|l| url.join(l).ok());
             let Some(next) = next.filter(|next| matches!(next.scheme(), "http" | "https")) else {
-                return Err(Error::storage(format!("{place} redirects '{name}' to nowhere")));
+                return Err(Error::storage(format!("{place} redirects '{name}' to a missing or invalid location")));
             };
             if url.scheme() == "https" && next.scheme() == "http" {
                 return Err(Error::denied(format!(
-                    "{place} redirects '{name}' from https to http, which is refused"
+                    "{place} redirects '{name}' from https to http, which is not allowed"
                 )));
             }
             if next.origin() != url.origin() {
@@ -156,11 +156,11 @@ impl WebClient {
                 Error::not_found(format!("file '{name}' does not exist at {place}"))
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                let error = Error::denied(format!("{place} refused access to '{name}' ({status})"));
+                let error = Error::denied(format!("{place} denied access to '{name}' ({status})"));
                 if self.label.keys.is_empty() { error } else { error.hint(self.label.keys_hint()) }
             }
             StatusCode::PRECONDITION_FAILED | StatusCode::RANGE_NOT_SATISFIABLE => changed(name),
-            _ => Error::storage(format!("{place} answered {status} for '{name}'")),
+            _ => Error::storage(format!("{place} returned {status} for '{name}'")),
         }
     }
 
@@ -172,7 +172,7 @@ impl WebClient {
             body.extend_from_slice(&chunk.map_err(|e| self.explain(&e, name))?);
             if body.len() > limit {
                 return Err(Error::exhausted(format!(
-                    "the answer of {} for '{name}' is longer than {limit} bytes",
+                    "the response from {} for '{name}' is longer than {limit} bytes",
                     self.label.place
                 )));
             }
@@ -251,7 +251,7 @@ impl BackendFile for ImmutableFile {
 /// A header's value.
 pub(crate) fn header(text: &str) -> Result<reqwest::header::HeaderValue> {
     reqwest::header::HeaderValue::from_str(text)
-        .map_err(|_| Error::invalid("a header's value holds control characters"))
+        .map_err(|_| Error::invalid("a header value contains control characters"))
 }
 
 /// A header's text.

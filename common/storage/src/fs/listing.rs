@@ -93,11 +93,11 @@ impl Walk<'_> {
             }
             // Links are followed to where they lead, if that is allowed.
             let Ok(real) = entry.path().canonicalize() else {
-                tracing::warn!(path = %format!("/{path}"), "a file that vanished or a broken link was left out of a listing");
+                tracing::warn!(path = %format!("/{path}"), "skipped a deleted file or a broken link while listing");
                 continue;
             };
             if !self.backend.allowed(&real) {
-                tracing::warn!(path = %format!("/{path}"), "a link out of the allowed folders was left out of a listing");
+                tracing::warn!(path = %format!("/{path}"), "skipped a link that points outside the allowed directories while listing");
                 continue;
             }
             let Ok(meta) = std::fs::metadata(&real) else { continue };
@@ -114,7 +114,7 @@ impl Walk<'_> {
                 Child::File(entry) => match entry.metadata().ok().filter(Metadata::is_file) {
                     Some(meta) => files.push(FileEntry { version: version_of(&meta), path }),
                     None => {
-                        tracing::warn!(path = %format!("/{path}"), "a file that vanished was left out of a listing")
+                        tracing::warn!(path = %format!("/{path}"), "skipped a file that was deleted while listing")
                     }
                 },
                 Child::LinkedFile(version) => files.push(FileEntry { version, path }),
@@ -134,11 +134,11 @@ impl Walk<'_> {
     /// Goes into a folder. Answers whether to go on.
     fn below(&self, real: PathBuf, path: &str, above: &mut Vec<PathBuf>) -> Result<bool> {
         if above.contains(&real) {
-            tracing::warn!(path = %format!("/{path}"), "a link to a folder above itself was left out of a listing");
+            tracing::warn!(path = %format!("/{path}"), "skipped a link to one of its own parent directories while listing");
             return Ok(true);
         }
         if above.len() >= MAX_DEPTH {
-            return Err(Error::exhausted(format!("'/{path}' lies more than {MAX_DEPTH} folders deep")));
+            return Err(Error::exhausted(format!("'/{path}' is more than {MAX_DEPTH} directories deep")));
         }
         above.push(real.clone());
         let go_on = self.folder(&real, path, above);

@@ -43,7 +43,7 @@ pub(crate) struct FsBackend {
 
 impl FsBackend {
     pub(crate) fn new(allowed: &[PathBuf]) -> Result<Self> {
-        let hint = "an operator allows folders with --allow-fs";
+        let hint = "an operator can allow directories with --allow-fs";
         if allowed.is_empty() {
             return Err(Error::denied("local files are not allowed on this cluster").hint(hint));
         }
@@ -52,7 +52,7 @@ impl FsBackend {
         if roots.is_empty() {
             let names: Vec<String> = allowed.iter().map(|root| format!("'{}'", root.display())).collect();
             return Err(Error::denied(format!(
-                "none of the allowed local folders exists here: {}",
+                "none of the allowed local directories exists on this machine: {}",
                 names.join(", ")
             ))
             .hint(hint));
@@ -65,8 +65,9 @@ impl FsBackend {
     }
 
     fn refused(&self, path: &str) -> Error {
-        Error::denied(format!("the local path '/{path}' is outside the folders that are allowed"))
-            .hint("an operator allows folders with --allow-fs; the server's own files and its warehouse only by their own path")
+        Error::denied(format!("the local path '/{path}' is outside the allowed directories"))
+            .hint("an operator can allow directories with --allow-fs; the server's own files and its warehouse \
+                 must be allowed by their own path, not through a parent directory")
     }
 
     /// The real path of something that exists.
@@ -164,8 +165,9 @@ fn explain(e: std::io::Error, path: &str) -> Error {
             Error::not_found(format!("file '/{path}' does not exist"))
         }
         IoKind::PermissionDenied => {
-            Error::denied(format!("the operating system refuses access to '/{path}'"))
-                .hint("check the permissions of the file and its folders for the user that runs this process")
+            Error::denied(format!("the operating system denied access to '/{path}'"))
+                .hint("check that the user running this process has permission to access the file and its \
+                     directories")
         }
         IoKind::StorageFull => Error::exhausted(format!("no space left for '/{path}'")),
         _ => Error::storage(format!("'/{path}': {e}")).retryable(true),
@@ -375,7 +377,7 @@ impl Unfinished {
         });
         match placed {
             Err(e) if e.kind() == IoKind::AlreadyExists => {
-                return Err(Error::already_exists(format!("file '/{}' exists already", self.path)));
+                return Err(Error::already_exists(format!("file '/{}' already exists", self.path)));
             }
             other => other.map_err(|e| explain(e, &self.path))?,
         }

@@ -55,8 +55,8 @@ impl IpfsBackend {
             None => endpoint_url("ENDPOINT_URL", GATEWAY)?,
         };
         let root = Cid::parse(spec.root.authority()).ok_or_else(|| {
-            Error::invalid(format!("'{}' is not the CID of an IPFS folder", spec.root.authority()))
-                .hint("names (IPNS) are not supported")
+            Error::invalid(format!("'{}' is not the CID of an IPFS directory", spec.root.authority()))
+                .hint("IPNS names are not supported")
         })?;
         let place = format!("'{}' at the gateway '{}'", spec.root, gateway.as_str().trim_end_matches('/'));
         let web = WebClient::new(&gateway, StoreLabel { place, keys: "" }, spec.policy.egress())?;
@@ -83,7 +83,7 @@ impl IpfsBackend {
                     return Err(self.web.refused(response.status(), path));
                 }
                 let size = content_length(response.headers()).ok_or_else(|| {
-                    Error::storage(format!("{} does not tell the size of '{path}'", self.web.label().place))
+                    Error::storage(format!("{} does not report the size of '{path}'", self.web.label().place))
                 })?;
                 return Ok(Node::File { size });
             }
@@ -101,7 +101,7 @@ impl IpfsBackend {
             Error::bad_data(format!("the block {cid} of '{path}' from {} {what}", self.web.label().place))
         };
         if !cid.is_hash_of(&block) {
-            return Err(wrong("is not what its CID says, or the gateway does not serve blocks"));
+            return Err(wrong("does not match its CID, or the gateway does not serve blocks"));
         }
         Node::parse(&block).map_err(|what| wrong(&what))
     }
@@ -139,8 +139,8 @@ impl IpfsBackend {
     async fn top(&self) -> Result<IpfsEntry> {
         let node = self.node(&self.root, None, "").await?;
         if !matches!(node, Node::Folder { .. }) {
-            return Err(Error::invalid(format!("{} is a file, not a folder", self.web.label().place))
-                .hint("use the CID of the folder that holds it"));
+            return Err(Error::invalid(format!("{} is a file, not a directory", self.web.label().place))
+                .hint("use the CID of the directory that contains it"));
         }
         Ok(IpfsEntry { path: String::new(), cid: self.root, node })
     }

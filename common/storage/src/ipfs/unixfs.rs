@@ -63,7 +63,7 @@ pub(super) struct UnixFs {
 impl Node {
     /// Reads a block; the error says what is wrong with it.
     pub(super) fn parse(block: &[u8]) -> Result<Self, String> {
-        let node = PbNode::decode(block).map_err(|e| format!("is no node of a file or folder: {e}"))?;
+        let node = PbNode::decode(block).map_err(|e| format!("is not a file or directory node: {e}"))?;
         let fs = UnixFs::decode(node.data.unwrap_or_default()).map_err(|e| format!("is not UnixFS: {e}"))?;
         let shard_prefix = match fs.kind {
             // Bytes, or a file of several blocks.
@@ -75,13 +75,13 @@ impl Node {
             5 => {
                 let fanout =
                     fs.fanout.filter(|fanout| fanout.is_power_of_two() && (8..=1 << 16).contains(fanout));
-                format!("{:X}", fanout.ok_or("is a part of a folder with a wrong fanout")? - 1).len()
+                format!("{:X}", fanout.ok_or("is a directory shard with an invalid fanout")? - 1).len()
             }
             4 => return Ok(Self::Other),
-            kind => return Err(format!("is of the unknown kind {kind}")),
+            kind => return Err(format!("has the unknown kind {kind}")),
         };
         let links = node.links.into_iter().map(|link| {
-            let cid = link.hash.as_deref().and_then(Cid::from_bytes).ok_or("has a link that is no CID")?;
+            let cid = link.hash.as_deref().and_then(Cid::from_bytes).ok_or("has a link that is not a valid CID")?;
             Ok(Link { name: link.name.unwrap_or_default(), cid, size: link.size.unwrap_or(0) })
         });
         Ok(Self::Folder { links: links.collect::<Result<_, String>>()?, shard_prefix })

@@ -88,7 +88,7 @@ impl AssumedRole {
         let (status, answer) = loop {
             let base = self.base.get_credential().await.map_err(|e| {
                 Error::denied(format!(
-                    "no credentials to assume the role '{}' with: {}",
+                    "no credentials available to assume the role '{}': {}",
                     self.role.arn,
                     root_cause(&e)
                 ))
@@ -96,7 +96,7 @@ impl AssumedRole {
             let mut request: HttpRequest = http::Request::post(self.endpoint.as_str())
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
                 .body(body.clone().into())
-                .map_err(|e| Error::internal(format!("a request to STS cannot be made: {e}")))?;
+                .map_err(|e| Error::internal(format!("cannot build the STS request: {e}")))?;
             AwsAuthorizer::new(&base, "sts", &self.region).authorize(&mut request, None);
             let failed = match self.client.execute(request).await {
                 Ok(response) => {
@@ -107,7 +107,7 @@ impl AssumedRole {
                             if !is_passing(status, &answer) {
                                 break (status, answer);
                             }
-                            Error::unavailable(format!("STS at '{place}' answered {status}"))
+                            Error::unavailable(format!("STS at '{place}' returned {status}"))
                         }
                         Err(e) => Error::unavailable(format!("STS at '{place}' failed: {}", root_cause(&e))),
                     }
@@ -137,16 +137,16 @@ impl AssumedRole {
         if !status.is_success() {
             let code = xml_text(&answer, "Code").unwrap_or(status.as_str());
             return Err(Error::denied(format!(
-                "STS at '{place}' refused the role '{}' ({code})",
+                "STS at '{place}' rejected the request for the role '{}' ({code})",
                 self.role.arn
             ))
-            .hint("check ROLE_ARN, EXTERNAL_ID, the keys of the connection, and whom the role trusts"));
+            .hint("check ROLE_ARN, EXTERNAL_ID, the keys of the connection, and the role's trust policy"));
         }
         let part = |name: &str| {
             xml_text(&answer, name)
                 .and_then(|text| unescape(text).ok())
                 .map(Cow::into_owned)
-                .ok_or_else(|| Error::storage(format!("the answer of STS at '{place}' lacks {name}")))
+                .ok_or_else(|| Error::storage(format!("the response from STS at '{place}' is missing {name}")))
         };
         let credential = AwsCredential {
             key_id: part("AccessKeyId")?,
@@ -154,7 +154,7 @@ impl AssumedRole {
             token: Some(part("SessionToken")?),
         };
         let expires = DateTime::parse_from_rfc3339(&part("Expiration")?)
-            .map_err(|e| Error::storage(format!("STS at '{place}' answered a wrong time: {e}")))?;
+            .map_err(|e| Error::storage(format!("STS at '{place}' returned an invalid timestamp: {e}")))?;
         Ok((Arc::new(credential), expires.to_utc()))
     }
 
@@ -181,12 +181,12 @@ impl AssumedRole {
         // Those of a moment ago are as good as new.
         if left + Duration::from_secs(60) < wanted {
             return Err(Error::invalid(format!(
-                "a URL that is signed by the role '{}' lives for {} seconds at the most, and {} are asked for",
+                "a URL signed with the role '{}' is valid for at most {} seconds, but {} were requested",
                 self.role.arn,
                 left.as_secs(),
                 wanted.as_secs()
             ))
-            .hint("ask for a shorter EXPIRE, or use a connection with keys of its own"));
+            .hint("set a shorter EXPIRE, or use a connection with its own keys"));
         }
         Ok(())
     }

@@ -15,12 +15,12 @@ use super::{ObjectBackend, Signing, endpoint_of, retries};
 pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
     let container = spec.root.authority();
     let Some(account) = spec.value("account_name") else {
-        return Err(Error::invalid(format!("the container '{container}' needs the name of its account"))
+        return Err(Error::invalid(format!("the container '{container}' requires an account name"))
             .hint("set ACCOUNT_NAME of the connection"));
     };
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
     if !account.chars().all(plain) {
-        return Err(Error::invalid("option ACCOUNT_NAME must be letters and digits"));
+        return Err(Error::invalid("option ACCOUNT_NAME must contain only letters and digits"));
     }
     let endpoint = endpoint_of(spec)?;
     let at = endpoint.as_ref().map_or_else(
@@ -44,9 +44,9 @@ pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
         StoreLabel { place: format!("container '{container}' at '{at}'"), keys: "ACCOUNT_NAME, ACCOUNT_KEY" };
     let store = builder.build().map_err(|e| {
         // The library's text may quote the key.
-        tracing::debug!(place = %label.place, kind = ?std::mem::discriminant(&e), "a store was not built");
+        tracing::debug!(place = %label.place, kind = ?std::mem::discriminant(&e), "failed to build a store");
         Error::invalid(format!("ACCOUNT_KEY of the connection to {} is not base64", label.place))
-            .hint("take the key as the portal shows it")
+            .hint("copy the key exactly as the Azure portal shows it")
     })?;
     let store = Arc::new(store);
     Ok(ObjectBackend {

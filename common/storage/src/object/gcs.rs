@@ -48,7 +48,7 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
             "the private key in CREDENTIAL of the connection to {} is not usable",
             label.place
         ))
-        .hint("give the JSON key file of a service account, as Google made it, in base64")
+        .hint("provide the unmodified JSON key file of a service account, encoded in base64")
     })?);
     Ok(ObjectBackend {
         signing: match at == ENDPOINT {
@@ -67,23 +67,23 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
 fn service_account(text: &str) -> Result<String> {
     let wrong = |what: &str| {
         Error::invalid(format!("option CREDENTIAL {what}"))
-            .hint("give the JSON key file of a service account in base64")
+            .hint("provide the JSON key file of a service account, encoded in base64")
     };
     let compact: String = text.split_ascii_whitespace().collect();
     let decoded =
         base64::engine::general_purpose::STANDARD.decode(compact).map_err(|_| wrong("is not base64"))?;
-    let key: serde_json::Value = serde_json::from_slice(&decoded).map_err(|_| wrong("holds no JSON"))?;
+    let key: serde_json::Value = serde_json::from_slice(&decoded).map_err(|_| wrong("does not contain valid JSON"))?;
     match key.get("type").and_then(|kind| kind.as_str()) {
         Some("service_account") | None => {}
         Some(kind) => {
             let kind: String =
                 kind.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '_').take(40).collect();
-            return Err(wrong(&format!("holds credentials of the type '{kind}', which are not supported")));
+            return Err(wrong(&format!("contains credentials of type '{kind}', which are not supported")));
         }
     }
     for field in ["private_key", "private_key_id", "client_email"] {
         if key.get(field).and_then(|value| value.as_str()).is_none_or(str::is_empty) {
-            return Err(wrong(&format!("lacks the field {field}")));
+            return Err(wrong(&format!("is missing the field {field}")));
         }
     }
     // Only what is needed: a key file cannot redirect requests or switch off signing.

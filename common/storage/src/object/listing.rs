@@ -24,7 +24,7 @@ pub(crate) struct CutOff;
 
 impl fmt::Display for CutOff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a listing is cut off and does not say where it goes on")
+        f.write_str("a listing is truncated and has no continuation token")
     }
 }
 

@@ -89,7 +89,7 @@ impl fmt::Debug for ObjectBackend {
 
 impl ObjectBackend {
     fn path(&self, path: &str) -> Result<Path> {
-        listing::path(path).ok_or_else(|| Error::invalid(format!("no request can name the file '{path}'")))
+        listing::path(path).ok_or_else(|| Error::invalid(format!("the file name '{path}' cannot be used in a request")))
     }
 
     fn version(&self, meta: &ObjectMeta) -> FileVersion {
@@ -142,13 +142,13 @@ pub(crate) fn endpoint_url(option: &str, text: &str) -> Result<url::Url> {
     let text = text.trim();
     let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
     let wrong =
-        |what: &str| Error::invalid(format!("invalid {option}: {what}")).hint("write https://host[:port]");
+        |what: &str| Error::invalid(format!("invalid {option}: {what}")).hint("use the form https://host[:port]");
     let url = url::Url::parse(&full).map_err(|e| wrong(&e.to_string()))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(wrong("it must be http or https"));
     }
     if url.host_str().is_none() || !url.username().is_empty() || url.password().is_some() {
-        return Err(wrong("it needs a host, and no user name or password"));
+        return Err(wrong("it must have a host, and no user name or password"));
     }
     Ok(url)
 }
@@ -227,7 +227,7 @@ impl Backend for ObjectBackend {
         match put {
             // S3 answers a lost race of two conditional puts with «precondition failed».
             Err(object_store::Error::Precondition { .. }) if new => {
-                Err(Error::already_exists(format!("file '{path}' exists already in {}", self.label.place)))
+                Err(Error::already_exists(format!("file '{path}' already exists in {}", self.label.place)))
             }
             other => self.label.ok(other, path).map(|_| ()),
         }
@@ -269,12 +269,12 @@ impl Backend for ObjectBackend {
                 (signer, upload_headers)
             }
             Signing::NoKey => {
-                return Err(Error::not_supported(format!("PRESIGN in {place} without a key to sign with"))
+                return Err(Error::not_supported(format!("PRESIGN in {place} without a signing key"))
                     .hint(self.label.keys_hint()));
             }
             Signing::OnlyFor(host) => {
                 return Err(Error::not_supported(format!("PRESIGN in {place}: URLs are signed for {host}"))
-                    .hint("leave ENDPOINT_URL out of the connection"));
+                    .hint("remove ENDPOINT_URL from the connection"));
             }
         };
         let method = if upload { reqwest::Method::PUT } else { reqwest::Method::GET };
@@ -315,7 +315,7 @@ impl ObjectBackend {
         while Backend::head(self, to).await?.version.size != size {
             if began.elapsed() > COPY_TIMEOUT {
                 return Err(Error::unavailable(format!(
-                    "{} has not copied '{from}' to '{to}' within {} minutes",
+                    "{} did not finish copying '{from}' to '{to}' within {} minutes",
                     self.label.place,
                     COPY_TIMEOUT.as_secs() / 60
                 )));
@@ -383,7 +383,7 @@ impl ObjectFile {
         let got = match got {
             Err(object_store::Error::NotFound { .. }) => {
                 return Err(Error::not_found(format!(
-                    "file '{}' is gone from {}",
+                    "file '{}' no longer exists in {}",
                     self.name, self.backend.label.place
                 )));
             }

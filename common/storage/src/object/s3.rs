@@ -43,15 +43,15 @@ pub(crate) fn s3_of_any_region(spec: &StorageSpec) -> Result<Arc<dyn Backend>> {
 fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     if spec.value("master_key").is_some() {
         return Err(Error::not_supported(
-            "MASTER_KEY of an S3 connection: files that their writer encrypted",
+            "MASTER_KEY of an S3 connection: client-side encrypted files",
         )
-        .hint("encryption by the store itself needs no key here"));
+        .hint("server-side encryption needs no key in the connection"));
     }
     let endpoint = endpoint_of(spec)?;
     let bucket = spec.root.authority();
     let at = match &endpoint {
         Some(url) => format!("'{}'", url.as_str().trim_end_matches('/')),
-        None => format!("region '{region}' of AWS"),
+        None => format!("AWS region '{region}'"),
     };
     let label = StoreLabel { place: format!("bucket '{bucket}' at {at}"), keys: S3_KEYS };
     let keys = match (spec.value("access_key_id"), spec.value("secret_access_key")) {
@@ -67,7 +67,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     };
     let role = spec.value("role_arn");
     if role.is_none() && spec.value("external_id").is_some() {
-        return Err(Error::invalid("option EXTERNAL_ID needs ROLE_ARN with it"));
+        return Err(Error::invalid("option EXTERNAL_ID requires ROLE_ARN"));
     }
     let mut credentials = match keys {
         Some(keys) => Some(Arc::new(StaticCredentialProvider::new(keys)) as AwsCredentialProvider),
@@ -76,7 +76,8 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
             return Err(Error::denied(
                 "option ROLE_ARN without ACCESS_KEY_ID would use the identity of this machine, which is not allowed",
             )
-            .hint("give ACCESS_KEY_ID and SECRET_ACCESS_KEY; an operator can allow it with --allow-ambient-credentials"));
+            .hint("set ACCESS_KEY_ID and SECRET_ACCESS_KEY; an operator can allow the machine's identity with \
+                 --allow-ambient-credentials"));
         }
         // Read as a public one: never with the machine's own identity.
         None => None,
@@ -333,7 +334,7 @@ impl S3AnyRegion {
         let client = self.label.ok(PolicyConnector::new(policy).connect(&ClientOptions::new()), "")?;
         let request: HttpRequest = http::Request::head(url)
             .body(HttpRequestBody::empty())
-            .map_err(|e| Error::internal(format!("a request for a region cannot be made: {e}")))?;
+            .map_err(|e| Error::internal(format!("cannot build the request for the bucket's region: {e}")))?;
         match client.execute(request).await {
             Ok(response) => Ok(response
                 .headers()

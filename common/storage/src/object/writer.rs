@@ -105,7 +105,7 @@ impl BackendWriter for ObjectWriter {
         self.wait(0).await?;
         match &mut self.upload {
             Some(upload) => self.label.ok(upload.complete().await, &self.name).map(|_| ()),
-            None => Err(Error::internal("an upload has ended before it began")),
+            None => Err(Error::internal("an upload ended before it was started")),
         }
     }
 
