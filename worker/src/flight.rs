@@ -76,7 +76,7 @@ impl WorkerFlight {
 
 fn spec(bytes: &[u8]) -> Result<QuerySpec, Status> {
     QuerySpec::decode(bytes).map_err(|e| {
-        status_of(Error::invalid(format!("the ticket is no query of this version of the cluster: {e}")))
+        status_of(Error::invalid(format!("the ticket is not a valid query for this cluster version: {e}")))
     })
 }
 
@@ -97,7 +97,7 @@ fn with_progress(
 }
 
 fn no_rows(what: &str) -> Status {
-    status_of(Error::invalid(what).hint("connect to a coordinator; workers only take rows from those"))
+    status_of(Error::invalid(what).hint("connect to a coordinator; workers accept rows only from coordinators"))
 }
 
 fn unimplemented<T>(what: &str) -> Result<T, Status> {
@@ -198,12 +198,12 @@ impl FlightService for WorkerFlight {
         request: Request<Streaming<FlightData>>,
     ) -> Result<Response<Self::DoPutStream>, Status> {
         let mut messages = request.into_inner();
-        let first = messages.message().await?.ok_or_else(|| no_rows("a DoPut without a message"))?;
+        let first = messages.message().await?.ok_or_else(|| no_rows("DoPut contains no message"))?;
         let command = first.flight_descriptor.as_ref().map(|descriptor| descriptor.cmd.clone());
         let slice = PutCommand::decode(command.unwrap_or_default())
             .ok()
             .and_then(|command| command.slice)
-            .ok_or_else(|| no_rows("a DoPut that names no attempt of a slice"))?;
+            .ok_or_else(|| no_rows("DoPut does not identify a slice attempt"))?;
         let attempt = attempt_key(&slice).map_err(status_of)?;
         let messages = futures::stream::iter([Ok(first)])
             .chain(messages.map_err(|status| error_of_status(&status)))

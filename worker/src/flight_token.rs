@@ -46,7 +46,7 @@ impl FlightToken {
         if shows_token(call, self.0.read().as_ref().ok_or_else(not_registered)?) {
             return Ok(());
         }
-        Err(Error::denied("a worker takes calls from the coordinators and workers of its cluster only")
+        Err(Error::denied("a worker accepts calls only from the coordinators and workers of its cluster")
             .hint("connect to a coordinator")
             // Whoever knows an older process of this worker hears of this one soon.
             .retryable(true))

@@ -67,7 +67,7 @@ impl WorkFolder {
             Ok(Some(lock)) => *self.lock.lock() = Some(lock),
             Ok(None) => {
                 let folder = self.path.display();
-                tracing::warn!(%folder, "another worker uses this folder: give each a data_dir of its own");
+                tracing::warn!(%folder, "another worker uses this directory: give each worker its own data_dir");
             }
             Err(error) => tracing::warn!("{}", unwritable(&self.path, &error)),
         }
@@ -93,7 +93,7 @@ impl WorkFolder {
         let found = match tokio::time::timeout(TIMEOUT, &mut looking).await {
             Ok(found) => found,
             Err(_) => {
-                let trouble = format!("folder '{}' does not answer", self.path.display());
+                let trouble = format!("directory '{}' is not responding", self.path.display());
                 self.note(WorkerHealth { trouble: Some(trouble), ..WorkerHealth::default() });
                 looking.await
             }
@@ -105,8 +105,8 @@ impl WorkFolder {
     fn note(&self, condition: WorkerHealth) {
         let mut found = self.found.lock();
         match (&found.trouble, &condition.trouble) {
-            (None, Some(trouble)) => tracing::warn!(trouble, "other workers get the work first"),
-            (Some(_), None) => tracing::info!("the worker has disk and memory for its work again"),
+            (None, Some(trouble)) => tracing::warn!(trouble, "the worker is degraded; other workers are preferred for new work"),
+            (Some(_), None) => tracing::info!("the worker has enough disk space and memory again"),
             _ => {}
         }
         *found = condition;
@@ -155,14 +155,15 @@ fn scarce(folder: &Path, disk: u64, memory: Option<u64>) -> Option<String> {
     if disk < MIN_DISK {
         let folder = folder.display();
         return Some(format!(
-            "folder '{folder}' has {} MiB left, less than {}; free space there, or set data_dir to a larger disk",
+            "directory '{folder}' has {} MiB left, less than {}; free space there, or set data_dir to a \
+             larger disk",
             mib(disk),
             mib(MIN_DISK)
         ));
     }
     let memory = memory.filter(|memory| *memory < MIN_MEMORY)?;
     Some(format!(
-        "the machine has {} MiB of memory left, less than {}; lower memory_budget, or end other programs",
+        "the machine has {} MiB of memory left, less than {}; lower memory_budget, or stop other programs",
         mib(memory),
         mib(MIN_MEMORY)
     ))
@@ -173,13 +174,13 @@ pub(crate) fn unwritable(folder: &Path, error: &IoError) -> Error {
     let folder = folder.display();
     match error.kind() {
         IoKind::StorageFull | IoKind::QuotaExceeded => Error::exhausted(format!(
-            "no space left in folder '{folder}' for rows that the memory does not hold"
+            "no space left in spill directory '{folder}'"
         ))
-        .hint("free space there, or set data_dir of the worker to a larger disk"),
+        .hint("free space there, or set the worker's data_dir to a larger disk"),
         _ => Error::exhausted(format!(
-            "folder '{folder}' cannot be used for rows that the memory does not hold: {error}"
+            "cannot use spill directory '{folder}': {error}"
         ))
-        .hint("mend the folder, or set data_dir of the worker to another one"),
+        .hint("fix the directory, or set the worker's data_dir to another one"),
     }
 }
 

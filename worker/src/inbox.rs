@@ -95,7 +95,7 @@ impl Inbox {
             },
             Some(rows @ Waiting::Rows(..)) => {
                 waiting.insert(attempt, rows);
-                Err(Error::conflict(format!("attempt {attempt} is sent its rows twice")))
+                Err(Error::conflict(format!("rows for attempt {attempt} were sent twice")))
             }
             None => {
                 let (met, meeting) = oneshot::channel();
@@ -116,7 +116,7 @@ impl Inbox {
             place.met = true;
             return answer.await.unwrap_or_else(|_| Err(gone(attempt)));
         }
-        Err(Error::not_found(format!("attempt {attempt} does not run on this worker")).retryable(true))
+        Err(Error::not_found(format!("attempt {attempt} is not running on this worker")).retryable(true))
     }
 
     /// The rows of an attempt that runs here, once they come.
@@ -145,14 +145,14 @@ impl Inbox {
                 place.met = true;
                 Ok(delivery)
             }
-            _ => Err(Error::unavailable("the rows that were to be ingested did not come")
+            _ => Err(Error::unavailable("the rows to ingest did not arrive")
                 .hint("nothing was loaded; send them again")),
         }
     }
 }
 
 fn gone(attempt: AttemptKey) -> Error {
-    Error::unavailable(format!("attempt {attempt} ended before it had taken its rows"))
+    Error::unavailable(format!("attempt {attempt} ended before it received all its rows"))
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub fn set_up_allocator() {
         // SAFETY: mallopt(3) sets a number, which the allocator reads when it is asked for memory.
         let set = unsafe { libc::mallopt(parameter, bytes) };
         if set == 0 {
-            tracing::debug!(parameter, bytes, "the allocator does not take a setting");
+            tracing::debug!(parameter, bytes, "the allocator rejected a setting");
         }
     }
 }

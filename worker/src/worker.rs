@@ -176,7 +176,7 @@ impl Worker {
             ready: Arc::new(move || match standing.has_registered() {
                 _ if shutdown.is_cancelled() => Err("the worker is stopping".to_owned()),
                 true => Ok(()),
-                false => Err("no coordinator has taken the worker's registration yet".to_owned()),
+                false => Err("no coordinator has accepted the worker's registration yet".to_owned()),
             }),
         }
     }
@@ -230,7 +230,7 @@ impl Worker {
         tokio::select! {
             ended = async { tokio::try_join!(flight, session) } => ended.map(|_| ()),
             () = too_late => {
-                tracing::warn!("queries that still run are cut off");
+                tracing::warn!("aborting the queries that are still running");
                 Ok(())
             }
         }
@@ -250,7 +250,7 @@ fn advertised(config: &WorkerConfig, bound: SocketAddr) -> Result<String> {
         Some(url) if url.contains("://") => Ok(url.clone()),
         Some(address) => Ok(format!("http://{address}")),
         None if bound.ip().is_unspecified() => Err(Error::invalid(format!(
-            "a worker that listens on {bound} must say under which address it is reached"
+            "a worker that listens on {bound} needs an advertised address"
         ))
         .hint("set the advertised Flight address to a host and port that coordinators can reach")),
         None => Ok(format!("http://{bound}")),

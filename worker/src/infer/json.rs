@@ -178,7 +178,7 @@ impl Objects {
     pub(super) fn finish(self) -> AnyResult<Vec<FileColumn>> {
         if self.spellings.len() > MAX_COLUMNS {
             return Err(Error::invalid(format!(
-                "the records have more than {MAX_COLUMNS} fields of different names"
+                "the records have more than {MAX_COLUMNS} distinct field names"
             ))
             .hint("load them as one VARIANT column: COPY INTO t FROM (SELECT $1 FROM …)"));
         }

@@ -158,7 +158,7 @@ pub async fn columns_in_order(
                     merge.add(&name, columns);
                 }
                 Err(error) if is_fault_of_file(&error) && error.kind() != ErrorKind::Unsupported => {
-                    tracing::debug!(file = name, %error, "a file tells no columns");
+                    tracing::debug!(file = name, %error, "cannot infer columns from a file");
                 }
                 Err(error) => return Err(error.context(format!("file '{name}'"))),
             }

@@ -46,7 +46,7 @@ async fn layout(ranges: &Ranges, size: u64, cpu: &CpuPool) -> Result<FileLayout>
             Tail::Need(bytes) => length = bytes.min(size),
         }
     }
-    Err(Error::bad_data("not an Arrow file: the size of its footer cannot be told"))
+    Err(Error::bad_data("not an Arrow file: cannot determine the footer size"))
 }
 
 async fn fetch(ranges: &Ranges, range: Range<u64>) -> Result<Bytes> {
@@ -95,8 +95,8 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
         let (place, head) = found?;
         if place.bytes() > limit {
             return Err(Error::exhausted(format!(
-                "record batch {} of the Arrow file has {} bytes; half of the worker's memory_budget, {limit}, is \
-                 the most",
+                "record batch {} of the Arrow file has {} bytes; the limit is {limit}, half of the worker's \
+                 memory_budget",
                 place.index() + 1,
                 place.bytes()
             ))
@@ -165,8 +165,8 @@ async fn dictionaries(
     for place in layout.dictionaries() {
         if place.bytes() > limit {
             return Err(Error::exhausted(format!(
-                "a dictionary of the Arrow file has {} bytes; half of the worker's memory_budget, {limit}, is the \
-                 most",
+                "a dictionary of the Arrow file has {} bytes; the limit is {limit}, half of the worker's \
+                 memory_budget",
                 place.bytes()
             )));
         }
@@ -212,7 +212,7 @@ pub(super) async fn stream_columns(
 }
 
 fn no_schema() -> Error {
-    Error::internal("the schema of an Arrow stream was read and is not there")
+    Error::internal("the schema of an Arrow stream is missing after it was read")
 }
 
 /// Reads a stream until its schema is known, and the batches that came with it.

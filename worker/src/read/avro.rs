@@ -44,7 +44,7 @@ async fn header(chunks: &mut Chunks, size: u64, cpu: &CpuPool) -> Result<(AvroHe
         let look = bytes.clone();
         match cpu.run(move || read_header(&look, is_all)).await? {
             Some(header) => return Ok((header, bytes)),
-            None if is_all => return Err(Error::bad_data("not an Avro file: its header is cut off")),
+            None if is_all => return Err(Error::bad_data("not an Avro file: the header is truncated")),
             None => read = BytesMut::from(bytes),
         }
     }

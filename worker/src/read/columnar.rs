@@ -86,7 +86,7 @@ impl Ranges {
                 Footer::Need(bytes) => tail = bytes.min(size),
             }
         }
-        Err(Error::bad_data("not a Parquet file: the footer's size cannot be told"))
+        Err(Error::bad_data("not a Parquet file: cannot determine the footer size"))
     }
 }
 
@@ -134,7 +134,7 @@ pub async fn parquet_footer(
     let end = task.size.saturating_sub(8)..task.size.saturating_sub(4);
     let length = ranges.read(std::slice::from_ref(&end)).await?.pop().unwrap_or_default();
     let length = <[u8; 4]>::try_from(length.as_ref())
-        .map_err(|_| Error::bad_data("not a Parquet file: the footer's size cannot be told"))?;
+        .map_err(|_| Error::bad_data("not a Parquet file: cannot determine the footer size"))?;
     Ok((metadata, u64::from(u32::from_le_bytes(length))))
 }
 

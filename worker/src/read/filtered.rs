@@ -69,7 +69,7 @@ impl Filtering {
         }
         match self.rows(&group, Some(Arc::new(pages))).await {
             Err(error) if error.kind() == ErrorKind::BadData => {
-                tracing::debug!(%error, "a row group is read without the index of its pages");
+                tracing::debug!(%error, "reading a row group without its page index");
                 self.in_vain.store(INDEXES_IN_VAIN, Ordering::Relaxed);
                 self.rows(&group, None).await
             }

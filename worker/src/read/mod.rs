@@ -78,7 +78,7 @@ pub async fn file_columns(
         FormatKind::Arrow => arrow_ipc::file_columns(task, store, resources).await,
         FormatKind::ArrowStream => arrow_ipc::stream_columns(task, store, resources).await,
         FormatKind::Csv | FormatKind::Tsv | FormatKind::Ndjson | FormatKind::Json => {
-            Err(Error::internal(format!("{} files do not say their columns", format.kind)))
+            Err(Error::internal(format!("{} files have no embedded schema", format.kind)))
         }
     }
 }
@@ -210,7 +210,7 @@ impl FileJob {
     }
 
     async fn send(&self, item: Item) -> Result<()> {
-        self.out.send(item).await.map_err(|_| Error::cancelled("nobody reads this file any more"))
+        self.out.send(item).await.map_err(|_| Error::cancelled("the consumer stopped reading this file"))
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) async fn open(job: &FileJob) -> Result<PinnedFile> {
     let file = job.store.open(&job.task.path, &version_of(&job.task)).await?;
     if part_of(&job.task).is_some() && !file.can_split() {
         return Err(Error::internal(format!(
-            "'{}' was split although its store gives no etag and version",
+            "'{}' was split although its store reports neither an etag nor a version",
             job.task.name
         )));
     }

@@ -37,7 +37,7 @@ async fn metadata(ranges: &Ranges, size: u64, cpu: &CpuPool) -> Result<OrcMetada
             }
         }
     }
-    Err(Error::bad_data("not an ORC file: the size of its tail cannot be told"))
+    Err(Error::bad_data("not an ORC file: cannot determine the size of the file tail"))
 }
 
 /// The columns of an ORC file: name, type, whether they may be NULL.

@@ -187,7 +187,7 @@ fn decode_text(
             }
             _ => {
                 is_too_large = true;
-                Err(Error::cancelled("the file is larger than it looked"))
+                Err(Error::cancelled("the file is larger than expected"))
             }
         }
     };

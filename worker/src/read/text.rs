@@ -161,7 +161,7 @@ pub(super) fn note_of(decoder: &dyn BlockDecoder, header: Option<&Arc<Header>>) 
         true => String::new(),
         false => {
             format!(
-                "columns that the table lacks were left out: {}",
+                "columns that are not in the table were skipped: {}",
                 some_names(left_out.iter().map(String::as_str))
             )
         }
@@ -211,12 +211,12 @@ async fn cut_and_decode(
     let (cut, blocks) = mpsc::channel::<TextBlock>(1);
     let cutting = tokio::task::spawn_blocking(move || cut_blocks(front, chunks, &cut));
     let totals = decode_blocks(job, decoder, blocks).await?;
-    cutting.await.map_err(|e| Error::internal(format!("cutting the file failed: {e}")))??;
+    cutting.await.map_err(|e| Error::internal(format!("splitting the file into blocks failed: {e}")))??;
     Ok(totals)
 }
 
 fn gone() -> Error {
-    Error::cancelled("nobody reads this file any more")
+    Error::cancelled("the consumer stopped reading this file")
 }
 
 fn cut_blocks(

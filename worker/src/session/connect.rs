@@ -87,10 +87,11 @@ impl Coordinators {
                 Err(error) if error.kind() == ErrorKind::Cancelled && self.dialer.has_tls() => {
                     tracing::warn!(
                         address,
-                        "a coordinator ended the connection at once: its log says if it refused this worker's certificate"
+                        "a coordinator closed the connection immediately: check its log to see whether it \
+                         rejected this worker's certificate"
                     )
                 }
-                Err(error) => tracing::warn!(address, %error, "a coordinator refused the registration"),
+                Err(error) => tracing::warn!(address, %error, "a coordinator rejected the registration"),
             }
         }
     }
@@ -130,7 +131,7 @@ async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<Reg
     };
     let (incoming, first) = tokio::time::timeout(CONNECT_TIMEOUT, answer)
         .await
-        .map_err(|_| Error::unavailable("no answer to the registration"))??;
+        .map_err(|_| Error::unavailable("no response to the registration"))??;
     match first {
         Some(FromCoordinator::Registered(registered)) => {
             Ok(RegistrationResponse::Registered(Box::new(Connection {
@@ -144,6 +145,6 @@ async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<Reg
         Some(FromCoordinator::NotLeader(hint)) => Ok(RegistrationResponse::NotLeader(
             Some(hint.leader_address).filter(|address| !address.is_empty()),
         )),
-        _ => Err(Error::unavailable("the coordinator did not answer the registration")),
+        _ => Err(Error::unavailable("the coordinator did not respond to the registration")),
     }
 }

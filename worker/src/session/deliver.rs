@@ -152,7 +152,7 @@ async fn send_chunk(
             Some(answer) if answer.accepted => true,
             Some(answer) => {
                 let why = answer.refused.map(|error| error.message).unwrap_or_default();
-                tracing::info!(slice = ?answer.slice, why, "the report of a slice was refused");
+                tracing::info!(slice = ?answer.slice, why, "a slice report was rejected");
                 false
             }
             None => false,

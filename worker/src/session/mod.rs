@@ -177,7 +177,7 @@ impl Session {
         match ends {
             Some(ends) if !self.running.is_empty() => {
                 tokio::time::sleep_until(ends).await;
-                tracing::warn!("no coordinator was heard of for the length of a lease: stopping all slices");
+                tracing::warn!("no contact with a coordinator for a full lease period: stopping all slices");
                 self.running.stop_all();
             }
             _ => std::future::pending().await,
@@ -269,7 +269,7 @@ impl Session {
             FromCoordinator::Assign(spec) => self.assign(spec),
             FromCoordinator::Cancel(cancel) => {
                 if let Some(slice) = cancel.slice {
-                    tracing::info!(slice = %SliceId::from(&slice), reason = cancel.reason, "a slice is cancelled");
+                    tracing::info!(slice = %SliceId::from(&slice), reason = cancel.reason, "cancelling a slice");
                     self.running.stop(&SliceId::from(&slice));
                 }
             }

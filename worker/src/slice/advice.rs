@@ -19,7 +19,7 @@ use crate::read::{FileEvent, WorkerResources, is_fault_of_file};
 
 /// For invalid bytes beyond the part of a file that is examined.
 fn encoding_advice(error: &RowError) -> Option<String> {
-    let advice = "if the file has another encoding, state it, as in ENCODING = 'windows-1252'";
+    let advice = "if the file has another encoding, specify it, as in ENCODING = 'windows-1252'";
     error.message.ends_with("invalid UTF-8").then(|| advice.to_owned())
 }
 
@@ -97,6 +97,6 @@ impl FormatAdvisor {
             return None;
         }
         let advice = difference(&self.format, &look)?;
-        Some(Error::bad_data(format!("it holds records, and none comes out with these options; {advice}")))
+        Some(Error::bad_data(format!("the file contains records, but these options yield none; {advice}")))
     }
 }

@@ -90,7 +90,7 @@ impl SliceRunner {
                 Ok(natural_schema(&parse_target(target)?.table.to_arrow()))
             }
             CopyCheckKind::Unspecified => {
-                Err(Error::internal("a check of a COPY asks for something unknown"))
+                Err(Error::internal("unknown kind of COPY check"))
             }
         }
     }
@@ -433,7 +433,7 @@ fn match_columns(
     }
     for (at, (source, _)) in inferred.iter().zip(&used).enumerate().filter(|(_, (_, used))| !**used) {
         let problem = (by_place && !forgiving && at < names.in_files)
-            .then(|| format!("records have {} fields, the target {} columns", names.in_files, targets.len()));
+            .then(|| format!("records have {} fields, but the target has {} columns", names.in_files, targets.len()));
         matched.push(Matched {
             source: Some(source_name(at, source)),
             source_type: Some(source.ty.to_string()),

@@ -126,7 +126,7 @@ impl Transforms {
         // The statement is good for other files.
         self.of(&columns).await.map(Some).map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::bad_data(format!(
-                "its columns do not go with the SELECT: {}",
+                "its columns do not match the SELECT: {}",
                 error.message_with_context()
             )),
             _ => error,
@@ -308,7 +308,7 @@ pub(super) fn try_again(file: &FileState, error: Error) -> SliceFailure {
     let permanent = hopeless && !error.is_retryable();
     let place = match file.part() {
         0 => format!("file '{}'", file.name()),
-        part => format!("file '{}', in its part {part}, whose lines are counted from 1", file.name()),
+        part => format!("file '{}', part {part} (line numbers are relative to the part)", file.name()),
     };
     let failure = SliceFailure::from(error.context(place));
     SliceFailure { permanent, ..failure }
@@ -316,7 +316,7 @@ pub(super) fn try_again(file: &FileState, error: Error) -> SliceFailure {
 
 /// The state of the file that an event is about.
 pub(super) fn state_of(states: &mut [FileState], index: usize) -> Result<&mut FileState> {
-    states.get_mut(index).ok_or_else(|| Error::internal("an event of a file that is not read"))
+    states.get_mut(index).ok_or_else(|| Error::internal("received an event for a file that is not being read"))
 }
 
 /// What there is to load the files of a slice with.
@@ -370,7 +370,7 @@ impl SliceRunner {
         let access = scan.storage.as_ref().ok_or_else(|| missing("the store of its files"))?;
         let store = self.stores.get(&storage_spec(access)?)?;
         let format = serde_json::from_str(&scan.file_format)
-            .map_err(|e| Error::internal(format!("the file format of a slice is not readable: {e}")))?;
+            .map_err(|e| Error::internal(format!("cannot parse the file format of a slice: {e}")))?;
         Ok((store, format))
     }
 

@@ -211,7 +211,8 @@ impl FileState {
         };
         let note = match &self.read_error {
             Some(error) if outcome == FileOutcome::Loaded => format!(
-                "file '{}' is partially loaded: it could not be read to its end, and later COPYs skip it ({error})",
+                "file '{}' is partially loaded: it could not be read to the end, and later COPYs will skip \
+                 it ({error})",
                 self.name
             ),
             _ => self.note.clone(),

@@ -183,6 +183,6 @@ struct NoDefaults;
 
 impl ColumnDefaults for NoDefaults {
     fn values(&self, column: usize, _: usize) -> Result<ArrayRef> {
-        Err(Error::internal(format!("column {column} was to get its default")))
+        Err(Error::internal(format!("unexpected request for the default of column {column}")))
     }
 }

@@ -40,7 +40,7 @@ impl SliceRunner {
         let written = self.write_ingested(rows, settings, target, table, sink, counters).await;
         let outcome = match written {
             Ok(()) if completion.metadata().is_none() => {
-                Err(Error::unavailable("the rows ended before all of them had come")
+                Err(Error::unavailable("the stream ended before all rows arrived")
                     .hint("nothing was loaded; send them again"))
             }
             outcome => outcome,

@@ -107,7 +107,7 @@ impl Insert {
         let targets = if target.field_ids.is_empty() { &all } else { &target.field_ids };
         if targets.len() != result.fields().len() {
             return Err(Error::invalid(format!(
-                "{rows_of} gives {} columns for {} columns of table '{}'",
+                "{rows_of} has {} columns, but {} are expected for table '{}'",
                 result.fields().len(),
                 targets.len(),
                 target.name
@@ -159,7 +159,7 @@ impl Insert {
             .collect::<Result<Vec<ArrayRef>>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
         RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)
-            .map_err(|e| Error::internal(format!("rows do not fit their table: {e}")))
+            .map_err(|e| Error::internal(format!("rows do not match the table schema: {e}")))
     }
 
     fn column(

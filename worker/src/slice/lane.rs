@@ -170,7 +170,7 @@ struct LaneEnd {
 
 impl LaneEnd {
     async fn send(&self, rows: LaneRows) -> Result<()> {
-        self.rows.send(rows).await.map_err(|_| Error::cancelled("nobody takes these rows any more"))
+        self.rows.send(rows).await.map_err(|_| Error::cancelled("the receiver of these rows has stopped"))
     }
 }
 
@@ -284,7 +284,7 @@ impl SliceRunner {
         let batches = ReceiverStream::new(coming).map(|rows| match rows {
             LaneRows::Batch(batch) => Ok(batch),
             LaneRows::Stored(_) => Err(FlightError::from_external_error(Box::new(Error::internal(
-                "a portion of a lane has no layout to store rows by",
+                "a portion of a lane cannot contain encoded row groups",
             )))),
         });
         let data = FlightDataEncoderBuilder::new()
@@ -349,7 +349,7 @@ impl Lane<'_> {
         let mut client = match self.client(helper, token) {
             Ok(client) => client,
             Err(error) => {
-                tracing::warn!(helper, %error, "a helper cannot be asked");
+                tracing::warn!(helper, %error, "cannot contact a helper");
                 return Ok(());
             }
         };
@@ -357,7 +357,7 @@ impl Lane<'_> {
             let (held, end) = match self.fetch(&mut client, portion).await {
                 Ok(fetched) => fetched,
                 Err(error) => {
-                    tracing::info!(helper, portion, %error, "a helper failed; its portion is read again");
+                    tracing::info!(helper, portion, %error, "a helper failed; reading its portion again");
                     self.portions.give_back(portion);
                     return Ok(());
                 }
@@ -404,13 +404,13 @@ impl Lane<'_> {
         while let Some(batch) = rows.try_next().await.map_err(|e| failure(e, "a portion's rows"))? {
             held.push(self.runner.resources.cpu.run(move || owned(&batch)).await?).await?;
         }
-        let end = completion.metadata().ok_or_else(|| Error::unavailable("the helper was cut off"))?;
+        let end = completion.metadata().ok_or_else(|| Error::unavailable("the helper's stream ended early"))?;
         let end = PortionEnd::decode(end)
-            .map_err(|e| Error::internal(format!("the end of a portion is not readable: {e}")))?;
+            .map_err(|e| Error::internal(format!("cannot parse the final message of a portion: {e}")))?;
         let files = self.portions.files(portion);
         if end.files.len() != files.len() {
             return Err(Error::internal(format!(
-                "a helper reports on {} files of {}",
+                "a helper reported {} files, expected {}",
                 end.files.len(),
                 files.len()
             )));

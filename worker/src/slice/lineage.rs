@@ -103,5 +103,5 @@ fn with_columns(rows: &RecordBatch, lineage: [ArrayRef; 4]) -> Result<RecordBatc
     let columns = rows.columns().iter().cloned().chain(lineage).collect();
     let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
     RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)
-        .map_err(|e| Error::internal(format!("rows and their lineage: {e}")))
+        .map_err(|e| Error::internal(format!("adding lineage columns to rows: {e}")))
 }

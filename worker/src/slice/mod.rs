@@ -385,18 +385,18 @@ pub fn attempt_key(slice: &SliceRef) -> Result<AttemptKey> {
 
 fn schema_of(target: &TableTarget) -> Result<Schema> {
     serde_json::from_str(&target.iceberg_schema)
-        .map_err(|e| Error::internal(format!("the schema of table '{}' is not readable: {e}", target.name)))
+        .map_err(|e| Error::internal(format!("cannot parse the schema of table '{}': {e}", target.name)))
 }
 
 fn parse_target(target: &TableTarget) -> Result<TargetTable> {
     let schema = schema_of(target)?;
     let spec: PartitionSpec = serde_json::from_str(&target.partition_spec).map_err(|e| {
-        Error::internal(format!("the partitioning of table '{}' is not readable: {e}", target.name))
+        Error::internal(format!("cannot parse the partition spec of table '{}': {e}", target.name))
     })?;
     let table = TableSchema::from_iceberg(&schema, &target.properties)?;
     Ok(TargetTable { table, schema, spec })
 }
 
 fn missing(what: &str) -> Error {
-    Error::internal(format!("a slice came without {what}"))
+    Error::internal(format!("the slice is missing {what}"))
 }

@@ -66,7 +66,7 @@ impl Changes {
     /// Notes the changes of a batch; answers the rows that bring a new row, and those that are new themselves.
     fn note(&mut self, batch: &RecordBatch, table: &str) -> Result<(BooleanArray, BooleanArray)> {
         let column = |index: usize| -> Result<Int64Array> {
-            let column = batch.columns().get(index).ok_or_else(|| missing("the numbers of its rows"))?;
+            let column = batch.columns().get(index).ok_or_else(|| missing("its row numbers"))?;
             Ok(arrow::compute::cast(column, &DataType::Int64)?.as_primitive::<Int64Type>().clone())
         };
         let (files, rows, actions) = (column(0)?, column(1)?, column(2)?);
@@ -89,24 +89,23 @@ impl Changes {
             }
             let place = u32::try_from(files.value(index)).ok().filter(|_| files.is_valid(index));
             let facts = place.and_then(|place| Some((place, self.files.get(place as usize)?)));
-            let Some((place, facts)) = facts else { return Err(missing("the file of a row that changes")) };
+            let Some((place, facts)) = facts else { return Err(missing("the file of a changed row")) };
             let row = u64::try_from(rows.value(index)).ok().filter(|row| *row < facts.rows);
-            let Some(row) = row else { return Err(missing("the place of a row that changes")) };
+            let Some(row) = row else { return Err(missing("the position of a changed row")) };
             let marks = self.marks.entry(place).or_default();
             let before = marks.bytes();
             let is_first = marks.insert(row);
             self.bytes += marks.bytes() - before;
             if !is_first {
                 return Err(Error::bad_data(format!(
-                    "a row of table '{table}' matches more than one row of the source, so that it is not clear what \
-                     becomes of it"
+                    "a row of table '{table}' matches more than one row of the source, so the result is ambiguous"
                 ))
                 .hint("make the source's rows unique, for example with GROUP BY or SELECT DISTINCT"));
             }
         }
         let held = usize::try_from(self.bytes).unwrap_or(usize::MAX);
         self.memory.try_resize(held).map_err(|e| {
-            from_datafusion(&e).context(format!("keeping in mind which rows of table '{table}' change"))
+            from_datafusion(&e).context(format!("tracking the changed rows of table '{table}'"))
         })?;
         Ok((BooleanArray::from(brings_new), BooleanArray::from(is_new)))
     }
@@ -119,7 +118,7 @@ impl Changes {
         if self.marks.len() == wanted.len() {
             return Ok(());
         }
-        Err(Error::conflict("files that were to be written together are no longer the table's"))
+        Err(Error::conflict("the files to compact are no longer part of the table"))
     }
 
     /// Files of which some rows stay, by place.
@@ -152,7 +151,7 @@ fn target_scan<'a>(query: &'a QuerySpec, target: &str) -> Result<&'a TableScan> 
     let relation = query.relations.iter().find(|relation| relation.name == target);
     match relation.and_then(|relation| relation.relation.as_ref()) {
         Some(relation::Relation::Table(scan)) if scan.numbered => Ok(scan),
-        _ => Err(missing("the table that changes")),
+        _ => Err(missing("the table to modify")),
     }
 }
 
@@ -271,7 +270,7 @@ impl SliceRunner {
             let keep = move || {
                 let (columns, numbers) = batch.columns().split_at(width);
                 let [file, row, lineage @ ..] = numbers else {
-                    return Err(missing("the numbers of its rows"));
+                    return Err(missing("its row numbers"));
                 };
                 let staying = changes.staying(file.as_primitive(), row.as_primitive());
                 let lineage = Lineage::of(lineage)?.filter(&staying)?;

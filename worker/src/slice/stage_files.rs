@@ -54,7 +54,7 @@ impl StageFiles {
         let access = scan
             .storage
             .as_ref()
-            .ok_or_else(|| Error::internal("a stage came without the store of its files"))?;
+            .ok_or_else(|| Error::internal("the stage is missing the store of its files"))?;
         self.stores.get(&storage_spec(access)?)
     }
 
@@ -106,7 +106,7 @@ impl StageFiles {
             }
             let Some(own) = own else {
                 return Err(Error::bad_data(format!(
-                    "the files differ in their encoding: '{}' is {}, '{}' is UTF-8",
+                    "the files have different encodings: '{}' is {}, '{}' is UTF-8",
                     legacy.name, legacy.detection.look.format.encoding, task.name
                 ))
                 .hint("read them separately, or set ENCODING in the file format"));

@@ -114,9 +114,9 @@ pub(super) async fn load_again(
 ) -> Result<FileState, SliceFailure> {
     let otherwise = || {
         Error::conflict(
-            "it was good when it was read to be judged, and was not when it was read to be loaded",
+            "the file passed validation, but failed when it was read again for loading",
         )
-        .hint("the file changed meanwhile, or the transform has an expression that is random")
+        .hint("the file changed in between, or the transform has a non-deterministic expression")
     };
     let mut ready = input.read(index..index + 1, ReadOptions::default());
     while let Some((_, event)) = ready.next().await {

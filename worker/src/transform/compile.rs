@@ -176,7 +176,7 @@ pub(crate) fn target_columns<'a>(table: &'a TableSchema, field_ids: &[i32]) -> R
         let mut columns = table.columns.iter();
         columns
             .find(|column| column.id == *id)
-            .ok_or_else(|| Error::internal(format!("the table has no column of id {id}")))
+            .ok_or_else(|| Error::internal(format!("the table has no column with id {id}")))
     };
     field_ids.iter().map(column).collect()
 }
@@ -303,7 +303,7 @@ async fn by_select(
     let (projection, filter) = analyzed(state, &mut statement, request, &sources).await?;
     if projection.len() != targets.len() {
         return Err(Error::invalid(format!(
-            "the SELECT of the COPY gives {} columns where {} are expected",
+            "the SELECT of the COPY returns {} columns, but {} are expected",
             projection.len(),
             targets.len()
         )));
@@ -553,7 +553,7 @@ fn star_refused(format: &FileFormat) -> Option<&'static str> {
         (false, _) => None,
         (true, false) => Some("CSV and TSV files have no named columns"),
         (true, true) => {
-            Some("each CSV or TSV file has columns of its own; without a SELECT they match by name")
+            Some("each CSV or TSV file has its own columns; without a SELECT they match by name")
         }
     }
 }

@@ -40,10 +40,10 @@ pub(super) fn apply(transform: &Transform, decoded: DecodedBatch, file: &StageFi
     let mut input = input_batch(transform, &batch, &row_numbers, &mut defaulted, file, &mut rejects)?;
 
     if let Some(predicate) = &transform.filter {
-        let mask = evaluate(predicate, &input, &mut rejects, &|message| format!("{message}, in the WHERE"))?;
+        let mask = evaluate(predicate, &input, &mut rejects, &|message| format!("{message}, in the WHERE clause"))?;
         let mask = mask
             .as_boolean_opt()
-            .ok_or_else(|| Error::invalid("the WHERE of the COPY is no condition"))?
+            .ok_or_else(|| Error::invalid("the WHERE clause of the COPY is not a boolean expression"))?
             .clone();
         report(&rejects, &row_numbers, &lines, &mut errors);
         let keep: BooleanArray = (0..mask.len())
@@ -74,7 +74,7 @@ pub(super) fn apply(transform: &Transform, decoded: DecodedBatch, file: &StageFi
     let rows = input.num_rows() - rejects.len();
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     let batch = RecordBatch::try_new_with_options(Arc::clone(&transform.schema), columns, &options)
-        .map_err(|e| Error::internal(format!("rows do not fit their table: {e}")))?;
+        .map_err(|e| Error::internal(format!("rows do not match the table schema: {e}")))?;
     Ok(LoadedBatch { batch, errors, input_bytes })
 }
 
@@ -112,11 +112,11 @@ fn input_batch(
         });
     }
     if columns.len() != expected {
-        return Err(Error::internal(format!("a decoder gave {} columns, not {expected}", columns.len())));
+        return Err(Error::internal(format!("a decoder returned {} columns, expected {expected}", columns.len())));
     }
     let options = RecordBatchOptions::new().with_row_count(Some(row_numbers.len()));
     RecordBatch::try_new_with_options(Arc::clone(&transform.input), columns, &options)
-        .map_err(|e| Error::internal(format!("a decoded batch is not what was asked for: {e}")))
+        .map_err(|e| Error::internal(format!("a decoded batch does not match the requested schema: {e}")))
 }
 
 /// Puts what a folder says into the rows that lack a column. Where no folder of the path has its name, the rows are
@@ -151,7 +151,7 @@ fn is_required(transform: &Transform) -> bool {
 
 fn not_there(column: &HivePartitionColumn) -> String {
     format!(
-        "column '{}' is neither in the file nor in a folder '{}=…' of its path",
+        "column '{}' is neither in the file nor in a directory '{}=…' of its path",
         column.context.column_name, column.folder
     )
 }

@@ -253,7 +253,7 @@ impl ColumnDefaults for Transform {
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef> {
         let output = self.output(column)?;
         match self.stand_in(output) {
-            Some(_) => Err(Error::internal("what a folder says depends on the file")),
+            Some(_) => Err(Error::internal("the value of a Hive partition column depends on the file")),
             None => evaluate::default_values(output, rows),
         }
     }
@@ -276,7 +276,7 @@ impl ColumnDefaults for OfFile {
             HivePartitionValues::Said(values) if output.column.nullable || values.null_count() == 0 => {
                 Ok(values)
             }
-            _ => Err(Error::bad_data(format!("no folder says column '{}'", output.column.name))),
+            _ => Err(Error::bad_data(format!("no directory in the path provides column '{}'", output.column.name))),
         }
     }
 }

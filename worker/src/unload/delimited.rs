@@ -94,19 +94,19 @@ impl Delimited {
     fn no_null(&self, column: &str) -> Error {
         let null = &self.format.null_display;
         let why = if null.is_empty() {
-            "a line with nothing in it is no record".to_owned()
+            "an empty line is not a record".to_owned()
         } else if self.format.trim_space && is_trimmed(null.as_bytes()) {
             TRIMMED.to_owned()
         } else if self.begins_comment(null) {
             self.comment()
         } else {
-            format!("with FIELD_DELIMITER = '{}' behind it, it is another text", self.format.field_delimiter)
+            format!("it is read differently when followed by FIELD_DELIMITER = '{}'", self.format.field_delimiter)
         };
         Error::bad_data(format!(
             "NULL in column '{column}' could not be read back: NULL_DISPLAY is '{}', and {why}",
             cut(null)
         ))
-        .hint("set NULL_DISPLAY to a text that no value has, such as '\\\\N'")
+        .hint("set NULL_DISPLAY to a string that does not occur as a value, such as '\\\\N'")
     }
 
     /// Writes a text that is there.
@@ -235,8 +235,8 @@ impl Delimited {
             return Some(TRIMMED.to_owned());
         }
         let null = match text == format.null_display {
-            true => Some("the text of NULL_DISPLAY"),
-            false => self.is_null_if(text).then_some("a text of NULL_IF"),
+            true => Some("the NULL_DISPLAY string"),
+            false => self.is_null_if(text).then_some("a NULL_IF string"),
         };
         if let Some(null) = null.filter(|_| !quoted || format.allow_quoted_nulls) {
             let option = if never { "QUOTE_STYLE is NEVER" } else { "ALLOW_QUOTED_NULLS is true" };
@@ -252,7 +252,7 @@ impl Delimited {
             return None;
         }
         if !quoted && self.blank_is_lost {
-            return Some(format!("a line with nothing in it is no record{and_never}"));
+            return Some(format!("an empty line is not a record{and_never}"));
         }
         let (option, meaning) = if quoted {
             ("QUOTED_EMPTY_FIELD_AS", format.quoted_empty_field_as)
@@ -268,10 +268,10 @@ impl Delimited {
     fn lost_in_tsv(&self, field: &[u8], text: &str) -> Option<String> {
         let format = &self.format;
         if field == format.null_display.as_bytes() {
-            return Some("TSV has no quotes, and it is the text of NULL_DISPLAY".to_owned());
+            return Some("TSV has no quotes, and it is the NULL_DISPLAY string".to_owned());
         }
         if self.is_null_if(text) {
-            return Some("TSV has no quotes, and it is a text of NULL_IF".to_owned());
+            return Some("TSV has no quotes, and it is a NULL_IF string".to_owned());
         }
         if self.begins_comment(text) {
             return Some(self.comment());
@@ -332,8 +332,8 @@ impl Delimited {
     }
 }
 
-const BREAKS: &str = "it holds a delimiter, a quote or a line break, and QUOTE_STYLE is NEVER";
-const TRIMMED: &str = "TRIM_SPACE = true takes off the white space around it";
+const BREAKS: &str = "it contains a delimiter, a quote or a line break, and QUOTE_STYLE is NEVER";
+const TRIMMED: &str = "TRIM_SPACE = true removes its surrounding whitespace";
 
 /// Whether TRIM_SPACE takes something off.
 fn is_trimmed(text: &[u8]) -> bool {
@@ -343,5 +343,5 @@ fn is_trimmed(text: &[u8]) -> bool {
 #[cold]
 fn not_read_back(column: &str, text: &str, why: &str) -> Error {
     Error::bad_data(format!("value '{}' of column '{column}' could not be read back: {why}", cut(text)))
-        .hint("change that option, or unload as NDJSON or PARQUET, which hold any value")
+        .hint("change that option, or unload as NDJSON or PARQUET, which can represent any value")
 }

@@ -95,7 +95,7 @@ impl UnloadTarget {
             async move { store.delete(&file.path).await }
         });
         if let Err(error) = removed.await {
-            tracing::debug!(%error, "files of an unload that failed are left to the sweep");
+            tracing::debug!(%error, "leaving the files of a failed unload for the sweep to delete");
         }
     }
 }
@@ -113,11 +113,11 @@ pub(crate) async fn run(
     scanned: &Arc<ScanProgress>,
     progress: impl Fn(u64, u64),
 ) -> Result<Unloaded> {
-    let missing = |what: &str| Error::internal(format!("an unload came without {what}"));
+    let missing = |what: &str| Error::internal(format!("the unload is missing {what}"));
     let query = source.query.as_ref().ok_or_else(|| missing("its query"))?;
     let store = stores.get(&storage_spec(source.storage.as_ref().ok_or_else(|| missing("its store"))?)?)?;
     let format: FileFormat = serde_json::from_str(&source.file_format)
-        .map_err(|e| Error::internal(format!("the file format of an unload is not readable: {e}")))?;
+        .map_err(|e| Error::internal(format!("cannot parse the file format of an unload: {e}")))?;
     let planned = engine.plan(query).await?.counted_in(scanned);
     let columns = planned.schema().fields().len() - usize::from(source.partitioned);
     let target = Arc::new(UnloadTarget {

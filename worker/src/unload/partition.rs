@@ -32,7 +32,7 @@ pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(S
         .collect();
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     let rows = RecordBatch::try_new_with_options(target.schema.clone(), columns, &options)
-        .map_err(|e| Error::internal(format!("rows do not fit their files: {e}")))?;
+        .map_err(|e| Error::internal(format!("rows do not match the file schema: {e}")))?;
     if !target.partitioned {
         return Ok(vec![(String::new(), rows)]);
     }
@@ -42,7 +42,7 @@ pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(S
     if let Some((_, message)) = text.rejects.first() {
         return Err(Error::bad_data(message.clone()).context("PARTITION BY"));
     }
-    let paths = text.values.as_string_opt::<i32>().ok_or_else(|| Error::internal("a path is no text"))?;
+    let paths = text.values.as_string_opt::<i32>().ok_or_else(|| Error::internal("the partition path is not a string"))?;
     let mut groups: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for row in 0..paths.len() {
         let path = if paths.is_null(row) { NULL_PATH } else { paths.value(row) };
@@ -53,7 +53,7 @@ pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(S
         .map(|(path, numbers)| {
             let path = checked(path)?;
             let group = take_record_batch(&rows, &UInt32Array::from(numbers))
-                .map_err(|e| Error::internal(format!("taking the rows of a partition: {e}")))?;
+                .map_err(|e| Error::internal(format!("selecting the rows of a partition: {e}")))?;
             Ok((path, group))
         })
         .collect()
@@ -64,9 +64,9 @@ fn checked(path: &str) -> Result<String> {
     let trimmed = path.trim_matches('/');
     let bad = |part: &str| part.is_empty() || part == "." || part == ".." || part.starts_with(UNFINISHED);
     if trimmed.split('/').any(bad) || trimmed.contains(['\0', '\\']) {
-        return Err(Error::bad_data(format!("'{path}' is no path of a partition"))
+        return Err(Error::bad_data(format!("'{path}' is not a valid partition path"))
             .context("PARTITION BY")
-            .hint("give folders, as in 'year=' || year(t)"));
+            .hint("specify a directory path, as in 'year=' || year(t)"));
     }
     Ok(trimmed.to_owned())
 }

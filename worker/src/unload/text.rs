@@ -123,7 +123,7 @@ impl TextEncoder {
         let mut writers: Vec<(String, Option<JsonWriter>)> = Vec::with_capacity(batch.num_columns());
         for (column, field) in batch.columns().iter().zip(self.schema.fields()) {
             let key = serde_json::to_string(field.name())
-                .map_err(|e| Error::internal(format!("a column's name is no JSON: {e}")))?;
+                .map_err(|e| Error::internal(format!("cannot encode a column name as JSON: {e}")))?;
             let writer = match column.data_type() {
                 DataType::Null => None,
                 DataType::Binary if self.format.binary_format == BinaryFormat::Base64 => {
@@ -194,7 +194,7 @@ impl TextEncoder {
         };
         let text = values
             .as_string_opt::<i32>()
-            .ok_or_else(|| Error::internal(format!("column '{}' has no text", field.name())))?
+            .ok_or_else(|| Error::internal(format!("column '{}' was not cast to a string", field.name())))?
             .clone();
         Ok(match ty {
             SqlType::Float32 => match column.as_primitive_opt::<Float32Type>() {

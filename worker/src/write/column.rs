@@ -49,7 +49,7 @@ impl ColumnEncoder for TableColumn {
         let array = as_stored(values, &self.field)?;
         if !self.field.is_nullable() && array.null_count() > 0 {
             return Err(Error::bad_data(format!(
-                "column '{}' is NOT NULL and a row has NULL",
+                "NULL value in NOT NULL column '{}'",
                 self.field.name()
             )));
         }

@@ -70,7 +70,7 @@ pub trait BatchSink: Send {
     /// # Errors
     /// As [`BatchSink::write`]; internal where the sink has no layout.
     async fn write_stored(&mut self, _group: EncodedRowGroup) -> Result<()> {
-        Err(Error::internal("this sink takes no stored row groups"))
+        Err(Error::internal("this sink does not accept encoded row groups"))
     }
 
     /// Ends the rows and waits until everything is durable.

@@ -124,7 +124,7 @@ impl PartitionedFiles {
         while self.splitting.len() > rest
             && let Some(Split { parts, account }) = self.splitting.pop_front()
         {
-            let parts = parts.await.map_err(|e| Error::internal(format!("dividing rows failed: {e}")))??;
+            let parts = parts.await.map_err(|e| Error::internal(format!("partitioning rows failed: {e}")))??;
             drop(account);
             for (partition, rows) in parts {
                 let has_begun = self.open.get(&partition).is_some_and(|file| file.begun_at().is_some());
@@ -222,7 +222,7 @@ impl PartitionedFiles {
             Ok(()) if !self.context.encoders.spill_space.is_exceeded() => return Ok(()),
             Ok(()) => {}
             Err(error) => {
-                tracing::warn!(%error, "rows of partitions cannot be spilled: their files end early")
+                tracing::warn!(%error, "cannot spill partitioned rows: closing their files early")
             }
         }
         self.finish_spilled(names, written).await

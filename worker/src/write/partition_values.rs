@@ -110,7 +110,7 @@ impl TransformedField {
         let mut path = Vec::new();
         let source = find(schema.as_struct(), source_id, &mut path).ok_or_else(|| {
             Error::internal(format!(
-                "the table is partitioned or sorted by field {source_id}, which it lacks"
+                "the table is partitioned or sorted by field {source_id}, which is not in its schema"
             ))
         })?;
         Ok(Self {
@@ -129,7 +129,7 @@ impl TransformedField {
 
     /// Its values, from that column as it is stored.
     pub(crate) fn of(&self, column: &ArrayRef) -> Result<ArrayRef> {
-        let other = || Error::internal(format!("rows come without column '{}'", self.name));
+        let other = || Error::internal(format!("the rows are missing column '{}'", self.name));
         let mut source = column.clone();
         for place in &self.path[1..] {
             let parent = source.as_struct_opt().ok_or_else(other)?;
@@ -196,10 +196,11 @@ impl TransformedField {
         column.as_primitive::<T>().try_unary(|value| {
             truncate(value).ok_or_else(|| {
                 Error::bad_data(format!(
-                    "column '{}': {value:?} has no partition: {} of it is beyond the column's type",
+                    "column '{}': {value:?} has no partition: the result of {} is out of range for the \
+                     column's type",
                     self.name, self.transform
                 ))
-                .hint("leave such rows out, or load them into a table whose column has a wider type")
+                .hint("filter out such rows, or load them into a table whose column has a wider type")
             })
         })
     }

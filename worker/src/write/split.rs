@@ -121,6 +121,6 @@ impl Splitter {
             .zip(self.schema.fields())
             .map(|(array, field)| column::as_stored(array, field));
         RecordBatch::try_new(self.schema.clone(), columns.collect::<Result<_>>()?)
-            .map_err(|e| Error::bad_data(format!("rows do not fit the table: {e}")))
+            .map_err(|e| Error::bad_data(format!("rows do not match the table schema: {e}")))
     }
 }

@@ -216,7 +216,7 @@ impl BatchSink for TableWriter {
         }
         if batch.num_columns() != self.context.file_layout.schema().fields().len() {
             return Err(Error::internal(format!(
-                "a batch with {} columns for a table with {}",
+                "a batch has {} columns, but the table has {}",
                 batch.num_columns(),
                 self.context.file_layout.schema().fields().len()
             )));
@@ -248,7 +248,7 @@ impl BatchSink for TableWriter {
                 }
                 Ok(())
             }
-            Files::Partitioned(_) => Err(Error::internal("a partitioned table takes no stored row groups")),
+            Files::Partitioned(_) => Err(Error::internal("a partitioned table does not accept encoded row groups")),
         }
     }
 

@@ -246,7 +246,7 @@ fn part_done(result: PartResult) -> Result<()> {
 }
 
 fn given_up() -> Error {
-    Error::cancelled("the file was given up")
+    Error::cancelled("the file was abandoned")
 }
 
 #[cfg(test)]
