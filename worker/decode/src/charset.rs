@@ -25,7 +25,7 @@ fn utf_16(head: &[u8]) -> Option<&'static Encoding> {
 
 fn encoding(label: &str) -> Result<&'static Encoding> {
     Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(|| {
-        Error::invalid(format!("option ENCODING is '{label}', which is no character encoding")).hint(
+        Error::invalid(format!("option ENCODING is '{label}', which is not a known character encoding")).hint(
             "any label of the WHATWG encoding standard is allowed, such as UTF-8, ISO-8859-1, GBK, UTF-16LE",
         )
     })

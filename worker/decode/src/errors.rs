@@ -39,7 +39,7 @@ pub fn some_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let all = names.len();
     let shown: Vec<Cow<'_, str>> = names.take(SHOWN).map(cut).collect();
     let shown = shown.join(", ");
-    if all > SHOWN { format!("{shown}, … {all} in all") } else { shown }
+    if all > SHOWN { format!("{shown}, … {all} in total") } else { shown }
 }
 
 /// `column 2 (b INT)`; the number counts from 1.

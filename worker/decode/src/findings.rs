@@ -33,7 +33,7 @@ impl Finding {
             Self::UnmatchedField => "fields that match no column of the table were not loaded",
             Self::CutNanoseconds => "nanoseconds were truncated to microseconds in",
             Self::RoundedIntegers => "integers beyond 2^53 were rounded to DOUBLE in",
-            Self::GarbledUtf8 => "ENCODING garbled the text of files that are UTF-8",
+            Self::GarbledUtf8 => "ENCODING garbled the text of UTF-8 files",
             Self::FieldsByPosition => "no field name matched, so fields were loaded by position in",
             Self::CommentLikeRow => "COMMENT_PREFIX skipped lines that have as many fields as a row, such as",
         }

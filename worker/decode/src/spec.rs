@@ -59,8 +59,8 @@ pub enum ExpectedColumns {
 }
 
 /// What to do about files whose columns differ.
-pub(crate) const MERGE_HINT: &str = "MISSING_FIELD_AS = FIELD_DEFAULT in the file format merges the columns of all files; or \
-    name files that have the same columns";
+pub(crate) const MERGE_HINT: &str = "set MISSING_FIELD_AS = FIELD_DEFAULT in the file format to merge the columns of all files, or select \
+     only files that have the same columns";
 
 /// Settings of casts that come from the session or the statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,8 +190,7 @@ impl DecodeSpec {
             errors::some_names(wanted)
         ))
         .hint(
-            "COPY INTO t FROM (SELECT a, b FROM …) says which column of the file goes where; otherwise it is \
-             the wrong file",
+            "check that this is the right file, or map its columns with COPY INTO t FROM (SELECT a, b FROM …)",
         )
     }
 

@@ -77,7 +77,7 @@ pub(super) fn unpack(
                 let size = match claimed {
                     Some(AS_IT_IS) => (length - SIZE_BYTES) as u64,
                     Some(size) if size >= 0 => size as u64,
-                    _ => return Err(damaged(part, "the size of a compressed buffer")),
+                    _ => return Err(damaged(part, "invalid size of a compressed buffer")),
                 };
                 total = total.saturating_add(size + 2 * ALIGNMENT as u64);
                 if total > limit {
@@ -144,7 +144,8 @@ pub(super) fn check_claims(metadata: &[u8], body: &[u8], limit: u64, part: &str)
 
 fn too_large(part: &str, bytes: u64, limit: u64) -> Error {
     Error::exhausted(format!(
-        "{part} takes {bytes} bytes in memory, and {limit} of the worker's memory_budget are left for it"
+        "{part} needs {bytes} bytes of memory, but only {limit} bytes of the worker's memory_budget are \
+         available for it"
     ))
     .hint("write the file in smaller record batches")
 }
@@ -163,7 +164,7 @@ fn check(batch: &ipc::RecordBatch<'_>, body: &[u8], part: &str) -> Result<()> {
         (offset.checked_add(length)? <= body.len() as u64).then_some(())
     };
     for buffer in batch.buffers().iter().flatten() {
-        within(buffer).ok_or_else(|| damaged(part, "a buffer lies beyond its body"))?;
+        within(buffer).ok_or_else(|| damaged(part, "a buffer extends beyond the message body"))?;
     }
     Ok(())
 }
@@ -187,7 +188,7 @@ fn decompress(codec: CompressionType, stored: &[u8], out: &mut [u8]) -> Result<(
         out.copy_from_slice(packed);
         return Ok(());
     }
-    let differs = || format!("a compressed buffer is not of the {} bytes that it claims", out.len());
+    let differs = || format!("a compressed buffer does not decompress to its declared size of {} bytes", out.len());
     if codec == CompressionType::ZSTD {
         let expected = out.len();
         let differs = differs();

@@ -88,12 +88,12 @@ pub(super) fn memory_of(bytes: u64, metadata: &[u8]) -> u64 {
 pub fn read_tail(size: u64, tail: &[u8]) -> Result<Tail> {
     let not_arrow = |why: &str| Error::bad_data(format!("not an Arrow file: {why}"));
     if tail.starts_with(b"FEA1") || tail.ends_with(b"FEA1") {
-        return Err(Error::not_supported("Feather files of version 1").hint("write them as version 2"));
+        return Err(Error::not_supported("Feather version 1 files").hint("write them as version 2"));
     }
     let Some((rest, end)) = tail.split_last_chunk::<END_BYTES>().filter(|(_, end)| end.ends_with(MAGIC))
     else {
         return Err(not_arrow("it does not end with ARROW1")
-            .hint("a stream is TYPE = ARROW_STREAM; otherwise it is cut off or of another format"));
+            .hint("use TYPE = ARROW_STREAM if it is a stream; otherwise the file is truncated or has another format"));
     };
     let length = i32::from_le_bytes([end[0], end[1], end[2], end[3]]);
     let length = usize::try_from(length).ok().filter(|length| *length <= MAX_METADATA);
@@ -109,7 +109,7 @@ pub fn read_tail(size: u64, tail: &[u8]) -> Result<Tail> {
     let schema = schema(footer.schema().ok_or_else(|| damaged(part, "it has no schema"))?)?;
     let end = size - needed;
     let places = |blocks: Option<_>, what: &str| {
-        places(blocks, end).ok_or_else(|| damaged(part, format!("a {what} lies beyond the file")))
+        places(blocks, end).ok_or_else(|| damaged(part, format!("a {what} extends beyond the end of the file")))
     };
     let dictionaries =
         places(footer.dictionaries().map(|blocks| blocks.iter().copied().collect()), "dictionary")?;
@@ -148,7 +148,7 @@ fn split(place: &BatchLocation, bytes: &Bytes, part: &str) -> Result<Whole> {
         Some(Frame::Message { frame, metadata }) if frame + metadata <= metadata_end => {
             (frame, frame + metadata)
         }
-        _ => return Err(damaged(part, "no message begins where the footer says")),
+        _ => return Err(damaged(part, "no message starts at the offset given in the footer")),
     };
     let metadata = bytes.slice(start..end);
     let head = head(&metadata, part)?;
@@ -159,7 +159,7 @@ fn split(place: &BatchLocation, bytes: &Bytes, part: &str) -> Result<Whole> {
         body
     } else {
         if length > body.len() {
-            return Err(damaged(part, "it is longer than the footer says"));
+            return Err(damaged(part, "it is longer than the footer states"));
         }
         body.slice(..length)
     };
@@ -205,7 +205,7 @@ impl FileLayout {
         let part = format!("dictionary {} of the Arrow file", place.number);
         let whole = split(place, bytes, &part)?;
         if whole.kind != Kind::Dictionary {
-            return Err(damaged(&part, "another kind of message stands there"));
+            return Err(damaged(&part, "unexpected message type"));
         }
         dictionaries.add(&self.schema, &whole.metadata, whole.body, limit, &part)
     }
@@ -219,7 +219,7 @@ impl FileLayout {
         let whole = split(place, bytes, &part)?;
         match whole.kind {
             Kind::Batch(rows) => Ok(BatchHead { rows, memory: memory_of(place.bytes(), &whole.metadata) }),
-            _ => Err(damaged(&part, "another kind of message stands there")),
+            _ => Err(damaged(&part, "unexpected message type")),
         }
     }
 
@@ -237,7 +237,7 @@ impl FileLayout {
     ) -> Result<BatchMessage> {
         let part = batch(place.number);
         let Whole { kind: Kind::Batch(rows), metadata, body } = split(place, bytes, &part)? else {
-            return Err(damaged(&part, "another kind of message stands there"));
+            return Err(damaged(&part, "unexpected message type"));
         };
         let dictionaries = Arc::clone(dictionaries);
         Ok(BatchMessage {

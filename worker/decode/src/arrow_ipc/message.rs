@@ -84,13 +84,13 @@ pub(super) fn parse<'a>(metadata: &'a [u8], part: &str) -> Result<ipc::Message<'
 /// The head of a message.
 pub(super) fn head(metadata: &[u8], part: &str) -> Result<Head> {
     let message = parse(metadata, part)?;
-    let body = u64::try_from(message.bodyLength()).map_err(|_| damaged(part, "a size below 0"))?;
+    let body = u64::try_from(message.bodyLength()).map_err(|_| damaged(part, "negative size"))?;
     let kind = match message.header_type() {
         MessageHeader::Schema => Kind::Schema,
         MessageHeader::DictionaryBatch => Kind::Dictionary,
         MessageHeader::RecordBatch => {
             let batch = message.header_as_record_batch().ok_or_else(|| damaged(part, "it has no header"))?;
-            let rows = u64::try_from(batch.length()).map_err(|_| damaged(part, "a length below 0"))?;
+            let rows = u64::try_from(batch.length()).map_err(|_| damaged(part, "negative length"))?;
             if rows > MAX_ROWS {
                 return Err(damaged(part, format!("it claims {rows} rows")));
             }
@@ -99,7 +99,7 @@ pub(super) fn head(metadata: &[u8], part: &str) -> Result<Head> {
         MessageHeader::Tensor | MessageHeader::SparseTensor => {
             return Err(Error::not_supported(format!("Arrow tensors ({part})")));
         }
-        other => return Err(damaged(part, format!("it is of an unknown kind, {other:?}"))),
+        other => return Err(damaged(part, format!("unknown message type {other:?}"))),
     };
     Ok(Head { kind, body })
 }
@@ -146,14 +146,14 @@ impl Dictionaries {
         let header =
             |message: &ipc::Message<'_>| message.header_as_dictionary_batch().map(|d| (d.id(), d.isDelta()));
         let (id, is_delta) =
-            header(&parse(metadata, part)?).ok_or_else(|| damaged(part, "it is no dictionary"))?;
+            header(&parse(metadata, part)?).ok_or_else(|| damaged(part, "it is not a dictionary"))?;
         let held = if is_delta { self.bytes.get(&id).copied().unwrap_or(0) } else { 0 };
         let others = self.bytes() - self.bytes.get(&id).copied().unwrap_or(0);
         let left = limit.saturating_sub(others + held);
         let unpacked = body::unpack(metadata, body, None, left, part)?;
         let message = parse(&unpacked.metadata, part)?;
         let dictionary =
-            message.header_as_dictionary_batch().ok_or_else(|| damaged(part, "it is no dictionary"))?;
+            message.header_as_dictionary_batch().ok_or_else(|| damaged(part, "it is not a dictionary"))?;
         let arrays = &mut self.arrays;
         guarded(
             || part.to_owned(),

@@ -68,7 +68,7 @@ impl ArrowFile {
         let read = &self.columns.read;
         if read.is_empty() {
             check_claims(&message.metadata, &message.body, self.limit, &part)?;
-            let rows = usize::try_from(message.rows).map_err(|_| damaged(&part, "its rows"))?;
+            let rows = usize::try_from(message.rows).map_err(|_| damaged(&part, "invalid row count"))?;
             let options = RecordBatchOptions::new().with_row_count(Some(rows));
             return RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &options)
                 .map_err(|error| Error::internal(error.to_string()));

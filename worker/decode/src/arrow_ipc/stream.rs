@@ -55,7 +55,7 @@ impl StreamSplitter {
         self.buffer.extend_from_slice(bytes);
         while !self.ended && self.next_message(batches)? {}
         if self.ended && !self.buffer.is_empty() {
-            return Err(Error::bad_data("bytes follow the end of the Arrow stream"));
+            return Err(Error::bad_data("unexpected bytes after the end of the Arrow stream"));
         }
         Ok(())
     }
@@ -67,7 +67,7 @@ impl StreamSplitter {
     pub fn finish(&mut self) -> Result<()> {
         if !self.buffer.is_empty() {
             return Err(Error::bad_data(format!(
-                "the Arrow stream is cut off within message {}",
+                "the Arrow stream is truncated in message {}",
                 self.messages + 1
             )));
         }
@@ -81,7 +81,7 @@ impl StreamSplitter {
     fn next_message(&mut self, batches: &mut Vec<BatchMessage>) -> Result<bool> {
         let part = format!("message {} of the Arrow stream", self.messages + 1);
         if self.messages == 0 && self.buffer.starts_with(b"ARROW1") {
-            return Err(Error::bad_data("not an Arrow stream but an Arrow file").hint("it is TYPE = ARROW"));
+            return Err(Error::bad_data("not an Arrow stream but an Arrow file").hint("use TYPE = ARROW"));
         }
         let (start, metadata) = match frame(&self.buffer) {
             Some(Frame::Message { frame, metadata }) => (frame, metadata),
@@ -94,15 +94,15 @@ impl StreamSplitter {
             None if self.messages == 0 => {
                 return Err(Error::bad_data("not an Arrow stream: it does not begin with a message"));
             }
-            None => return Err(damaged(&part, "no message begins where it should")),
+            None => return Err(damaged(&part, "expected the start of a message")),
         };
         let there = self.buffer.len() as u64 + self.to_come;
         let claims = |bytes: u64| {
             if bytes > there && self.messages == 0 {
-                return Err(Error::bad_data("not an Arrow stream: it does not begin with a whole message"));
+                return Err(Error::bad_data("not an Arrow stream: it does not begin with a complete message"));
             }
             if bytes > there {
-                return Err(damaged(&part, format!("it claims {bytes} bytes, and {there} are left")));
+                return Err(damaged(&part, format!("it claims {bytes} bytes, but only {there} remain")));
             }
             Ok(())
         };
@@ -116,7 +116,7 @@ impl StreamSplitter {
         claims(whole)?;
         if head.body > self.limit {
             return Err(Error::exhausted(format!(
-                "{part} has {} bytes; a quarter of the worker's memory_budget, {}, is the most",
+                "{part} has {} bytes; the limit is {}, a quarter of the worker's memory_budget",
                 head.body, self.limit
             ))
             .hint("write the stream in smaller record batches"));
@@ -152,7 +152,7 @@ impl StreamSplitter {
                 let header = message.header_as_schema().ok_or_else(|| damaged(part, "it has no schema"))?;
                 self.schema = Some(schema(header)?);
             }
-            (Kind::Schema, Some(_)) => return Err(damaged(part, "a second schema")),
+            (Kind::Schema, Some(_)) => return Err(damaged(part, "unexpected second schema")),
             (_, None) => return Err(damaged(part, "it comes before the schema")),
             (Kind::Dictionary, Some(schema)) => {
                 let dictionaries = Arc::make_mut(&mut self.dictionaries);
@@ -170,7 +170,7 @@ impl StreamSplitter {
                     input_bytes,
                 });
                 self.rows =
-                    self.rows.checked_add(rows).ok_or_else(|| damaged(&batch(self.batches), "its rows"))?;
+                    self.rows.checked_add(rows).ok_or_else(|| damaged(&batch(self.batches), "invalid row count"))?;
             }
         }
         Ok(())

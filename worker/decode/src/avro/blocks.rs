@@ -86,7 +86,7 @@ impl BlockSplitter {
         if self.buffer.is_empty() && self.skip == 0 {
             return Ok(());
         }
-        Err(Error::bad_data(format!("the Avro file is cut off within block {}", self.blocks + 1)))
+        Err(Error::bad_data(format!("the Avro file is truncated in block {}", self.blocks + 1)))
     }
 
     fn end_group(&mut self, groups: &mut Vec<BlockGroup>) {
@@ -106,10 +106,10 @@ impl BlockSplitter {
         let mut long = |bytes: &[u8]| match read_long(&bytes[start..]) {
             Long::Value(value, length) => {
                 start += length;
-                usize::try_from(value).map(Some).map_err(|_| damaged("a size below 0"))
+                usize::try_from(value).map(Some).map_err(|_| damaged("negative size"))
             }
             Long::More => Ok(None),
-            Long::Endless => Err(damaged("a size")),
+            Long::Endless => Err(damaged("invalid size")),
         };
         let Some(records) = long(&self.buffer)? else { return Ok(false) };
         let Some(size) = long(&self.buffer)? else { return Ok(false) };
@@ -118,14 +118,14 @@ impl BlockSplitter {
         }
         if size > self.max_block_bytes {
             return Err(Error::exhausted(format!(
-                "block {number} of the Avro file claims {size} bytes; at most {} are read (limit max_block_bytes)",
+                "block {number} of the Avro file claims {size} bytes; the maximum is {} (limit max_block_bytes)",
                 self.max_block_bytes
             )));
         }
         let end = start + size;
         let Some(marker) = self.buffer.get(end..end + self.sync.len()) else { return Ok(false) };
         if marker != self.sync {
-            return Err(damaged("its end is not where it should be"));
+            return Err(damaged("its sync marker does not match"));
         }
         let whole = self.buffer.split_to(end + self.sync.len()).freeze();
         self.blocks = number;

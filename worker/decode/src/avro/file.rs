@@ -115,7 +115,7 @@ impl AvroFile {
                 })?;
             if data.len() == start && *records > MAX_EMPTY_RECORDS {
                 return Err(Error::bad_data(format!(
-                    "{} is damaged (it claims {records} records in no bytes)",
+                    "{} is damaged (it claims {records} records but is empty)",
                     block(*number)
                 )));
             }
@@ -157,7 +157,7 @@ impl AvroFile {
             let batch = batch.ok_or_else(|| damaged(&"it has fewer records than it claims"))?;
             match reader.next() {
                 None => Ok(batch),
-                Some(_) => Err(damaged(&"bytes are left after its records")),
+                Some(_) => Err(damaged(&"unexpected bytes after its records")),
             }
         })
     }

@@ -32,12 +32,12 @@ pub struct AvroHeader {
 pub fn read_header(bytes: &[u8], is_all: bool) -> Result<Option<AvroHeader>> {
     let start = bytes.get(..MAGIC.len()).unwrap_or(bytes);
     if !MAGIC.starts_with(start) || (is_all && start.len() < MAGIC.len()) {
-        return Err(not_avro("it does not begin with Obj and 1; it is of another format"));
+        return Err(not_avro("it does not begin with the magic bytes Obj and 1, so it has another format"));
     }
     match parse(bytes) {
         Ok(header) => Ok(Some(header)),
         Err(Stop::Error(error)) => Err(error),
-        Err(Stop::More) if is_all => Err(not_avro("its header is cut off")),
+        Err(Stop::More) if is_all => Err(not_avro("its header is truncated")),
         Err(Stop::More) if bytes.len() > MAX_HEADER_BYTES => Err(Error::exhausted(format!(
             "the header of the Avro file has more than {MAX_HEADER_BYTES} bytes"
         ))),
@@ -72,7 +72,7 @@ fn parse(bytes: &[u8]) -> Result<AvroHeader, Stop> {
         if entries < 0 {
             // The size of the entries in bytes follows.
             rest.long()?;
-            entries = entries.checked_neg().ok_or_else(|| damaged("a count"))?;
+            entries = entries.checked_neg().ok_or_else(|| damaged("invalid count"))?;
         }
         for _ in 0..entries {
             let key = rest.bytes()?;
@@ -80,7 +80,7 @@ fn parse(bytes: &[u8]) -> Result<AvroHeader, Stop> {
             match key {
                 b"avro.schema" => {
                     let parsed = serde_json::from_slice::<Value>(value);
-                    schema = Some(parsed.map_err(|error| damaged(&format!("its schema: {error}")))?);
+                    schema = Some(parsed.map_err(|error| damaged(&format!("invalid schema: {error}")))?);
                 }
                 b"avro.codec" => codec = BlockCodec::parse(value).map_err(Stop::Error)?,
                 _ => {
@@ -116,14 +116,14 @@ impl<'a> Bytes<'a> {
                 Ok(value)
             }
             Long::More => Err(Stop::More),
-            Long::Endless => Err(damaged("a number")),
+            Long::Endless => Err(damaged("invalid number")),
         }
     }
 
     fn bytes(&mut self) -> Result<&'a [u8], Stop> {
         let length = self.long()?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_HEADER_BYTES);
-        self.take(length.ok_or_else(|| damaged("a length"))?)
+        self.take(length.ok_or_else(|| damaged("invalid length"))?)
     }
 }
 

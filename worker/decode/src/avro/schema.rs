@@ -35,7 +35,7 @@ pub(super) fn plain(schema: &Value, logical: bool) -> Result<PlainSchema> {
     let mut walk = Walk { logical, named: HashMap::new(), types: 0, largest_fixed: 0 };
     let root = walk.visit(schema, "", 0)?;
     if root.json.get("type").and_then(Value::as_str) != Some("record") {
-        return Err(Error::bad_data("the values of the Avro file are no records, so they have no columns"));
+        return Err(Error::bad_data("the values of the Avro file are not records, so they have no columns"));
     }
     Ok(PlainSchema { json: root.json, largest_fixed: walk.largest_fixed })
 }
@@ -70,14 +70,14 @@ fn invalid(what: &str) -> Error {
 }
 
 fn text<'a>(object: &'a Map<String, Value>, key: &str) -> Result<&'a str> {
-    object.get(key).and_then(Value::as_str).ok_or_else(|| invalid(&format!("a type lacks its {key}")))
+    object.get(key).and_then(Value::as_str).ok_or_else(|| invalid(&format!("a type has no {key}")))
 }
 
 impl<'a> Walk<'a> {
     fn visit(&mut self, schema: &'a Value, namespace: &str, depth: usize) -> Result<Plain> {
         self.types += 1;
         if self.types > MAX_TYPES || depth > MAX_DEPTH {
-            return Err(Error::not_supported("Avro schemas this large or nested this deep"));
+            return Err(Error::not_supported("Avro schemas this large or this deeply nested"));
         }
         match schema {
             Value::String(name) => self.by_name(name, namespace, depth),
@@ -91,7 +91,7 @@ impl<'a> Walk<'a> {
                 Some(inner) => self.visit(inner, namespace, depth + 1),
                 None => Err(invalid("an object has no type")),
             },
-            other => Err(invalid(&format!("{other} stands where a type is expected"))),
+            other => Err(invalid(&format!("expected a type, found {other}"))),
         }
     }
 
@@ -111,10 +111,10 @@ impl<'a> Walk<'a> {
                 self.define(&key, kind, definition, &around, depth)
             }
             Some((_, None)) => Err(Error::not_supported(format!(
-                "Avro records that contain themselves (type '{}')",
+                "recursive Avro records (type '{}')",
                 crate::errors::cut(name)
             ))),
-            None => Err(invalid(&format!("there is no type '{}'", crate::errors::cut(name)))),
+            None => Err(invalid(&format!("unknown type '{}'", crate::errors::cut(name)))),
         }
     }
 
@@ -138,10 +138,10 @@ impl<'a> Walk<'a> {
             }
             "array" | "map" => {
                 let key = if kind == "array" { "items" } else { "values" };
-                let inner = object.get(key).ok_or_else(|| invalid(&format!("an {kind} lacks its {key}")))?;
+                let inner = object.get(key).ok_or_else(|| invalid(&format!("a type of kind {kind} has no {key}")))?;
                 let inner = self.visit(inner, namespace, depth + 1)?;
                 if inner.may_be_empty && kind == "array" {
-                    return Err(Error::not_supported("Avro arrays whose items hold nothing"));
+                    return Err(Error::not_supported("Avro arrays of zero-size items"));
                 }
                 Ok(Plain::of(json!({ "type": kind, key: inner.json })))
             }
@@ -169,23 +169,23 @@ impl<'a> Walk<'a> {
             "enum" => {
                 let symbols = object.get("symbols").and_then(Value::as_array);
                 let symbols = symbols.filter(|list| list.iter().all(Value::is_string));
-                let symbols = symbols.ok_or_else(|| invalid("an enum lacks its symbols"))?;
+                let symbols = symbols.ok_or_else(|| invalid("an enum has no symbols"))?;
                 Plain::of(json!({ "type": "enum", "name": name, "symbols": symbols }))
             }
             "fixed" => {
                 let size = object.get("size").and_then(Value::as_u64).filter(|size| *size <= i32::MAX as u64);
-                let size = size.ok_or_else(|| invalid("a fixed lacks its size"))?;
+                let size = size.ok_or_else(|| invalid("a fixed type has no size"))?;
                 self.largest_fixed = self.largest_fixed.max(size);
                 Plain { json: self.fixed(&name, size, object), may_be_empty: size == 0 }
             }
             _ => {
                 let fields = object.get("fields").and_then(Value::as_array);
-                let fields = fields.ok_or_else(|| invalid("a record lacks its fields"))?;
+                let fields = fields.ok_or_else(|| invalid("a record has no list of fields"))?;
                 let mut plain = Vec::with_capacity(fields.len());
                 let mut may_be_empty = true;
                 for field in fields {
-                    let field = field.as_object().ok_or_else(|| invalid("a field is no object"))?;
-                    let ty = field.get("type").ok_or_else(|| invalid("a field lacks its type"))?;
+                    let field = field.as_object().ok_or_else(|| invalid("a field is not an object"))?;
+                    let ty = field.get("type").ok_or_else(|| invalid("a field has no type"))?;
                     let ty = self.visit(ty, namespace, depth + 1)?;
                     may_be_empty &= ty.may_be_empty;
                     plain.push(json!({ "name": text(field, "name")?, "type": ty.json }));

@@ -133,15 +133,15 @@ impl ElementSplitter {
         let unfinished = match (self.within, self.between) {
             (Some(_), _) => Some(
                 Error::bad_data(format!(
-                    "the file ends within element {}, which begins in line {}",
+                    "unexpected end of file in element {}, which starts on line {}",
                     self.next_number(),
                     self.line_of(self.start)
                 ))
-                .hint("a bracket or a quote of it may be missing"),
+                .hint("the element may be missing a closing bracket or quote"),
             ),
             (None, Between::Values) => None,
             (None, _) => Some(Error::bad_data(format!(
-                "the array that begins in line {} has no end: the file ends after element {}",
+                "the array that starts on line {} is not closed: the file ends after element {}",
                 self.array_line,
                 self.next_number() - 1
             ))),
@@ -182,7 +182,7 @@ impl ElementSplitter {
             None => self.at as u64 + self.before_in_line + 1,
         };
         let error = Error::bad_data(format!(
-            "the JSON is broken at line {}, byte {byte}, after element {}: {reason}",
+            "invalid JSON at line {}, byte {byte}, after element {}: {reason}",
             self.line_of(self.at),
             self.next_number() - 1
         ));
@@ -219,9 +219,9 @@ impl ElementSplitter {
                 }
                 (Between::First | Between::Comma, b']') => self.between = Between::Values,
                 (Between::Comma, b',') => self.between = Between::Element,
-                (Between::Comma, _) => return Err(format!("{} where ',' or ']' is expected", shown(byte))),
+                (Between::Comma, _) => return Err(format!("expected ',' or ']', found {}", shown(byte))),
                 (_, b',' | b']' | b'}') => {
-                    return Err(format!("{} where an element is expected", shown(byte)));
+                    return Err(format!("expected an element, found {}", shown(byte)));
                 }
                 (_, byte) => {
                     self.start = self.at;
@@ -383,11 +383,11 @@ impl ElementSplitter {
             return Ok(());
         }
         Err(Error::exhausted(format!(
-            "element {}, which begins in line {}, is larger than {limit} bytes (limit max_record_bytes)",
+            "element {}, which starts on line {}, is larger than {limit} bytes (limit max_record_bytes)",
             self.next_number(),
             self.line_of(self.start)
         ))
-        .hint("a bracket or a quote of it may be missing"))
+        .hint("the element may be missing a closing bracket or quote"))
     }
 }
 

@@ -408,12 +408,12 @@ impl BlockSplitter {
         }
         let line = self.line + self.dialect.count_lines(&text[..unfinished]);
         let mut error = Error::exhausted(format!(
-            "the record that begins in line {line} is larger than {limit} bytes (limit max_record_bytes)"
+            "the record that starts on line {line} is larger than {limit} bytes (limit max_record_bytes)"
         ));
         error = match self.dialect.walk(text, unfinished, |_| ()).ending {
             Ending::Quoted(open) => {
                 let line = line + self.dialect.count_lines(&text[unfinished..open]);
-                error.hint(format!("the quoted field that begins in line {line} may lack its closing quote"))
+                error.hint(format!("the quoted field that starts on line {line} may be missing its closing quote"))
             }
             _ => error.hint("check RECORD_DELIMITER, or raise max_record_bytes"),
         };

@@ -316,7 +316,7 @@ fn as_strings(array: &ArrayRef) -> Result<&StringArray> {
 }
 
 fn wrong_layout(array: &ArrayRef, expected: &str) -> Error {
-    Error::internal(format!("an array of {} stands where {expected} is expected", array.data_type()))
+    Error::internal(format!("found an array of {}, expected {expected}", array.data_type()))
 }
 
 #[cfg(test)]

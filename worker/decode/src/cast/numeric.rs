@@ -226,7 +226,7 @@ macro_rules! to_integer {
             SqlType::UInt32 => to_integer!(@ $array, $source, UInt32Type, $rejects, $convert),
             SqlType::UInt64 => to_integer!(@ $array, $source, UInt64Type, $rejects, $convert),
             other => {
-                return Err(stevedore_types::Error::internal(format!("{other} is no integer type")));
+                return Err(stevedore_types::Error::internal(format!("{other} is not an integer type")));
             }
         }
     };

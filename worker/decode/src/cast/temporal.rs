@@ -21,7 +21,7 @@ use crate::parse::decimal::power_of_ten;
 use crate::parse::epoch::{NO_DAY, NO_TIME, date_from_integer};
 use crate::parse::epoch_unit::Epochs;
 
-const INEXACT: &str = "TIMESTAMP would change it: it has nanoseconds, or is a local time that does not exist";
+const INEXACT: &str = "TIMESTAMP cannot store it exactly: it has nanoseconds, or is a local time that does not exist";
 
 /// Microseconds of a day.
 pub const MICROS_PER_DAY: i64 = 86_400_000_000;

@@ -81,7 +81,7 @@ fn binary(json: &StringArray, rejects: &mut Vec<Reject>) -> ArrayRef {
             Some(bytes) => builder.append_value(bytes),
             None => {
                 builder.append_null();
-                rejects.push(reject(row, value, "a string of hexadecimal digits is expected"));
+                rejects.push(reject(row, value, "expected a string of hexadecimal digits"));
             }
         }
     }
@@ -139,7 +139,7 @@ fn lists(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let nulls = rows_of(
         json,
         |kind| kind == Kind::Array,
-        "an array is expected",
+        "expected an array",
         rejects,
         |row| {
             let before = elements.len();
@@ -168,7 +168,7 @@ fn maps(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let nulls = rows_of(
         json,
         |kind| kind == Kind::Object,
-        "an object is expected",
+        "expected an object",
         rejects,
         |row| {
             let before = keys.len();
@@ -194,7 +194,7 @@ fn maps(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
 fn structs(json: &StringArray, fields: &[(String, SqlType)], rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let mut columns: Vec<StringBuilder> = fields.iter().map(|_| StringBuilder::new()).collect();
     let accepts = |kind| matches!(kind, Kind::Object | Kind::Array);
-    let nulls = rows_of(json, accepts, "an object or an array is expected", rejects, |row| {
+    let nulls = rows_of(json, accepts, "expected an object or an array", rejects, |row| {
         let mut found: Vec<Option<&str>> = vec![None; fields.len()];
         let mut result = Ok(());
         match row.map(|row| (row, scan::kind(row))) {
@@ -202,7 +202,7 @@ fn structs(json: &StringArray, fields: &[(String, SqlType)], rejects: &mut Vec<R
                 if scan::elements(row).count() == fields.len() {
                     found = scan::elements(row).map(Some).collect();
                 } else {
-                    result = Err("the array has not as many elements as the tuple has fields");
+                    result = Err("the number of array elements does not match the number of tuple fields");
                 }
             }
             Some((row, _)) => {

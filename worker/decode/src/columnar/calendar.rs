@@ -122,7 +122,7 @@ fn changed(array: &ArrayRef, data_type: &DataType, change: LeafChange<'_>) -> Re
     };
     let data = array.to_data();
     if data.child_data().len() != children.len() {
-        return Err(Error::internal("an array is not what its type says"));
+        return Err(Error::internal("an array does not match its data type"));
     }
     let mut any = false;
     let mut changed_children = Vec::with_capacity(children.len());

@@ -47,13 +47,13 @@ pub(crate) fn settle(array: &ArrayRef, field: &Field, options: &CastOptions) -> 
             let values: PrimitiveArray<TimestampMicrosecondType> =
                 array.as_primitive::<Decimal128Type>().try_unary(|nanoseconds| {
                     i64::try_from(nanoseconds.div_euclid(1000))
-                        .map_err(|_| Error::bad_data("a timestamp lies beyond the year 290000"))
+                        .map_err(|_| Error::bad_data("a timestamp is beyond the year 290000"))
                 })?;
             Arc::new(values.with_timezone_opt(zone.clone()))
         }
         (DataType::Union(..), DataType::Union(fields, _)) => {
             let array = array.as_any().downcast_ref::<UnionArray>();
-            let array = array.ok_or_else(|| Error::internal("an array is not what its type says"))?;
+            let array = array.ok_or_else(|| Error::internal("an array does not match its data type"))?;
             json_of_union(array, fields, options)?
         }
         (DataType::List(_), DataType::List(item)) => {

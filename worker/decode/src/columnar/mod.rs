@@ -32,6 +32,6 @@ pub(crate) fn guarded<T>(what: impl Fn() -> String, run: impl FnOnce() -> Result
     // What a panic leaves half done is dropped by every caller. What it says is for those who know the
     // library; it stands in the log.
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
-        Err(Error::bad_data(format!("{} is damaged (its parts do not fit together)", what())))
+        Err(Error::bad_data(format!("{} is damaged (its structure is inconsistent)", what())))
     })
 }

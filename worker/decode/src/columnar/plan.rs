@@ -140,7 +140,7 @@ fn check_columns(columns: &[FileColumn], expected: &ExpectedColumns, case_sensit
             if columns.len() == expected.len() && columns.iter().zip(expected).all(same) {
                 return Ok(());
             }
-            Err(Error::bad_data("the columns of the file are not those that the transform was made for"))
+            Err(Error::bad_data("the file's columns differ from those that the transform was planned for"))
         }
         ExpectedColumns::Shared { all: None, .. } => Ok(()),
         ExpectedColumns::Shared { of, all: Some(all) } => {
@@ -151,7 +151,7 @@ fn check_columns(columns: &[FileColumn], expected: &ExpectedColumns, case_sensit
             };
             let ty = new.natural_type().map_or_else(|_| String::new(), |ty| format!(" ({ty})"));
             let message =
-                format!("column '{}'{ty} is not in file '{of}', whose columns * stands for", new.name);
+                format!("column '{}'{ty} is not in file '{of}', which defines the columns of *", new.name);
             Err(Error::bad_data(message).hint(MERGE_HINT))
         }
     }
@@ -168,7 +168,7 @@ fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
         return Ok(());
     }
     let message = format!(
-        "column '{}' is {natural} and in file '{of}' {wanted}, which does not hold all of its values",
+        "column '{}' is {natural} here but {wanted} in file '{of}', and that type cannot hold all of its values",
         column.name
     );
     Err(Error::bad_data(message).hint(MERGE_HINT))
@@ -186,7 +186,7 @@ fn check_fields(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output
     if let Some(tuple) = cast::matched_by_position(&column.name, &found, wanted) {
         if spec.cast_of(output).lossless {
             return Err(Error::bad_data(format!(
-                "no field name of '{tuple}' matches: the file has {found}, the table {wanted}"
+                "no field name of '{tuple}' matches: the file has {found}, the table has {wanted}"
             ))
             .hint("map the fields in the SELECT of a COPY; without LOSSLESS they are loaded by position"));
         }
@@ -219,7 +219,7 @@ fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -
         ColumnSource::Position(index) if *index < columns.len() => return Ok(ColumnOrigin::Column(*index)),
         ColumnSource::Position(index) => {
             return Err(Error::bad_data(format!(
-                "column {} is wanted, the file has {}",
+                "column {} was requested, but the file has only {}",
                 index + 1,
                 columns.len()
             )));
@@ -237,7 +237,7 @@ fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -
     let list = |columns: &mut dyn Iterator<Item = &FileColumn>| {
         let names: Vec<&str> = columns.map(|column| column.name.as_str()).collect();
         let shown = names[..names.len().min(50)].join(", ");
-        if names.len() > 50 { format!("{shown}, … ({} in all)", names.len()) } else { shown }
+        if names.len() > 50 { format!("{shown}, … ({} in total)", names.len()) } else { shown }
     };
     match found.as_slice() {
         [one] => Ok(ColumnOrigin::Column(*one)),
@@ -245,13 +245,13 @@ fn source_of(column: &OutputColumn, columns: &[FileColumn], spec: &DecodeSpec) -
             "column '{name}' is not in the file, which has: {}",
             list(&mut columns.iter())
         ))
-        .hint("MISSING_FIELD_AS = FIELD_DEFAULT fills missing columns in")),
+        .hint("use MISSING_FIELD_AS = FIELD_DEFAULT to fill in missing columns")),
         [] => Ok(ColumnOrigin::Missing),
         several => Err(Error::bad_data(format!(
             "column '{name}' is ambiguous in the file, which has: {}",
             list(&mut several.iter().map(|i| &columns[*i]))
         ))
-        .hint("COLUMN_MATCH_MODE = CASE_SENSITIVE tells names apart by case")),
+        .hint("use COLUMN_MATCH_MODE = CASE_SENSITIVE to distinguish names by case")),
     }
 }
 

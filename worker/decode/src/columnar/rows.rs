@@ -73,7 +73,7 @@ impl ColumnPlan {
         }
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let mut batch = RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)
-            .map_err(|error| Error::internal(format!("columns do not fit their schema: {error}")))?;
+            .map_err(|error| Error::internal(format!("columns do not match their schema: {error}")))?;
         let mut errors = Vec::new();
         if !rejected.is_empty() {
             rejected.sort_by_key(|(row, column, _)| (*row, *column));
@@ -242,7 +242,7 @@ impl ColumnPlan {
                 let whole =
                     RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options_rows)
                         .map_err(|error| {
-                            Error::internal(format!("columns do not fit their schema: {error}"))
+                            Error::internal(format!("columns do not match their schema: {error}"))
                         })?;
                 let json: ArrayRef = Arc::new(variant::rows_to_json(&whole, options)?);
                 let from = SqlType::Variant.to_field("", true);

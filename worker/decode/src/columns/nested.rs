@@ -122,7 +122,7 @@ macro_rules! nesting {
 nesting!(VectorColumn, ListColumn, StructColumn, MapColumn);
 
 fn unfit() -> Error {
-    Error::internal("a composite column was built with a type that is not its own")
+    Error::internal("a composite column was built with the wrong type")
 }
 
 fn broken(_: crate::json::scan::JsonError) -> Reason {
@@ -323,7 +323,7 @@ impl StructColumn {
             return if n == found.len() {
                 Ok(found)
             } else {
-                Err("the number of elements is not that of the tuple")
+                Err("the number of elements does not match the number of tuple fields")
             };
         }
         if raw.first() != Some(&b'{') {

@@ -41,7 +41,7 @@ impl Header {
         dialect.walk(record, 0, |_| count += 1);
         if count > MAX_FIELDS {
             return Err(Error::bad_data(format!(
-                "line {line}: the header has {count} fields; at most {MAX_FIELDS} are read"
+                "line {line}: the header has {count} fields; the maximum is {MAX_FIELDS}"
             )));
         }
         let mut tokens = Tokens::new(count, None, 1);
@@ -137,7 +137,7 @@ impl Layout {
         let position = |column: &crate::spec::OutputColumn| match &column.source {
             ColumnSource::Position(position) => Ok(Some(*position)),
             _ => Err(Error::invalid(format!(
-                "column {} is not given by position; {} files have field names under PARSE_HEADER = TRUE only",
+                "column {} must be selected by position; {} files have field names only with PARSE_HEADER = TRUE",
                 column.name, spec.format.kind
             ))),
         };
@@ -166,7 +166,7 @@ impl Layout {
                 }
                 ColumnSource::WholeRow => {
                     return Err(Error::invalid(format!(
-                        "{} files have no $1 for the whole row",
+                        "{} files do not support $1 as the whole row",
                         spec.format.kind
                     )));
                 }
@@ -182,7 +182,7 @@ impl Layout {
                 "column '{name}' is not in the file, which has: {}",
                 some_names(all())
             ))
-            .hint("MISSING_FIELD_AS = NULL or FIELD_DEFAULT fills missing columns in"));
+            .hint("use MISSING_FIELD_AS = NULL or FIELD_DEFAULT to fill in missing columns"));
         }
         let left_out = left_out(header, &names, spec)?;
         let mut expected = None;
@@ -226,11 +226,11 @@ fn left_out(header: &Header, names: &Names<'_>, spec: &DecodeSpec) -> Result<Vec
     let unknown: Vec<String> = unknown.map(|(_, name)| name.clone()).collect();
     match (of, unknown.first()) {
         (Some(of), Some(new)) => {
-            Err(Error::bad_data(format!("column '{new}' is not in file '{of}', whose columns * stands for"))
+            Err(Error::bad_data(format!("column '{new}' is not in file '{of}', which defines the columns of *"))
                 .hint(MERGE_HINT))
         }
         (None, Some(new)) if spec.evolves => Err(Error::invalid(format!(
-            "column '{new}' is no column of the table, and was in none of the files when the load began"
+            "column '{new}' is not in the table, and was not in any of the files when the load started"
         ))
         .hint("load the file again, or add the column with ALTER TABLE … ADD COLUMN")),
         _ => Ok(unknown),

@@ -30,10 +30,10 @@ impl Problem {
         match self {
             Self::FieldCount(found) => format!("found {found} columns"),
             Self::UnclosedQuote(line) => format!(
-                "unclosed quote: the quoted field that begins in line {line} does not end before the file does"
+                "unclosed quote: the quoted field that starts on line {line} is still open at the end of the file"
             ),
             Self::TextAfterQuote(field) => format!(
-                "text after the closing quote of column {}; a quote inside a quoted field is written twice",
+                "text after the closing quote of column {}; a quote inside a quoted field must be doubled",
                 field + 1
             ),
         }

@@ -61,7 +61,7 @@ fn xz_stream() -> Result<Box<Stream>, String> {
 
 impl Codec {
     pub(super) fn new(codec: Compression) -> Result<Self> {
-        let setup = |what: String| Error::internal(format!("the {codec} codec cannot be set up: {what}"));
+        let setup = |what: String| Error::internal(format!("cannot initialize the {codec} codec: {what}"));
         Ok(match codec {
             Compression::Gzip => Flate::Gzip.codec(),
             Compression::Deflate => Flate::Zlib.codec(),
@@ -77,7 +77,7 @@ impl Codec {
             }
             Compression::Xz => Self::Xz(xz_stream().map_err(setup)?),
             Compression::Auto | Compression::None => {
-                return Err(Error::internal(format!("{codec} is no codec to decompress with")));
+                return Err(Error::internal(format!("{codec} is not a decompression codec")));
             }
         })
     }

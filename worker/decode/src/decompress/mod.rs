@@ -193,7 +193,7 @@ impl Decompressor {
             && self.written / limits.max_ratio.max(1) > self.read
         {
             return Err(Error::exhausted(format!(
-                "{name} stream grows more than {}-fold (limit max_decompression_ratio)",
+                "{name} stream expands more than {}-fold (limit max_decompression_ratio)",
                 limits.max_ratio
             )));
         }
@@ -203,7 +203,7 @@ impl Decompressor {
     fn damaged(&self, what: &str) -> Error {
         let name = self.name.as_str().to_ascii_lowercase();
         let error = Error::bad_data(format!("{name} stream is damaged near byte {}: {what}", self.read));
-        if self.written == 0 { error.hint("check COMPRESSION: it must be that of the file") } else { error }
+        if self.written == 0 { error.hint("check that COMPRESSION matches the file") } else { error }
     }
 }
 

@@ -28,7 +28,7 @@ pub fn refuse(head: &[u8]) -> Result<()> {
     let unpacked = sniff::codec(head).and_then(|codec| sniff::decompress_head(codec, head, BLOCK_BYTES).ok());
     if is_header(head) || unpacked.is_some_and(|(head, _)| is_header(&head)) {
         return Err(
-            Error::bad_data("it is a tar archive, not a file of rows").hint("unpack it, and load the files")
+            Error::bad_data("it is a tar archive, not tabular data").hint("extract it and load the files")
         );
     }
     Ok(())

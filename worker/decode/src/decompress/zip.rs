@@ -57,7 +57,7 @@ impl ZipEnvelope {
     pub(super) fn push(&mut self, input: &[u8]) -> Result<usize> {
         if self.place == ZipState::After {
             if self.tail.len() + input.len() > MAX_TAIL {
-                return Err(bad("its directory is too large for an archive of one file"));
+                return Err(bad("its central directory is too large for a single-file archive"));
             }
             self.tail.extend_from_slice(input);
             return Ok(input.len());
@@ -89,10 +89,10 @@ impl ZipEnvelope {
                 if self.header.starts_with(&DIRECTORY_END[..known])
                     || self.header.starts_with(&DIRECTORY_ENTRY[..known])
                 {
-                    bad("it holds no file")
+                    bad("it contains no files")
                 } else {
-                    bad("it does not begin with a file")
-                        .hint("check COMPRESSION: it must be that of the file")
+                    bad("it does not begin with a file entry")
+                        .hint("check that COMPRESSION matches the file")
                 },
             );
         }
@@ -121,9 +121,9 @@ impl ZipEnvelope {
                 self.stored = Some(u64::from(size));
                 Ok(true)
             }
-            0 => Err(bad("its file is stored without a size ahead of it")),
+            0 => Err(bad("its file is stored uncompressed without a size in the local header")),
             other => {
-                Err(bad(&format!("its file is compressed by method {other}; deflate and none are read")))
+                Err(bad(&format!("its file uses compression method {other}; only deflate and no compression are supported")))
             }
         }
     }
@@ -161,7 +161,7 @@ impl ZipEnvelope {
         let entries = &tail[..find(&DIRECTORY_ENTRY).unwrap_or(tail.len())];
         if memchr::memmem::find_iter(entries, &LOCAL_HEADER).any(|at| !is_folder(&entries[at..])) {
             return Err(
-                bad("it holds more than one file").hint("pack each file by itself, or use gzip or zstd")
+                bad("it contains more than one file").hint("compress each file separately, or use gzip or zstd")
             );
         }
         let (Some(mut at), Some(end)) = (find(&DIRECTORY_ENTRY), memchr::memmem::rfind(tail, &DIRECTORY_END))

@@ -7,7 +7,7 @@ use crate::parse::Reason;
 
 /// The reason for such a value in a column of another type.
 pub(crate) const FLOATS_ONLY: Reason =
-    "NaN and Infinity are values of FLOAT and DOUBLE only; NULL_IF = ('NaN') reads it as NULL";
+    "NaN and Infinity are valid only for FLOAT and DOUBLE; use NULL_IF = ('NaN') to read it as NULL";
 
 /// The length of the word that a text begins with, if it is one.
 #[cold]

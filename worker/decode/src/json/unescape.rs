@@ -43,7 +43,7 @@ fn unit(text: &[u8]) -> Option<u32> {
 }
 
 fn code_point(text: &[u8]) -> Result<(char, usize), Reason> {
-    const LONE: Reason = "half of a surrogate pair in a \\u escape";
+    const LONE: Reason = "unpaired surrogate in a \\u escape";
     let first = unit(text).ok_or("invalid \\u escape")?;
     if !(0xd800..0xe000).contains(&first) {
         return char::from_u32(first).map(|c| (c, 6)).ok_or(LONE);

@@ -43,16 +43,16 @@ impl Sampled {
     fn reason(self) -> Reason {
         match self {
             Self::WholeNumbers => {
-                "the records that its type was taken from have whole numbers only; $1, the whole row, has each value as it \
-                 is, to be cast to another type"
+                "the type was inferred from records that have only integers; to cast to another type, read \
+                 the original value from $1, the whole row"
             }
             Self::Numbers => {
-                "the records that its type was taken from have numbers only; $1, the whole row, has each value as it is, \
-                 to be cast to another type"
+                "the type was inferred from records that have only numbers; to cast to another type, read \
+                 the original value from $1, the whole row"
             }
             Self::Booleans => {
-                "the records that its type was taken from have booleans only; $1, the whole row, has each value as it is, \
-                 to be cast to another type"
+                "the type was inferred from records that have only booleans; to cast to another type, read \
+                 the original value from $1, the whole row"
             }
         }
     }

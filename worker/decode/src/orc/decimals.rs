@@ -24,7 +24,8 @@ pub(super) fn check(values: impl Read, scales: &[u8], version_2: bool) -> Result
                 |value| format!("{value}e{}", scale.saturating_neg()),
             );
             wrong = Some(format!(
-                "has a decimal {shown}; those of Hive 0.11 and 0.12 are read as DECIMAL({OLD_PRECISION}, {OLD_SCALE})"
+                "has a decimal {shown}; Hive 0.11 and 0.12 decimals must fit DECIMAL({OLD_PRECISION}, \
+                 {OLD_SCALE})"
             ));
             return None;
         }

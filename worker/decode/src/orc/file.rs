@@ -148,7 +148,7 @@ impl OrcFile {
         let mut ranges = reader.streams();
         ranges.retain(|range| !range.is_empty() && range.start >= data.start);
         if ranges.iter().any(|range| range.end > data.end) {
-            return Err(Error::bad_data(format!("{} is damaged (a stream ends beyond it)", part(task))));
+            return Err(Error::bad_data(format!("{} is damaged (a stream extends beyond its end)", part(task))));
         }
         ranges.sort_by_key(|range| range.start);
         ranges.dedup_by(|next, last| {
@@ -175,7 +175,7 @@ impl OrcFile {
         for (range, bytes) in fetched {
             if bytes.len() as u64 != range.end - range.start {
                 return Err(Error::bad_data(format!(
-                    "the file is cut off: of the bytes {} to {} only {} are there",
+                    "the file is truncated: requested bytes {} to {}, but got only {} bytes",
                     range.start,
                     range.end,
                     bytes.len()

@@ -34,7 +34,7 @@ impl Fetched {
             (to <= bytes.len()).then(|| bytes.slice(from..to))
         });
         found.ok_or_else(|| {
-            Error::new(ErrorKind::UnexpectedEof, format!("{length} bytes from byte {start} on lie outside"))
+            Error::new(ErrorKind::UnexpectedEof, format!("{length} bytes at offset {start} are out of range"))
         })
     }
 }

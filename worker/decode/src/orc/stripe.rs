@@ -118,7 +118,7 @@ impl StripeDecoder {
             change_leaves(array, column.raw.as_ref().unwrap_or(&column.field).data_type(), &change)
         });
         RecordBatch::try_new(batch.schema(), columns.collect::<Result<_>>()?)
-            .map_err(|error| Error::internal(format!("columns do not fit their schema: {error}")))
+            .map_err(|error| Error::internal(format!("columns do not match their schema: {error}")))
     }
 
     fn decode(&mut self, batch: &RecordBatch) -> Result<DecodedBatch> {
@@ -250,8 +250,8 @@ impl Claims<'_> {
                 if sum_within(&stream(StreamKind::Secondary)?, version_2, MAX_NANOSECONDS).is_none() =>
             {
                 return Err(format!(
-                    "column '{name}' has timestamps with nanoseconds below 0, as pyarrow writes them before 1970; \
-                     they are not supported"
+                    "column '{name}' has timestamps with negative nanoseconds, which pyarrow writes for \
+                     times before 1970; they are not supported"
                 ));
             }
             OrcType::String { .. }
@@ -266,7 +266,8 @@ impl Claims<'_> {
                 };
                 if whole > largest as u128 {
                     return Err(format!(
-                        "column '{name}' has {what} of {whole} bytes, at most {largest} are read (limit max_block_bytes)"
+                        "column '{name}' has {what} of {whole} bytes; the maximum is {largest} (limit \
+                         max_block_bytes)"
                     ));
                 }
                 weight.largest = weight.largest.saturating_add(lengths.largest);

@@ -61,7 +61,7 @@ pub enum Tail {
 /// no columns.
 pub fn read_tail(file_size: u64, head: Option<&[u8]>, tail: &Bytes) -> Result<Tail> {
     let not_orc = |why: &str| Error::bad_data(format!("not an ORC file: {why}"));
-    let other = || not_orc("it does not end with an ORC postscript; it is of another format, or cut off");
+    let other = || not_orc("it does not end with an ORC postscript; it is truncated or has another format");
     let (length, before) = tail.split_last().ok_or_else(|| not_orc("it is empty"))?;
     let length = u64::from(*length);
     if length + 1 > file_size {
@@ -89,7 +89,7 @@ pub fn read_tail(file_size: u64, head: Option<&[u8]>, tail: &Bytes) -> Result<Ta
     })?;
     if needed > MAX_TAIL_BYTES {
         return Err(Error::exhausted(format!(
-            "the tail of the ORC file has {needed} bytes; at most {MAX_TAIL_BYTES} are read"
+            "the tail of the ORC file has {needed} bytes; the maximum is {MAX_TAIL_BYTES}"
         )));
     }
     if let Some(block) = postscript.compression_block.filter(|block| *block > MAX_COMPRESSION_BLOCK) {
@@ -145,7 +145,8 @@ fn check(file: &FileMetadata, file_size: u64) -> Result<()> {
             .try_fold(0u64, |sum, part| sum.checked_add(*part));
         if end.is_none_or(|end| end > file_size) {
             return Err(Error::bad_data(format!(
-                "stripe {} of the ORC file is damaged (it lies outside of the file's {file_size} bytes; the file may be cut off)",
+                "stripe {} of the ORC file is damaged (it extends beyond the file's {file_size} bytes; the \
+                 file may be truncated)",
                 number + 1
             )));
         }
@@ -160,7 +161,7 @@ fn check(file: &FileMetadata, file_size: u64) -> Result<()> {
     }
     if rows != file.number_of_rows() {
         return Err(Error::bad_data(format!(
-            "the footer of the ORC file is damaged (it claims {} rows, its stripes {rows})",
+            "the footer of the ORC file is damaged (it claims {} rows, but its stripes have {rows})",
             file.number_of_rows()
         )));
     }

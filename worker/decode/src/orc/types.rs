@@ -16,7 +16,7 @@ const SUBTYPES: u64 = 2;
 const STRUCT: u64 = 12;
 
 pub(super) const UNREADABLE: &str = "a type cannot be read";
-pub(super) const NO_RECORDS: &str = "its values are no structs, so they have no columns";
+pub(super) const NO_RECORDS: &str = "its values are not structs, so they have no columns";
 
 /// Checks the types of a footer.
 ///
@@ -54,21 +54,21 @@ pub(super) fn check(mut footer: &[u8]) -> Result<(), &'static str> {
             for child in children {
                 let child = usize::try_from(child).unwrap_or(usize::MAX);
                 if child <= place {
-                    return Err("a type contains itself, or one before it");
+                    return Err("a type refers to itself or to an earlier type");
                 }
                 // Each type takes two bytes at least.
                 if child > footer.len() + outer.bytes().len() + place {
-                    return Err("a type contains one that is not there");
+                    return Err("a type refers to a type that does not exist");
                 }
                 if depths.len() <= child {
                     depths.resize(child + 1, 0);
                 }
                 if depths[child] != 0 {
-                    return Err("a type is contained twice");
+                    return Err("a type is referenced twice");
                 }
                 depths[child] = depth + 1;
                 if depth + 1 > MAX_DEPTH {
-                    return Err("its types nest too deep");
+                    return Err("its types are nested too deeply");
                 }
             }
         }

@@ -24,7 +24,7 @@ pub const INVALID_DATE: Reason = "invalid date, expected YYYY-MM-DD";
 pub const INVALID_TIMESTAMP: Reason = "invalid timestamp, expected YYYY-MM-DD HH:MM:SS";
 
 /// The reason for a time or day that the calendar of SQL does not have.
-pub const OUT_OF_YEARS: Reason = "out of range: not of the years 1 to 9999 in UTC";
+pub const OUT_OF_YEARS: Reason = "out of range: the year must be between 1 and 9999 in UTC";
 
 pub(crate) const MICROS_PER_SECOND: i64 = 1_000_000;
 pub(crate) const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
@@ -61,7 +61,7 @@ impl Zone {
             .find(|zone| zone.name().eq_ignore_ascii_case(name))
             .map(|zone| Self::Named(*zone))
             .ok_or_else(|| {
-                Error::invalid(format!("setting timezone is '{name}', which is no time zone"))
+                Error::invalid(format!("setting timezone is '{name}', which is not a valid time zone"))
                     .hint("use an IANA name such as 'Europe/Berlin' or an offset such as '+08:00'")
             })
     }

@@ -22,11 +22,11 @@ use super::Reason;
 use super::datetime::{MICROS_PER_DAY, MICROS_PER_SECOND, Zone, days_from_date};
 
 /// The reason for a number that is no day.
-pub const NO_DAY: Reason = "neither YYYYMMDD nor days since 1970 of the years 1900 to 2199; load it into a TIMESTAMP \
-                            if it is a time, else into a BIGINT";
+pub const NO_DAY: Reason = "neither YYYYMMDD nor a number of days since 1970 within the years 1900 to 2199; load it into a \
+     TIMESTAMP if it is a time, otherwise into a BIGINT";
 /// The reason for a number that is no time.
-pub const NO_TIME: Reason = "neither a time of the years 1900 to 2199 in seconds, milliseconds, microseconds or \
-                             nanoseconds since 1970, nor YYYYMMDD; load it into a BIGINT and convert it from there";
+pub const NO_TIME: Reason = "neither YYYYMMDD nor seconds, milliseconds, microseconds or nanoseconds since 1970 within the years \
+     1900 to 2199; load it into a BIGINT and then convert it";
 
 /// From 1900-01-01 to the end of 2199.
 const DAYS: std::ops::Range<i64> = -25_567..84_006;

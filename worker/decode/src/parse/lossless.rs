@@ -18,7 +18,7 @@ use super::number::Float;
 use super::{Reason, trim};
 
 /// Of an element in a nested value. The messages about fields say what the value would become.
-pub(crate) const CHANGED: Reason = "the type of an element would change its value";
+pub(crate) const CHANGED: Reason = "an element cannot be stored exactly in its type";
 pub(crate) const CUT_NANOSECONDS: Reason =
     "TIMESTAMP holds microseconds, so its nanoseconds would be truncated";
 pub(crate) const SKIPPED_TIME: Reason =
@@ -33,7 +33,7 @@ pub(crate) fn would_change(ty: &stevedore_types::sql_type::SqlType, changed: &st
         }
         false => "",
     };
-    format!("{ty} would make it {changed}{remedy}")
+    format!("{ty} would change it to {changed}{remedy}")
 }
 
 /// Whether a text is more likely a code than scientific notation: `12E3`, `7E2` and `12e3`, but not `1e3`, `1E+3` or

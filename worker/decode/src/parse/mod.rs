@@ -21,7 +21,7 @@ pub(crate) mod values;
 pub type Reason = &'static str;
 
 /// Of a VECTOR, whose type says how many elements it wants.
-pub(crate) const WRONG_SIZE: Reason = "the number of elements is not the dimension of the vector";
+pub(crate) const WRONG_SIZE: Reason = "the number of elements does not match the dimension of the vector";
 
 /// The reason for a number that its type cannot hold.
 pub const OUT_OF_RANGE: Reason = "out of range";

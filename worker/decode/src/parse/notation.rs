@@ -20,8 +20,8 @@ use super::values::{DateText, Native, TimestampText, ValueText};
 use super::{INVALID_DIGIT, Reason, trim};
 
 /// The reason for a number that DECIMAL_SEPARATOR = ',' does not read.
-const NOT_GROUPED: Reason = "no number with DECIMAL_SEPARATOR = ',': a point stands before groups of three digits only, \
-                             as in 1.234,56";
+const NOT_GROUPED: Reason = "not a valid number with DECIMAL_SEPARATOR = ',': a point must be followed by a group of three digits, \
+     as in 1.234,56";
 
 /// How numbers and dates are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -76,11 +76,12 @@ pub(crate) fn hint(text: &[u8], ty: &SqlType, reason: Reason) -> Option<String> 
     let text = trim(text);
     if ty.is_numeric() && matches!(reason, INVALID_DIGIT | super::INVALID_NUMBER) {
         if is_number(text, DecimalSeparator::Comma) {
-            return Some("DECIMAL_SEPARATOR = ',' reads it".to_owned());
+            return Some("use DECIMAL_SEPARATOR = ',' to read it".to_owned());
         }
         let without_commas: Vec<u8> = text.iter().copied().filter(|byte| *byte != b',').collect();
         return (without_commas.len() < text.len() && is_number(&without_commas, DecimalSeparator::Point)).then(|| {
-            "commas between thousands are not read; take them out in the SELECT of the COPY, as in replace($1, ',', '')"
+            "commas as thousands separators are not supported; remove them in the SELECT of the COPY, as in \
+             replace($1, ',', '')"
                 .to_owned()
         });
     }
@@ -89,9 +90,9 @@ pub(crate) fn hint(text: &[u8], ty: &SqlType, reason: Reason) -> Option<String> 
     }
     let reads = |order: DateOrder| is_date(text, order).is_some();
     match (reads(DateOrder::Dmy), reads(DateOrder::Mdy)) {
-        (true, true) => Some("DATE_ORDER = DMY or DATE_ORDER = MDY says which number is the day".to_owned()),
-        (true, false) => Some("DATE_ORDER = DMY reads it".to_owned()),
-        (false, true) => Some("DATE_ORDER = MDY reads it".to_owned()),
+        (true, true) => Some("use DATE_ORDER = DMY or DATE_ORDER = MDY to specify which number is the day".to_owned()),
+        (true, false) => Some("use DATE_ORDER = DMY to read it".to_owned()),
+        (false, true) => Some("use DATE_ORDER = MDY to read it".to_owned()),
         (false, false) => None,
     }
 }

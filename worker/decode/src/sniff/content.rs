@@ -46,17 +46,17 @@ pub(super) enum Content {
 
 /// Files that people take for tables of text, and what to do about them.
 const FOREIGN: &[(&[u8], &str, &str)] = &[
-    (b"\xd0\xcf\x11\xe0", "an Excel workbook of the old kind (.xls)", "save the sheet as CSV, and load that"),
-    (b"%PDF", "a PDF document", "export the table as CSV, and load that"),
-    (b"SQLite format 3\0", "an SQLite database", "export the table as CSV, and load that"),
-    (b"\x89PNG", "a picture", "a table is expected"),
+    (b"\xd0\xcf\x11\xe0", "a legacy Excel workbook (.xls)", "save the sheet as CSV and load that file"),
+    (b"%PDF", "a PDF document", "export the table as CSV and load that file"),
+    (b"SQLite format 3\0", "an SQLite database", "export the table as CSV and load that file"),
+    (b"\x89PNG", "an image", "load only the data files"),
     (b"version https://git-lfs.", "a Git LFS pointer", "fetch the file with git lfs pull"),
-    (b"Rar!", "a RAR archive", "unpack it, and load the files"),
-    (b"7z\xbc\xaf", "a 7z archive", "unpack it, and load the files"),
+    (b"Rar!", "a RAR archive", "extract it and load the files"),
+    (b"7z\xbc\xaf", "a 7z archive", "extract it and load the files"),
 ];
 
 fn foreign(what: &str, hint: &str) -> Error {
-    Error::bad_data(format!("it is {what}, not a file of rows")).hint(hint)
+    Error::bad_data(format!("it is {what}, not tabular data")).hint(hint)
 }
 
 /// The codec that the bytes show, else the one that the name says and that has no mark of its own.
@@ -123,7 +123,7 @@ pub(super) fn content(
         _ => codec(name, bytes),
     };
     if codec == Compression::Zip && is_spreadsheet(bytes) {
-        return Err(foreign("a spreadsheet (.xlsx, .ods)", "save the sheet as CSV, and load that"));
+        return Err(foreign("a spreadsheet (.xlsx, .ods)", "save the sheet as CSV and load that file"));
     }
     let (text, is_whole) = unpacked(codec, bytes, is_whole)?;
     tar::refuse(&text)?;

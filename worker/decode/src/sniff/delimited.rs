@@ -24,7 +24,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         format.field_delimiter = ";".to_owned();
         set(&mut format, "FIELD_DELIMITER");
         notes.push(
-            "the commas are read as decimal commas, which is a guess; FIELD_DELIMITER = ',' splits at them"
+            "commas are assumed to be decimal commas; use FIELD_DELIMITER = ',' to split fields at them"
                 .to_owned(),
         );
     }
@@ -48,7 +48,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
         if let Some(top) = records.get(first).filter(|_| first > 0 || above > 0) {
             format.skip_header = above + top.line - 1;
             set(&mut format, "SKIP_HEADER");
-            reasons.push(format!("the table begins in line {}", format.skip_header + 1));
+            reasons.push(format!("the table starts on line {}", format.skip_header + 1));
         }
     }
     if is_prose && first == 0 {
@@ -60,7 +60,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let (width, share) = separators::usual_width(table);
     if width > 1 {
         let shown = format.field_delimiter.escape_debug().to_string();
-        reasons.push(format!("{:.0} % of the lines have {width} fields by '{shown}'", 100.0 * share));
+        reasons.push(format!("{:.0}% of the lines have {width} fields separated by '{shown}'", 100.0 * share));
     }
     if !is_delimiter_known {
         notes.extend(guesses::delimiter(&format, &separation, table));
@@ -86,7 +86,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
                 _ if is_asked("SKIP_HEADER") && skips_header(&format, &sample.text, width) => FoundHeader::No,
                 FirstRecord::NamesByForm => {
                     confidence = confidence.min(Confidence::Likely);
-                    reasons.push("all is text, and the first line has short, distinct names".to_owned());
+                    reasons.push("all values are text, and the first line has short, distinct names".to_owned());
                     notes.push(guesses::header(top, above));
                     FoundHeader::Likely
                 }
@@ -109,10 +109,10 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let is_empty = |record: &&Record<'_>| record.cells.len() > 1 && record.filled() == 0;
     if let Some(empty) = below.iter().find(is_empty) {
         let line = above + empty.line;
-        notes.push(format!("line {line} holds separators alone, which are a row of NULLs"));
+        notes.push(format!("line {line} contains only delimiters and is loaded as a row of NULLs"));
     }
     if texts_begin_with_spaces(&format, text, below) {
-        notes.push("texts begin with a space: TRIM_SPACE = TRUE leaves it out".to_owned());
+        notes.push("text values start with a space; use TRIM_SPACE = TRUE to remove it".to_owned());
     }
     let unfit = match is_asked("FIELD_DELIMITER") && !format.has_fields() {
         true => None,
@@ -140,14 +140,14 @@ fn first_lines(format: &mut FileFormat, text: &str, reasons: &mut Vec<String>) -
     if !says(format, "RECORD_DELIMITER") && ends_with_returns(text) {
         format.record_delimiter = "\r".to_owned();
         set(format, "RECORD_DELIMITER");
-        reasons.push("lines end with a carriage return alone".to_owned());
+        reasons.push("lines end with a carriage return only".to_owned());
     }
     if says(format, "SKIP_HEADER") {
         return format.skip_header;
     }
     let Some(separator) = named_separator(text) else { return 0 };
     if !says(format, "FIELD_DELIMITER") {
-        reasons.push(format!("the first line names the separator {separator:?}"));
+        reasons.push(format!("the first line declares the delimiter {separator:?}"));
         format.field_delimiter = separator;
         set(format, "FIELD_DELIMITER");
     }

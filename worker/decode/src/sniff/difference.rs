@@ -15,7 +15,7 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
     if found.compression != Compression::Auto && used.compression != found.compression {
         return option(
             &format!("COMPRESSION = {}", found.compression),
-            format!("its bytes are those of {}", found.compression.as_str().to_lowercase()),
+            format!("the file looks {}-compressed", found.compression.as_str().to_lowercase()),
         );
     }
     if found.encoding != used.encoding && found.explicit.iter().any(|set| set == "ENCODING") {
@@ -31,18 +31,18 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
         return None;
     }
     if found.record_delimiter != used.record_delimiter && found.record_delimiter == "\r" {
-        return option("RECORD_DELIMITER = '\\r'", "lines end with a carriage return alone".to_owned());
+        return option("RECORD_DELIMITER = '\\r'", "lines end with a carriage return only".to_owned());
     }
     if found.field_delimiter != used.field_delimiter {
         let delimiter = option_text(found, "FIELD_DELIMITER");
         if !found.has_fields() {
-            return option(&delimiter, "each line looks like one value".to_owned());
+            return option(&delimiter, "each line looks like a single value".to_owned());
         }
         let shown = |delimiter: &str| delimiter.escape_debug().to_string();
         return option(
             &delimiter,
             format!(
-                "the lines have '{}' where '{}' was expected",
+                "the delimiter looks like '{}', not '{}'",
                 shown(&found.field_delimiter),
                 shown(&used.field_delimiter)
             ),
@@ -50,16 +50,16 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
     }
     if found.quote != used.quote {
         let literal = if found.quote == '\'' { "''''".to_owned() } else { format!("'{}'", found.quote) };
-        return option(&format!("QUOTE = {literal}"), format!("fields are quoted by {}", found.quote));
+        return option(&format!("QUOTE = {literal}"), format!("fields are quoted with {}", found.quote));
     }
     if found.escape != used.escape && found.escape.is_some() {
         return option(
             "ESCAPE = '\\\\'",
-            "quotes, delimiters or line ends inside fields have a backslash before them".to_owned(),
+            "quotes, delimiters or line breaks inside fields are escaped with a backslash".to_owned(),
         );
     }
     if found.trim_space && !used.trim_space {
-        return option("TRIM_SPACE = TRUE", "white space stands before the quotes of fields".to_owned());
+        return option("TRIM_SPACE = TRUE", "quoted fields are preceded by whitespace".to_owned());
     }
     if found.comment_prefix != used.comment_prefix && !found.comment_prefix.is_empty() {
         return option(
@@ -70,7 +70,7 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
     let lines_above = found.skip_header + u64::from(found.parse_header);
     if used.parse_header {
         return (found.skip_header != used.skip_header).then(|| {
-            format!("the header is in line {}: SKIP_HEADER = {}", found.skip_header + 1, found.skip_header)
+            format!("the header is on line {}: SKIP_HEADER = {}", found.skip_header + 1, found.skip_header)
         });
     }
     // A line alone may be either.
@@ -79,7 +79,7 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
             &format!("SKIP_HEADER = {lines_above}"),
             match lines_above {
                 1 => "the first line is a header".to_owned(),
-                lines => format!("the first {lines} lines are no data"),
+                lines => format!("the first {lines} lines are not data"),
             },
         );
     }

@@ -57,5 +57,5 @@ pub(super) fn note(format: &FileFormat, text: &str) -> Option<String> {
             matches!(c, '\\' | '\n' | '\r') || c == format.quote || format.field_delimiter.starts_with(c)
         });
     could_be_escapes
-        .then(|| r"backslashes are loaded as data; ESCAPE = '\\' reads them as escapes".to_owned())
+        .then(|| r"backslashes are loaded as data; use ESCAPE = '\\' to read them as escapes".to_owned())
 }

@@ -15,7 +15,7 @@ pub(super) const CLEAR_LEAD: f64 = 0.3;
 /// For a detected COMMENT_PREFIX.
 pub(super) fn comments(format: &FileFormat) -> String {
     format!(
-        "lines that begin with {} are skipped as comments; COMMENT_PREFIX = '' loads them",
+        "lines that begin with {} are skipped as comments; use COMMENT_PREFIX = '' to load them",
         format.comment_prefix
     )
 }
@@ -28,9 +28,9 @@ pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Optio
         let shown = records.iter().find(|record| record.filled() > 0 && record.line < records[skipped].line);
         let shown = shown.map(|record| format!(" ('{}')", record.shown())).unwrap_or_default();
         return Some(match lines_before(skipped)? {
-            1 => format!("line 1{shown} is skipped as a title; SKIP_HEADER = {above} reads it"),
+            1 => format!("line 1{shown} is skipped as a title; use SKIP_HEADER = {above} to read it"),
             lines => {
-                format!("lines 1 to {lines}{shown} are skipped as a title; SKIP_HEADER = {above} reads them")
+                format!("lines 1 to {lines}{shown} are skipped as a title; use SKIP_HEADER = {above} to read them")
             }
         });
     }
@@ -47,7 +47,7 @@ pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Optio
 /// For a header that only has the form of one.
 pub(super) fn header(top: &Record<'_>, above: u64) -> String {
     format!(
-        "line {} ('{}') is read as the header, which is a guess; PARSE_HEADER = FALSE loads it as a row",
+        "line {} ('{}') is assumed to be the header; use PARSE_HEADER = FALSE to load it as a row",
         above + top.line,
         top.shown()
     )
@@ -73,12 +73,12 @@ pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> V
         (
             "QUOTE",
             format.quote == '\'',
-            "apostrophes are read as quotes, which is a guess; QUOTE = '\"' keeps them",
+            "apostrophes are assumed to be quotes; use QUOTE = '\"' to keep them",
         ),
         (
             "ESCAPE",
             format.escape.is_some(),
-            "backslashes are read as escapes, which is a guess; ESCAPE = '' keeps them",
+            "backslashes are assumed to be escapes; use ESCAPE = '' to keep them",
         ),
     ];
     let made = guesses.into_iter().filter(|(option, is_set, _)| *is_set && !is_asked(option));
@@ -91,7 +91,7 @@ pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> O
     let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
     (has_only_names || names.any(|(column, _)| is_typed(below, column))).then(|| {
         format!(
-            "line {} ('{}') is loaded as a row, which is a guess; PARSE_HEADER = TRUE reads it as the header",
+            "line {} ('{}') is assumed to be a data row; use PARSE_HEADER = TRUE to read it as the header",
             above + top.line,
             top.shown()
         )
@@ -116,7 +116,7 @@ pub(super) fn delimiter(
             false => &separation.format.field_delimiter,
         };
         return Some(format!(
-            "each line is loaded as one value, which is a guess; {} splits it",
+            "each line is assumed to be a single value; use {} to split it",
             option(other)
         ));
     }
@@ -128,10 +128,10 @@ pub(super) fn delimiter(
         return None;
     }
     let remedy = match &separation.runner_up {
-        Some(other) if is_close => format!("{} sets the next best one", option(other)),
-        _ => format!("{} loads whole lines", option("")),
+        Some(other) if is_close => format!("use {} for the next best candidate", option(other)),
+        _ => format!("use {} to load whole lines", option("")),
     };
-    Some(format!("the delimiter '{}' is a guess; {remedy}", format.field_delimiter.escape_debug()))
+    Some(format!("the delimiter is assumed to be '{}'; {remedy}", format.field_delimiter.escape_debug()))
 }
 
 /// For rows that differ in their number of fields.
@@ -139,7 +139,8 @@ pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<String> {
     let first = table.first()?;
     let other = table.iter().find(|record| record.cells.len() != first.cells.len())?;
     Some(format!(
-        "lines {} and {} have {} and {} fields; ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE loads short rows with NULLs",
+        "lines {} and {} have {} and {} fields; use ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE to pad short rows \
+         with NULLs",
         above + first.line,
         above + other.line,
         first.cells.len(),

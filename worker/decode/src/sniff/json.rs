@@ -101,7 +101,7 @@ pub(super) fn unfit(text: &str) -> Option<NonTabular> {
                 }
                 // Indented lines may be the inside of a quoted CSV field.
                 true if rest.trim_start_matches(['\r', '\n']) == next && !keys(next).is_empty() => {
-                    Some(NonTabular::lines("JSON below other text", "remove the lines above the JSON"))
+                    Some(NonTabular::lines("JSON preceded by other text", "remove the lines above the JSON"))
                 }
                 _ => None,
             };

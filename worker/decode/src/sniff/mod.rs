@@ -185,7 +185,7 @@ pub fn sniff(head: Head<'_>, asked: Option<&FileFormat>) -> Result<SniffResult> 
 pub fn detect(head: Head<'_>, asked: Option<&FileFormat>) -> Result<Detection> {
     match content::content(head.name, head.bytes, head.is_whole, asked)? {
         Content::Columnar(kind) => {
-            Ok(certain(kind, asked, format!("it begins as {kind} files do"), 0).into())
+            Ok(certain(kind, asked, format!("it starts with the {kind} file signature"), 0).into())
         }
         Content::Text(text) => Ok(of_text(&head, &text, asked)),
     }
@@ -228,7 +228,7 @@ fn of_text(head: &Head<'_>, text: &Text, asked: Option<&FileFormat>) -> Detectio
         Some(kind) if asked.is_none_or(|asked| asked.kind.is_json()) => {
             let reason = match kind {
                 FormatKind::Ndjson => "each line is a JSON object",
-                _ => "it holds JSON objects over several lines, or an array of them",
+                _ => "it contains multi-line JSON objects or an array of objects",
             };
             Detection::new(certain(kind, asked, reason.to_owned(), 1), json::keys(&text.text), None)
         }
@@ -249,7 +249,8 @@ fn packing(look: &mut SniffResult, head: &Head<'_>, text: &Text) {
         set(&mut look.format, "ENCODING");
         if text.malformed.is_none() {
             look.notes.push(format!(
-                "the encoding {encoding} is a guess, since there is no byte order mark; ENCODING = 'UTF-8' sets another one"
+                "there is no byte order mark, so the encoding is assumed to be {encoding}; to override it, \
+                 use an option such as ENCODING = 'UTF-8'"
             ));
         }
     }
@@ -258,12 +259,13 @@ fn packing(look: &mut SniffResult, head: &Head<'_>, text: &Text) {
         look.likely_encoding = Some(likely);
         if text.encoding == Some(likely) {
             let note = format!(
-                "line {line} is not valid UTF-8, so the file is read as {likely}, which is a guess; ENCODING = '…' sets another one"
+                "line {line} is not valid UTF-8, so the encoding is assumed to be {likely}; use ENCODING = \
+                 '…' to override it"
             );
             return look.notes.push(note);
         }
         look.notes.push(format!(
-            "line {line} holds bytes that are no {}; ENCODING = '{likely}' is likely: look whether names come out right",
+            "line {line} is not valid {}; try ENCODING = '{likely}' and check that non-ASCII text is correct",
             if says(&look.format, "ENCODING") { look.format.encoding.as_str() } else { "UTF-8" }
         ));
     }

@@ -40,7 +40,7 @@ impl NonTabular {
 
     /// The error of such a file.
     pub fn error(&self) -> Error {
-        Error::bad_data(format!("it is {}, not a file of rows", self.what)).hint(self.hint())
+        Error::bad_data(format!("it is {}, not tabular data", self.what)).hint(self.hint())
     }
 
     fn hint(&self) -> String {
@@ -105,7 +105,7 @@ pub(super) fn unfit(
     }
     stray_delimiter(table).filter(|(_, share)| *share >= 0.8 && table.len() > 2).map(|_| {
         NonTabular::lines(
-            "delimited text whose lines differ in their number of fields",
+            "delimited text with a varying number of fields per line",
             "set FIELD_DELIMITER",
         )
     })

@@ -123,7 +123,8 @@ pub(super) fn number_and_date_options(
     if !says(format, "DECIMAL_SEPARATOR") && with_commas {
         if with_points {
             notes.push(
-                "some numbers have a decimal comma and others a decimal point: those with a comma stay text"
+                "some numbers have a decimal comma and others a decimal point; those with a comma are loaded \
+                 as text"
                     .to_owned(),
             );
         } else {
@@ -132,7 +133,8 @@ pub(super) fn number_and_date_options(
             reasons.push("numbers have a decimal comma".to_owned());
             if with_thousands {
                 notes.push(
-                    "numbers like 1.840 are read as thousands; DECIMAL_SEPARATOR = '.' reads them as fractions".to_owned(),
+                    "the point in numbers like 1.840 is read as a thousands separator; use DECIMAL_SEPARATOR \
+                     = '.' to read it as a decimal point".to_owned(),
                 );
             }
         }
@@ -140,7 +142,8 @@ pub(super) fn number_and_date_options(
         && columns.iter().any(|column| column.texts == 0 && column.either_commas > 0)
     {
         notes.push(
-            "numbers like 1,234 are thousands or fractions: they stay text; DECIMAL_SEPARATOR = ',' reads them as fractions"
+            "numbers like 1,234 are ambiguous (thousands separator or decimal comma), so they stay text; \
+             DECIMAL_SEPARATOR = ',' reads them as decimals"
                 .to_owned(),
         );
     }
@@ -151,7 +154,8 @@ pub(super) fn number_and_date_options(
         && !says(format, "DECIMAL_SEPARATOR")
     {
         notes.push(
-            "numbers like 1.840 are read as fractions; DECIMAL_SEPARATOR = ',' reads them as thousands"
+            "the point in numbers like 1.840 is read as a decimal point; use DECIMAL_SEPARATOR = ',' to read \
+             it as a thousands separator"
                 .to_owned(),
         );
     }
@@ -160,7 +164,7 @@ pub(super) fn number_and_date_options(
         if column.either_commas == 0
             && let Some(odd) = odd_one(table, place, Notation::of(format))
         {
-            notes.push(format!("field {} is text because of '{odd}'", place + 1));
+            notes.push(format!("field {} is read as text because of the value '{odd}'", place + 1));
             continue;
         }
         if column.texts > 0 {
@@ -174,7 +178,8 @@ pub(super) fn number_and_date_options(
             .collect();
         if let Some(word) = words.first() {
             notes.push(format!(
-                "field {} is text because of '{word}': NULL_IF = ('{word}') reads that as NULL",
+                "field {} is read as text because of the value '{word}'; use NULL_IF = ('{word}') to read \
+                 that value as NULL",
                 place + 1
             ));
         }
@@ -216,7 +221,8 @@ fn date_order(
         short_year.filter(|_| dates.iter().all(|column| column.maybe_year_first == column.dates))
     {
         return notes.push(format!(
-            "dates like {date} may begin with the year: they stay text; DATE_ORDER = DMY or MDY reads them"
+            "dates like {date} are ambiguous (the year may come first), so they stay text; DATE_ORDER = DMY \
+             or MDY reads them as dates"
         ));
     }
     let day_first = dates.iter().any(|column| column.first_above_12);
@@ -224,12 +230,12 @@ fn date_order(
     let with_points = dates.iter().all(|column| column.dates_with_points == column.dates);
     let (order, said) = match (day_first, month_first) {
         (true, false) => (DateOrder::Dmy, "dates begin with the day"),
-        (false, false) if with_points => (DateOrder::Dmy, "dates with points begin with the day"),
+        (false, false) if with_points => (DateOrder::Dmy, "dates separated by dots begin with the day"),
         (false, true) => (DateOrder::Mdy, "dates begin with the month"),
         _ => {
             notes.push(
-                "dates like 01/02/2024 may begin with the day or the month: they stay text; DATE_ORDER = DMY or MDY reads \
-                 them"
+                "dates like 01/02/2024 are ambiguous (day or month first), so they stay text; DATE_ORDER = \
+                 DMY or MDY reads them as dates"
                     .to_owned(),
             );
             return;
@@ -239,6 +245,7 @@ fn date_order(
     set(format, "DATE_ORDER");
     reasons.push(said.to_owned());
     notes.extend(short_year.map(|date| {
-        format!("values like {date} are read as dates from 1970 to 2069, which is a guess; DATE_ORDER = YMD keeps them as text")
+        format!("values like {date} are assumed to be dates from 1970 to 2069; use DATE_ORDER = YMD to keep them \
+             as text")
     }));
 }

@@ -77,7 +77,7 @@ impl BlockDecoder for CsvDecoder {
         let bytes = &block.bytes[..];
         let Some(layout) = self.layout(block.header.as_ref())? else {
             if !bytes.is_empty() {
-                return Err(Error::internal("records came without the header of their file"));
+                return Err(Error::internal("received records without the header of their file"));
             }
             BatchAssembler::new(&self.plan, &block, 0)?.finish_block(each)?;
             return Ok(None);
@@ -104,7 +104,7 @@ impl BlockDecoder for CsvDecoder {
                         let plural = if expected == 1 { "" } else { "s" };
                         let (start, _) = tokens.field(*row, 0, self.dialect.delimiter.len());
                         let hint = match self.dialect.has_quote_after_space(bytes, start) {
-                            true => "; a quote after white space opens a field under TRIM_SPACE = TRUE only",
+                            true => "; a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE",
                             false => "",
                         };
                         format!("expected {expected} column{plural}, found {found}{hint}")

@@ -51,7 +51,7 @@ impl NdjsonDecoder {
                 }),
                 ColumnSource::Position(_) => {
                     return Err(Error::invalid(format!(
-                        "column {} is given by position; JSON fields have names",
+                        "column {} is selected by position, but JSON fields must be selected by name",
                         column.name
                     )));
                 }
@@ -140,7 +140,7 @@ impl BlockDecoder for NdjsonDecoder {
                     Problem::Invalid { column, reason } => {
                         format!("invalid JSON at byte {column} of the {unit}: {reason}")
                     }
-                    Problem::NotAnObject if unit == "line" => "expected an object, one a line".to_owned(),
+                    Problem::NotAnObject if unit == "line" => "expected one object per line".to_owned(),
                     Problem::NotAnObject => "expected an object".to_owned(),
                     Problem::Missing(slot) => self.missing_field(*slot),
                 });
@@ -193,11 +193,11 @@ fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec) {
 fn unknown_field(name: &str, place: &str) -> Error {
     let shown: String = name.chars().take(100).collect();
     Error::invalid(format!(
-        "{place}field '{shown}' is no column of the table, and was in none of the records that were looked at for new \
-         columns"
+        "{place}field '{shown}' is not a column of the table, and was not in any of the records sampled for \
+         new columns"
     ))
     .hint(
-        "look at more of them with SCHEMA_EVOLUTION = (SAMPLE_FILES = …, SAMPLE_RECORDS_PER_FILE = …, \
+        "sample more records with SCHEMA_EVOLUTION = (SAMPLE_FILES = …, SAMPLE_RECORDS_PER_FILE = …, \
          SAMPLE_TOTAL_RECORDS = …), or add the column with ALTER TABLE … ADD COLUMN",
     )
 }

@@ -139,7 +139,7 @@ impl BlockDecoder for RecordDecoder {
                     counts.problems.iter().filter(|(at, _)| *at == row).find_map(
                         |(_, problem)| match problem {
                             Problem::FieldCount(fields) if *fields > MAX_FIELDS => Some(format!(
-                                "the record has {fields} fields; at most {MAX_FIELDS} are looked at"
+                                "the record has {fields} fields; the maximum is {MAX_FIELDS}"
                             )),
                             Problem::FieldCount(_) => None,
                             other => Some(other.describe()),

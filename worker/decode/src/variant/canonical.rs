@@ -125,7 +125,7 @@ impl Parser<'_> {
     fn document(&mut self, out: &mut String) -> Result<(), JsonError> {
         self.skip_space();
         if self.i == self.bytes.len() {
-            return self.error("the text is empty");
+            return self.error("the input is empty");
         }
         self.value(out)?;
         self.skip_space();
@@ -145,7 +145,7 @@ impl Parser<'_> {
             Some(b'f') => self.word("false", out),
             Some(b'n') => self.word("null", out),
             Some(_) => self.error("expected a value"),
-            None => self.error("the text ends where a value is expected"),
+            None => self.error("unexpected end of input, expected a value"),
         }
     }
 
@@ -191,7 +191,7 @@ impl Parser<'_> {
         if self.peek() == Some(b'0') {
             self.i += 1;
             if self.peek().is_some_and(|b| b.is_ascii_digit()) {
-                return self.error("a number starts with 0");
+                return self.error("leading zero in a number");
             }
         } else {
             self.digits()?;
@@ -218,7 +218,7 @@ impl Parser<'_> {
             match self.bytes.get(i) {
                 None => {
                     self.i = start;
-                    return self.error("a string is not closed");
+                    return self.error("unclosed string");
                 }
                 Some(b'"') => {
                     out.push_str(&self.text[start..=i]);
@@ -228,7 +228,7 @@ impl Parser<'_> {
                 Some(b'\\') => return self.escaped_string(out),
                 Some(b) if *b < 0x20 => {
                     self.i = i;
-                    return self.error("a control character in a string is not escaped");
+                    return self.error("unescaped control character in a string");
                 }
                 Some(_) => i += 1,
             }
@@ -246,7 +246,7 @@ impl Parser<'_> {
             match self.peek() {
                 None => {
                     self.i = start;
-                    return self.error("a string is not closed");
+                    return self.error("unclosed string");
                 }
                 Some(b'"') => {
                     resolved.push_str(&self.text[done..self.i]);
@@ -257,14 +257,14 @@ impl Parser<'_> {
                 Some(b'\\') => {
                     resolved.push_str(&self.text[done..self.i]);
                     let Some((c, used)) = scan::escape_at(&self.text[self.i..]) else {
-                        return self.error("an escape is not valid");
+                        return self.error("invalid escape");
                     };
                     resolved.push(c);
                     self.i += used;
                     done = self.i;
                 }
                 Some(b) if b < 0x20 => {
-                    return self.error("a control character in a string is not escaped");
+                    return self.error("unescaped control character in a string");
                 }
                 Some(_) => self.i += 1,
             }
@@ -292,7 +292,7 @@ impl Parser<'_> {
                     return Ok(());
                 }
                 Some(_) => return self.error("expected ',' or ']'"),
-                None => return self.error("an array is not closed"),
+                None => return self.error("unclosed array"),
             }
             self.i += 1;
         }
@@ -315,7 +315,7 @@ impl Parser<'_> {
             match self.peek() {
                 Some(b'"') => {}
                 Some(_) => return self.error("expected a key in quotes"),
-                None => return self.error("an object is not closed"),
+                None => return self.error("unclosed object"),
             }
             let start = out.len();
             self.string(out)?;
@@ -340,7 +340,7 @@ impl Parser<'_> {
                     break;
                 }
                 Some(_) => return self.error("expected ',' or '}'"),
-                None => return self.error("an object is not closed"),
+                None => return self.error("unclosed object"),
             }
             self.i += 1;
         }

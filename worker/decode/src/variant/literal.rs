@@ -73,7 +73,7 @@ impl<'a> Reader<'a> {
             (Some(b'{'), SqlType::Variant) => self.map(|_| Some(&SqlType::Variant), depth),
             (_, SqlType::Array(_) | SqlType::Vector(_)) => Err("expected an array, as in [1, 2]"),
             (_, SqlType::Map(..)) => Err("expected a map, as in {'k': 7}"),
-            _ => Err("a value in brackets where its type has none"),
+            _ => Err("unexpected brackets for a type that is not nested"),
         }
     }
 
@@ -88,7 +88,7 @@ impl<'a> Reader<'a> {
         self.json.push('[');
         let mut place = 0;
         while !self.closes(close, place)? {
-            self.value(ty(place).ok_or("more elements than the tuple has")?, depth)?;
+            self.value(ty(place).ok_or("more elements than the tuple has fields")?, depth)?;
             place += 1;
         }
         self.json.push(']');
@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
             push_escaped(&key, self.json);
             self.skip_space();
             if self.peek() != Some(b':') {
-                return Err("expected ':' behind a key");
+                return Err("expected ':' after a key");
             }
             self.at += 1;
             self.json.push(':');
@@ -140,8 +140,8 @@ impl<'a> Reader<'a> {
                 self.at += 1;
                 Ok(true)
             }
-            None => Err("a bracket is not closed"),
-            Some(_) if place > 0 => Err("expected ',' or the end of the brackets"),
+            None => Err("unclosed bracket"),
+            Some(_) if place > 0 => Err("expected ',' or a closing bracket"),
             Some(_) => Ok(false),
         }
     }
@@ -169,7 +169,7 @@ impl<'a> Reader<'a> {
         } else if word.is_empty() {
             return Err("expected a value");
         } else if *ty == SqlType::String && Digits::parse(word.as_bytes()).is_err() {
-            return Err("a text without quotes");
+            return Err("unquoted string");
         } else {
             push_escaped(word, self.json);
         }
@@ -215,7 +215,7 @@ impl<'a> Reader<'a> {
                 _ => out.extend(['\\', escaped]),
             }
         }
-        Err("a quote is not closed")
+        Err("unclosed quote")
     }
 }
 

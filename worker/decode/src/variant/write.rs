@@ -106,7 +106,7 @@ enum Node {
 impl Node {
     fn new(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<Self> {
         let ty = cast::natural_type(field)?;
-        let wrong = || Error::internal(format!("{} is no layout of {ty}", array.data_type()));
+        let wrong = || Error::internal(format!("{} is not a valid layout for {ty}", array.data_type()));
         // Lists, maps and structs keep their children as they are: only this layer is brought into
         // the layout of its type. A value that does not fit its own type (a date in the year
         // 900000) is NULL.
@@ -284,7 +284,7 @@ fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
 }
 
 fn converted(array: &ArrayRef, to: &DataType) -> Result<Arc<dyn Array>> {
-    compute::cast(array, to).map_err(|error| Error::internal(format!("values as JSON: {error}")))
+    compute::cast(array, to).map_err(|error| Error::internal(format!("cannot write values as JSON: {error}")))
 }
 
 /// The shortest digits that read back as the same float, always with a point or an exponent.
