@@ -15,7 +15,7 @@ const OWN_FILES: [&str; 8] =
 /// Creates the folder, and hides the server's files in it from `fs://`.
 pub(crate) fn prepare(folder: &Path) -> Result<()> {
     std::fs::create_dir_all(folder)
-        .map_err(|e| Error::from(e).context(format!("data folder '{}'", folder.display())))?;
+        .map_err(|e| Error::from(e).context(format!("data directory '{}'", folder.display())))?;
     OWN_FILES.iter().for_each(|name| protect_local_path(&folder.join(name)));
     Ok(())
 }
@@ -32,6 +32,6 @@ pub(crate) fn protect_warehouse(warehouse: &Warehouse) {
 pub(crate) fn restrict_state(folder: &Path) {
     let raft = folder.join("raft");
     if let Err(error) = std::fs::set_permissions(&raft, Permissions::from_mode(0o700)) {
-        tracing::warn!(folder = %raft.display(), %error, "the state's folder may be readable by other accounts");
+        tracing::warn!(folder = %raft.display(), %error, "the state directory may be readable by other accounts");
     }
 }

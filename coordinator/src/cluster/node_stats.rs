@@ -142,7 +142,7 @@ impl Disk {
     /// What an operator should do something about; empty: nothing.
     pub fn trouble(&self) -> String {
         match self.space().filter(|space| space.is_scarce()) {
-            Some(space) => format!("the disk of its store is nearly full, {} MiB are left", space.free >> 20),
+            Some(space) => format!("the disk of the data directory is nearly full, {} MiB are left", space.free >> 20),
             None => String::new(),
         }
     }
@@ -158,7 +158,7 @@ impl Disk {
             let is_scarce = found.is_some_and(Space::is_scarce);
             if let Some(space) = found.filter(|_| is_scarce && !was_scarce) {
                 let (folder, free_mib) = (folder.display(), space.free >> 20);
-                tracing::warn!(%folder, free_mib, "the disk is nearly full: without space the coordinator ends");
+                tracing::warn!(%folder, free_mib, "the disk is nearly full: the coordinator exits if it runs out of space");
             }
             was_scarce = is_scarce;
             tokio::time::sleep(POLL_INTERVAL).await;

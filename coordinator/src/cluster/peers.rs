@@ -174,7 +174,7 @@ impl Peers {
         let mut peer = self.peer(from).unwrap_or_else(|| Peer::unknown(from));
         address.clone_into(&mut peer.cluster_address);
         if let Err(error) = self.link(peer) {
-            tracing::warn!(%error, "a coordinator says that it answers where it cannot be reached");
+            tracing::warn!(%error, "a coordinator advertises an address that cannot be reached");
         }
     }
 
@@ -210,7 +210,7 @@ impl Peers {
     fn client(&self, id: NodeId) -> Result<RaftServiceClient<Channel>> {
         let link = self.links.read().get(&id).cloned();
         let link = link.ok_or_else(|| {
-            Error::unavailable(format!("this coordinator does not know where coordinator {id} answers"))
+            Error::unavailable(format!("this coordinator does not know the address of coordinator {id}"))
         })?;
         Ok(client_over(link.channel.clone()))
     }
@@ -256,7 +256,7 @@ impl Peers {
     pub async fn join(&self, leader: NodeId, request: v1::JoinRequest) -> Result<v1::JoinResponse> {
         let answer = tokio::time::timeout(PROPOSE_TIMEOUT, self.client(leader)?.join(request)).await;
         let answer =
-            answer.map_err(|_| Error::unavailable(format!("the leader {leader} did not answer in time")))?;
+            answer.map_err(|_| Error::unavailable(format!("the leader {leader} did not respond in time")))?;
         Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
     }
 
@@ -297,7 +297,7 @@ impl Peers {
             }
             Err(_) => {
                 return Err(Error::outcome_unknown(format!(
-                    "coordinator {to} did not answer a proposal in time"
+                    "coordinator {to} did not respond to a proposal in time"
                 )));
             }
         };
@@ -316,7 +316,7 @@ impl Peers {
         let request = v1::JobProgressRequest { cluster_id: self.cluster_id.clone(), job_id: job.to_string() };
         let answer = tokio::time::timeout(PROGRESS_TIMEOUT, client.job_progress(request))
             .await
-            .map_err(|_| Error::unavailable(format!("coordinator {of} did not answer in time")))?
+            .map_err(|_| Error::unavailable(format!("coordinator {of} did not respond in time")))?
             .map_err(|status| error_of_status(&status))?
             .into_inner();
         let v1::JobProgressResponse { files, rows, bytes, errors, scanned } = answer;
@@ -367,7 +367,7 @@ impl Peers {
         let request = v1::ListAuditRecordsRequest { cluster_id: self.cluster_id.clone(), user };
         let answer = tokio::time::timeout(AUDIT_TIMEOUT, client.list_audit_records(request)).await;
         let answer =
-            answer.map_err(|_| Error::unavailable(format!("coordinator {of} did not answer in time")))?;
+            answer.map_err(|_| Error::unavailable(format!("coordinator {of} did not respond in time")))?;
         Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
     }
 
@@ -447,7 +447,7 @@ pub async fn hello_to(
 ) -> Result<v1::HelloResponse> {
     let mut client = client_over(channel_to(dialer, address)?);
     let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(greeting)).await;
-    let answer = answer.map_err(|_| Error::unavailable(format!("nobody answers at {address}")))?;
+    let answer = answer.map_err(|_| Error::unavailable(format!("no response from {address}")))?;
     Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
 }
 
@@ -462,7 +462,7 @@ pub async fn ask_to_join(
 ) -> Result<v1::JoinResponse> {
     let mut client = client_over(channel_to(dialer, address)?);
     let answer = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
-    let answer = answer.map_err(|_| Error::unavailable(format!("{address} did not answer in time")))?;
+    let answer = answer.map_err(|_| Error::unavailable(format!("{address} did not respond in time")))?;
     Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
 }
 

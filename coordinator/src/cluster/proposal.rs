@@ -44,7 +44,7 @@ impl Proposal {
         }
         let message = format!("command {name} was proposed, its outcome is not known: {error}");
         Self::Unknown(Err(
-            Error::outcome_unknown(message).hint("ask for the object's state before trying again")
+            Error::outcome_unknown(message).hint("check the object's state before trying again")
         ))
     }
 

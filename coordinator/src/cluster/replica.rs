@@ -116,10 +116,10 @@ impl Replica {
             return Ok(());
         }
         Err(Error::not_supported(format!(
-            "{what} is new in Stevedore {}, and not all coordinators of the cluster are known to have it",
+            "{what} is new in Stevedore {}, and not all coordinators of the cluster are known to support it",
             first_version(level)
         ))
-        .hint("upgrade and start all of them; system.members says what each has")
+        .hint("upgrade and start all coordinators; system.members shows their versions")
         .retryable(true))
     }
 
@@ -209,7 +209,7 @@ impl Replica {
         let command = command.at_level(level);
         if command.level() > level {
             return Err(Error::internal(format!(
-                "command {name} is of feature level {}, the cluster is at {level}",
+                "command {name} requires feature level {}, but the cluster is at level {level}",
                 command.level()
             )));
         }

@@ -115,7 +115,7 @@ impl WorkerDirectory {
         {
             return Ok(known.clone());
         }
-        let leader = self.replica.leader().ok_or_else(|| Error::unavailable("the group has no leader"))?;
+        let leader = self.replica.leader().ok_or_else(|| Error::unavailable("the cluster has no leader"))?;
         // Where there is TLS, no coordinator is of a version without it.
         let workers = match self.replica.level()? {
             0 if !self.peers.dialer().has_tls() => self.workers_by_client_port(leader).await,
@@ -149,7 +149,7 @@ impl WorkerDirectory {
         *self.known.lock() = None;
         let listed = self.listed().await?;
         let listed = listed.iter().find(|listed| listed.worker_id == worker.0);
-        let listed = listed.ok_or_else(|| Error::unavailable(format!("worker '{worker}' went away")))?;
+        let listed = listed.ok_or_else(|| Error::unavailable(format!("worker '{worker}' disconnected")))?;
         let address = &listed.flight_address;
         let mut client = self.client(listed)?.max_encoding_message_size(usize::MAX);
         let put = async {
@@ -284,7 +284,7 @@ impl WorkerDirectory {
             async move {
                 let info = client.get_flight_info(descriptor).await;
                 let info = info.map_err(|status| of_worker(error_of_status(&status), &worker))?.into_inner();
-                let wrong = |e: ArrowError| Error::internal(format!("a worker answered no schema: {e}"));
+                let wrong = |e: ArrowError| Error::internal(format!("a worker returned an invalid schema: {e}"));
                 // Workers of other versions say nothing of parameters.
                 let parameters = match info.app_metadata.is_empty() {
                     true => Schema::empty(),
@@ -339,7 +339,7 @@ impl WorkerDirectory {
                     let schema = stream
                         .schema()
                         .cloned()
-                        .ok_or_else(|| Error::internal("a worker answered a query without a schema"))?;
+                        .ok_or_else(|| Error::internal("a worker returned a query result without a schema"))?;
                     let batches = futures::stream::iter(first.map(Ok)).chain(stream.map_err(failure));
                     Ok((schema, batches.boxed()))
                 }
@@ -407,7 +407,8 @@ fn is_of(worker: &v1::WorkerStatus, group: &WorkerGroup) -> bool {
 pub fn no_worker(group: &WorkerGroup) -> Error {
     if group.is_default() {
         return Error::unavailable("no worker of warehouse 'default' is connected").hint(
-            "start one: stevedore worker; SHOW WAREHOUSES lists the others, and USE WAREHOUSE takes one",
+            "start one: stevedore worker; SHOW WAREHOUSES lists the other warehouses, and USE WAREHOUSE \
+             selects one",
         );
     }
     Error::unavailable(format!("no worker of warehouse '{group}' is connected"))
@@ -416,7 +417,7 @@ pub fn no_worker(group: &WorkerGroup) -> Error {
 
 fn too_old(group: &WorkerGroup, level: u32) -> Error {
     let version = first_version(level);
-    Error::unavailable(format!("the workers of warehouse '{group}' are older than the statement needs"))
+    Error::unavailable(format!("the workers of warehouse '{group}' are too old for this statement"))
         .hint(format!("upgrade one to Stevedore {version} or newer; system.workers lists them"))
 }
 

@@ -183,7 +183,7 @@ impl Workers {
     pub fn found(&self, id: &WorkerId, session: u64, condition: WorkerHealth) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {
             if worker.condition.trouble.is_empty() && !condition.trouble.is_empty() {
-                tracing::warn!(worker = %id, trouble = condition.trouble, "other workers get the work first");
+                tracing::warn!(worker = %id, trouble = condition.trouble, "a worker is degraded: other workers are preferred");
             }
             worker.condition = condition;
         }
@@ -356,7 +356,7 @@ impl Workers {
             .map(|(id, _)| id.clone())
             .collect();
         for id in &dead {
-            tracing::warn!(worker = %id, lease_ms, "a worker was not heard for longer than the lease");
+            tracing::warn!(worker = %id, lease_ms, "a worker sent no heartbeat for longer than the lease");
         }
         let lost: Vec<AttemptKey> = dead
             .iter()

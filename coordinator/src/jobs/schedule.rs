@@ -20,13 +20,13 @@ const ALLOWED: [(&str, &str); 7] = [
     ("second", "0 to 59"),
     ("minute", "0 to 59"),
     ("hour", "0 to 23"),
-    ("day of the month", "1 to 31, L for the last, 15W for the weekday next to the 15th"),
+    ("day of the month", "1 to 31, L for the last, 15W for the weekday nearest to the 15th"),
     ("month", "1 to 12, JAN to DEC"),
     (
         "day of the week",
         "0 to 7 (0 and 7 are Sunday), SUN to SAT, FRI#2 for the second one, FRI#L for the last",
     ),
-    ("year", "2026, as an example"),
+    ("year", "a year such as 2026"),
 ];
 
 /// A schedule that can be computed with.
@@ -69,11 +69,11 @@ impl Ticks {
         let fields = expression.split_whitespace().count();
         if !(6..=7).contains(&fields) {
             return Err(Error::invalid(format!(
-                "the cron expression '{expression}' has {fields} fields, it needs 6: {FIELDS}; or 7, with a year"
+                "the cron expression '{expression}' has {fields} fields, but needs 6: {FIELDS}; or 7, with a year"
             ))
             .about(expression)
             .hint(
-                "'0 0 9 * * *' is each day at 9; a five-field expression gets a 0 for the second in front",
+                "'0 0 9 * * *' is every day at 9:00; prefix a five-field expression with 0 for the seconds",
             ));
         }
         let cron = parser().parse(expression).map_err(|_| wrong_field(expression).about(expression))?;
@@ -88,7 +88,7 @@ impl Ticks {
         match self {
             Self::Interval(ms) => Ok(now_ms.saturating_add(*ms)),
             Self::Cron(cron, zone) => after(cron, *zone, now_ms).ok_or_else(|| {
-                Error::invalid(format!("the cron expression '{}' never comes", cron.pattern.as_str()))
+                Error::invalid(format!("the cron expression '{}' never matches", cron.pattern.as_str()))
                     .about(cron.pattern.as_str())
             }),
         }

@@ -21,7 +21,7 @@ pub(crate) fn of(settings: &BTreeMap<String, String>) -> Option<Duration> {
 }
 
 pub(crate) fn exceeded(timeout: Duration) -> Error {
-    Error::cancelled(format!("the statement was cancelled after {} s, its {SETTING}", timeout.as_secs()))
+    Error::cancelled(format!("the statement was cancelled after {} s because it reached {SETTING}", timeout.as_secs()))
         .hint(format!("SET {SETTING} = 0 removes the limit"))
 }
 

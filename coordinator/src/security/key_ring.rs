@@ -10,8 +10,8 @@ use stevedore_types::{Error, Result};
 use tokio::sync::watch;
 
 /// What to do about a missing key.
-pub const MISSING_KEY: &str = "give the coordinator that key too: --sealing-key, STEVEDORE_SEALING_KEY or sealing_key in its file take \
-                        several, the newest first; 'stevedore seal status' says which are needed";
+pub const MISSING_KEY: &str = "give the coordinator that key too: --sealing-key, STEVEDORE_SEALING_KEY and sealing_key in its \
+     configuration file accept several keys, newest first; 'stevedore seal status' shows which are needed";
 
 #[derive(Debug, Clone)]
 struct Keys {

@@ -46,7 +46,7 @@ async fn take(context: &Context, table: TableId, purpose: TurnPurpose, hold: Dur
     if let Some(leader) = replica.leader().filter(|leader| *leader != replica.id()) {
         match replica.peers().take_turn(leader, table, purpose, hold).await {
             Ok(call) => return TableLock { _held: Box::new(parking_lot::Mutex::new(call)) },
-            Err(error) => tracing::debug!(%table, %error, "the leader gave no turn"),
+            Err(error) => tracing::debug!(%table, %error, "the leader did not grant the table lock"),
         }
     }
     take_here(context, table, purpose, hold).await

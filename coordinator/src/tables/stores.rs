@@ -171,8 +171,8 @@ impl ResolvedSource {
     /// Invalid input, if it names a folder.
     pub fn file(&self) -> Result<&str> {
         if self.prefix.is_empty() || self.prefix.ends_with('/') {
-            return Err(Error::invalid("the location names a folder, and a file is needed")
-                .hint("write @stage/path/file"));
+            return Err(Error::invalid("the location is a directory, but a file is required")
+                .hint("use @stage/path/file"));
         }
         Ok(&self.prefix)
     }
@@ -214,7 +214,7 @@ impl ResolvedSource {
         let hint = if !storage_type.is_http() && self.prefix.contains(['*', '?']) {
             "; a path is a prefix and has no wildcards: use PATTERN, as in PATTERN = '.*[.]csv'"
         } else if self.is_missing_folder().await {
-            "; its folder does not exist"
+            "; its directory does not exist"
         } else if self.pattern.is_some() {
             "; PATTERN is a regular expression that must match all of the path after the location"
         } else if self.prefix.starts_with(&format!("{}/", self.identity.container)) {

@@ -95,7 +95,7 @@ impl Checkpoint {
         let decoded = zstd::decode_all(&bytes[..]).and_then(|json| Ok(serde_json::from_slice(&json)?));
         let checkpoint = decoded.map_err(|e| {
             Error::bad_data(format!("the checkpoint '{}' is damaged: {e}", warehouse.uri(&path)))
-                .hint("delete all files in its folder to restore without a checkpoint")
+                .hint("delete all files in its directory to restore without a checkpoint")
         })?;
         Ok(Some((applied, checkpoint)))
     }

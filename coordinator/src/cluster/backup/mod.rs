@@ -105,8 +105,8 @@ impl Backups {
             Ok(UnsavedBackup { header, size, file })
         };
         let made = tokio::task::spawn_blocking(write).await;
-        made.map_err(|e| Error::internal(format!("making a backup: {e}")))?
-            .map_err(|e: Error| e.context("making a backup"))
+        made.map_err(|e| Error::internal(format!("creating a backup: {e}")))?
+            .map_err(|e: Error| e.context("creating a backup"))
     }
 
     /// Makes a backup in the warehouse.
@@ -130,7 +130,7 @@ impl Backups {
             return Err(error.context("storing a backup"));
         }
         writer.finish().await?;
-        tracing::info!(backup = self.warehouse.uri(&path), size, applied = header.applied, "backup made");
+        tracing::info!(backup = self.warehouse.uri(&path), size, applied = header.applied, "backup created");
         Ok(Backup { path, size, created_on_ms: header.created_on_ms, applied: header.applied })
     }
 

@@ -69,7 +69,7 @@ async fn lead(backups: &Backups, schedule: BackupSchedule, status: &Mutex<Backup
                 newest.created_on_ms + schedule.every_ms
             }
             Err(error) => {
-                tracing::warn!(%error, "no backup was made");
+                tracing::warn!(%error, "the scheduled backup failed");
                 metrics::counter!("stevedore_backup_failures_total").increment(1);
                 status.lock().failure = Some(error);
                 now_ms + TRY_AGAIN_AFTER_MS
@@ -93,7 +93,7 @@ async fn round(backups: &Backups, schedule: BackupSchedule, now_ms: UnixMillis) 
             backups.warehouse.delete(&old.path).await?;
         }
     }
-    known.into_iter().next().ok_or_else(|| Error::internal("the backup just made is missing"))
+    known.into_iter().next().ok_or_else(|| Error::internal("the backup that was just created is missing"))
 }
 
 /// Whether a backup is sealed with a key that the cluster no longer needs, and that its operator may so throw away.

@@ -39,14 +39,14 @@ pub async fn admit(
     let level = replica.level()?;
     if request.feature_level < level {
         return Err(Error::not_supported(format!(
-            "the cluster has been raised to feature level {level}, which '{}' does not know",
+            "the cluster has been raised to feature level {level}, which '{}' does not support",
             request.name
         ))
         .hint(format!("start it with Stevedore {} or newer", first_version(level))));
     }
     if let Some(missing) = sealing.needed().iter().find(|key| !request.sealing_keys.contains(key)) {
         return Err(Error::invalid(format!(
-            "coordinator '{}' has sealing key {}, its cluster has key {missing}, which secrets need",
+            "coordinator '{}' has sealing key {}, but the cluster's secrets need key {missing}",
             request.name,
             request.sealing_keys.join(", ")
         ))
@@ -63,18 +63,18 @@ pub async fn admit(
         && still_answers(replica, &holder).await
     {
         return Err(Error::already_exists(format!(
-            "a coordinator named '{name}' takes part already, at {}",
+            "a coordinator named '{name}' is already a member, at {}",
             holder.description.cluster_address
         ))
         .about(name)
-        .hint("give each a name of its own: name in its file, --name or STEVEDORE_NAME"));
+        .hint("give each coordinator a unique name: name in its configuration file, --name or STEVEDORE_NAME"));
     }
     let status = replica.status().borrow().clone();
     let taken = status.membership.voters.iter().chain(&status.membership.learners).copied().max();
     let description = Description { name, incarnation, cluster_address, client_address };
     let command = MemberCommand::Join { description, taken: NodeId(taken.unwrap_or_default()) };
     let CommandResult::Created { id, .. } = replica.propose(Command::Member(command)).await? else {
-        return Err(Error::internal("joining was answered with something else"));
+        return Err(Error::internal("unexpected result of a join command"));
     };
     let others = replica.peers().all().into_iter().filter(|peer| peer.id.0 != id);
     let members = others.map(|peer| v1::MemberAddress {
@@ -117,10 +117,10 @@ pub async fn remove(replica: &Replica, who: &str) -> Result<()> {
     };
     tokio::time::timeout(REMOVED_WITHIN, gone).await.map_err(|_| {
         Error::unavailable(format!(
-            "coordinator '{}' is being removed, and still takes part",
+            "coordinator '{}' is being removed, but is still a member",
             member.description.name
         ))
-        .hint("system.members says who answers")
+        .hint("system.members shows which coordinators are reachable")
     })
 }
 
@@ -153,7 +153,7 @@ fn check_removal(
     let leaving = known.iter().find(|member| member.removed_on_ms.is_some() && group.has(member.id.0));
     if let Some(member) = leaving.filter(|member| member.id != id) {
         return Err(Error::conflict(format!(
-            "coordinator '{}' is still being removed: one at a time",
+            "coordinator '{}' is still being removed: only one can be removed at a time",
             member.description.name
         )));
     }
@@ -167,10 +167,11 @@ fn check_removal(
         return Ok(());
     }
     Err(Error::conflict(format!(
-        "without coordinator {id} the cluster would stand still: of the {} that would be left to vote, {there} answer",
+        "removing coordinator {id} would leave the cluster without a quorum: {there} of the {} remaining \
+         voters can be reached",
         left.len()
     ))
-    .hint("start the others first, or let a new one take the place of one that is lost"))
+    .hint("start the other coordinators first, or replace a lost one with a new one"))
 }
 
 /// Lets a coordinator of this name join again. Answers whether it had been removed.

@@ -58,13 +58,13 @@ pub async fn find_placement(
         let aside = set_aside(&raft, me.id)?;
         tracing::warn!(
             folder = %aside.display(),
-            "this coordinator was removed from its cluster as number {}: it joins as a new one", me.id
+            "this coordinator (id {}) was removed from its cluster: joining as a new member", me.id
         );
     }
     if is_founder(config, joining, dialer, warehouse).await? {
         let me = Peer { id: NodeId(1), ..joining.me.clone() };
         let incarnation = Some(founder(&config.data_dir)?);
-        tracing::info!(cluster = config.cluster_id, "founding a new cluster");
+        tracing::info!(cluster = config.cluster_id, "bootstrapping a new cluster");
         return Ok(Placement { me, start: Start::Bootstrap, incarnation, others: Vec::new() });
     }
     join(config, joining, dialer, sealing_keys).await
@@ -139,7 +139,7 @@ async fn founds(config: &CoordinatorConfig, warehouse: &Store) -> Result<bool> {
             Ok(true) => return Ok(true),
             Ok(false) => ClusterMarker::read(warehouse).await?.unwrap_or_else(|| own.clone()),
             Err(error) if error.kind() == ErrorKind::Unsupported => {
-                return Err(error.hint("found the cluster on one coordinator with --bootstrap"));
+                return Err(error.hint("start one coordinator with --bootstrap to create the cluster"));
             }
             Err(error) => return Err(error),
         },
@@ -174,7 +174,7 @@ async fn hello<'a>(
 /// Keeps the store of a coordinator that was removed, in place of one that was kept before.
 fn set_aside(raft: &Path, id: NodeId) -> Result<PathBuf> {
     let aside = raft.with_file_name(format!("raft-of-removed-{id}"));
-    let failed = |e: std::io::Error| Error::from(e).context(format!("moving '{}' away", raft.display()));
+    let failed = |e: std::io::Error| Error::from(e).context(format!("moving '{}' aside", raft.display()));
     if aside.exists() {
         std::fs::remove_dir_all(&aside).map_err(failed)?;
     }
@@ -203,7 +203,8 @@ async fn join(
     let mut said = String::new();
     loop {
         let mut waits_for = format!(
-            "no coordinator of it answers at {}; if all of them have lost their disks, run `stevedore restore` on one",
+            "none of its coordinators responds at {}; if all of them have lost their disks, run `stevedore \
+             restore` on one",
             joining.addresses.join(", ")
         );
         for (address, _) in hello(config, joining, dialer, None).await {

@@ -115,7 +115,7 @@ impl ClusterMarker {
 
     fn bytes(&self) -> Result<bytes::Bytes> {
         let bytes = serde_json::to_vec_pretty(self)
-            .map_err(|e| Error::internal(format!("the cluster's file cannot be encoded: {e}")))?;
+            .map_err(|e| Error::internal(format!("the cluster marker file cannot be encoded: {e}")))?;
         Ok(bytes.into())
     }
 
@@ -128,7 +128,7 @@ impl ClusterMarker {
             return Err(self.refusal(store));
         }
         tracing::warn!(
-            "the warehouse at {} was that of cluster '{}': its tables stay there, and this catalog does not know them",
+            "the warehouse at {} belonged to cluster '{}': its tables remain there, but are not in this catalog",
             store.root_uri(),
             self.cluster_id
         );
@@ -139,11 +139,11 @@ impl ClusterMarker {
     pub fn refusal(&self, store: &Store) -> Error {
         let file = store.uri(PATH);
         Error::conflict(format!(
-            "the warehouse belongs to cluster '{}' already, as '{file}' says",
+            "the warehouse already belongs to cluster '{}', according to '{file}'",
             self.cluster_id
         ))
         .hint(format!(
-            "join that cluster, choose another warehouse, or, if the cluster is gone for good, delete '{file}'"
+            "join that cluster, choose another warehouse, or, if the cluster is permanently gone, delete '{file}'"
         ))
     }
 }
@@ -183,7 +183,7 @@ pub async fn keep(
             match &checked {
                 Ok(MarkerStatus::Replaced) => break,
                 Ok(MarkerStatus::Valid) => {}
-                Err(error) => tracing::debug!(%error, "the warehouse's cluster file was not checked"),
+                Err(error) => tracing::debug!(%error, "could not check the warehouse's cluster marker file"),
             }
             let changed = status.wait_for(|status| {
                 (status.leads_with_current_state, status.leader.is_some()) != (leads, has_leader)
@@ -203,7 +203,7 @@ pub async fn keep(
         Some(()) => Err(Error::denied(
             "this cluster was restored from a backup, and this coordinator belongs to the one that was lost",
         )
-        .hint("move its data folder away, and start it to join the restored cluster")),
+        .hint("move its data directory aside, then start it to join the restored cluster")),
     }
 }
 
@@ -217,7 +217,7 @@ async fn check(replica: &Replica, warehouse: &Store, cluster_id: &str, leads: bo
     let known = members(&*replica.local())?;
     let own = replica.handle().incarnation();
     if leads && !has_member(&known, own) {
-        return Err(Error::unavailable("this coordinator is not described yet"));
+        return Err(Error::unavailable("this coordinator is not registered yet"));
     }
     match ClusterMarker::read(warehouse).await? {
         Some(witness) if witness.has_replaced(&known) => return Ok(MarkerStatus::Replaced),

@@ -97,7 +97,7 @@ async fn announce(replica: &Replica, known: Option<&Member>) -> Result<()> {
             Err(error)
         }
         Err(error) => {
-            tracing::debug!(%error, "the others do not know yet where this coordinator answers");
+            tracing::debug!(%error, "could not announce this coordinator's address yet");
             Ok(())
         }
         Ok(_) => Ok(()),

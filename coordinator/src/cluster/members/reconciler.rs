@@ -47,7 +47,7 @@ async fn look_after(replica: Replica, term: CancellationToken) {
                 Ok(true) => IDLE_POLL_INTERVAL,
                 Ok(false) => POLL_INTERVAL,
                 Err(error) => {
-                    tracing::debug!(%error, "the group is not as it should be yet");
+                    tracing::debug!(%error, "could not reconcile the Raft membership yet");
                     POLL_INTERVAL
                 }
             };

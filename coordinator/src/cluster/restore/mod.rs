@@ -124,15 +124,15 @@ pub async fn restore_with(
 ) -> Result<(Report, Vec<String>)> {
     if config.peers.len() > 1 {
         return Err(Error::invalid(
-            "a backup is restored for one coordinator, and its configuration has peers",
+            "a backup is restored on a single coordinator, but the configuration lists peers",
         )
         .hint("set `join` instead of `peers` and `node_id`: the other coordinators then join the first"));
     }
     std::fs::create_dir_all(&config.data_dir)?;
     let place = config.data_dir.join("raft");
     if place.exists() {
-        return Err(Error::already_exists(format!("'{}' holds a store already", place.display()))
-            .hint("restore into an empty data folder; to go on with this one, start the coordinator"));
+        return Err(Error::already_exists(format!("'{}' already contains a store", place.display()))
+            .hint("restore into an empty data directory; to keep using this one, start the coordinator"));
     }
     let warehouse = stores::warehouse(config)?;
     let (seed, backup) = opening::open(config, warehouse.store(), source, &place).await?;
@@ -218,10 +218,10 @@ async fn check_is_gone(config: &CoordinatorConfig, cluster_id: &str, old: &[memb
         let greeting = v1::HelloRequest { cluster_id: cluster_id.to_owned(), ..Default::default() };
         if hello_to(&dialer, address, greeting).await.is_ok() {
             return Err(Error::conflict(format!(
-                "the cluster that the backup is of still runs: '{}' answers at {address}",
+                "the cluster that created the backup is still running: '{}' responds at {address}",
                 member.description.name
             ))
-            .hint("stop its coordinators first, all of them"));
+            .hint("stop all of its coordinators first"));
         }
     }
     Ok(())

@@ -26,8 +26,9 @@ pub(super) async fn open(
     place: &Path,
 ) -> Result<(Seed, Header)> {
     let keys = sealing::existing_keys(config)?.ok_or_else(|| {
-        Error::invalid("the sealing key is not set: a backup opens with the key of its cluster")
-            .hint("set sealing_key, --sealing-key or STEVEDORE_SEALING_KEY; a coordinator that made its own key has it in 'sealing.key' in its data folder")
+        Error::invalid("the sealing key is not set: a backup can only be decrypted with the key of its cluster")
+            .hint("set sealing_key, --sealing-key or STEVEDORE_SEALING_KEY; a coordinator that generated its \
+                 own key stores it in 'sealing.key' in its data directory")
     })?;
     let name = name_of(source, warehouse).await?;
     let (file, copy) = match source {
@@ -58,7 +59,7 @@ async fn name_of(source: &BackupSource, warehouse: &Store) -> Result<String> {
             let newest = folder::list(warehouse).await?.first().map(|newest| newest.name().to_owned());
             newest.ok_or_else(|| {
                 Error::not_found(format!("there is no backup in {}", warehouse.root_uri()))
-                    .hint("name the file of a backup")
+                    .hint("specify a backup file")
             })
         }
     }
@@ -84,8 +85,9 @@ fn plant(place: &Path, keys: &[SealingKey], file: File) -> Result<(Seed, Header)
     let (header, head) = read_header(&mut input)?;
     let key = keys.iter().find(|key| key.id() == header.key_id).ok_or_else(|| {
         let ids = Vec::from_iter(keys.iter().map(SealingKey::id)).join(", ");
-        Error::denied(format!("it is sealed with key {}, and this is key {ids}", header.key_id)).hint(
-            "set sealing_key to the key that its cluster had then, or to several: the one that fits is taken",
+        Error::denied(format!("it is encrypted with sealing key {}, but the configured key is {ids}", header.key_id)).hint(
+            "set sealing_key to the key that the cluster used at the time, or to several keys: the matching \
+             one is used",
         )
     })?;
     let mut state = read_state(key, &head, input)?;

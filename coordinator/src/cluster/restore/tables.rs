@@ -155,7 +155,7 @@ impl Tables<'_> {
                     let undrop =
                         restore::undrop_table(&self.seed.view(), self.now_ms, table.id, &database, &name);
                     self.seed.write(&undrop?)?;
-                    let note = Some("it was undropped since".to_owned());
+                    let note = Some("it was undropped after the backup".to_owned());
                     targets.push(TableToRestore::Known(table, format!("{database}.{name}"), note));
                 }
                 None => targets.extend(description.map(TableToRestore::New)),
@@ -189,7 +189,7 @@ impl Tables<'_> {
             for known in &waiting {
                 if let Err(error) = self.rename(known) {
                     let note =
-                        format!("it was renamed to {} since, and cannot be now: {error}", known.name());
+                        format!("it was renamed to {} after the backup, but the rename cannot be repeated: {error}", known.name());
                     notes.insert(known.table.id, note);
                     refused.push(*known);
                 }
@@ -310,12 +310,12 @@ impl Tables<'_> {
         let mut note = None;
         if catalog::table(&self.seed.view(), &new.database, &new.name)?.is_some() {
             // Whichever of them it was, neither is lost.
-            note = Some(format!("its name was {}.{}, which another table has", new.database, new.name));
+            note = Some(format!("its name was {}.{}, which another table now uses", new.database, new.name));
             new.name = format!("{}_{}", new.name, &new.uuid.simple().to_string()[..8]);
         }
         self.seed.write(&restore::add_table(&self.seed.view(), self.now_ms, &new)?)?;
         let added = catalog::table(&self.seed.view(), &new.database, &new.name)?;
-        let added = added.ok_or_else(|| Error::internal("a table that was added is not there"))?;
+        let added = added.ok_or_else(|| Error::internal("a table that was just added is missing"))?;
         Ok((added, format!("{}.{}", new.database, new.name), note))
     }
 }

@@ -67,7 +67,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
                     failed.remove(&run);
                     let command = Command::Task(TaskCommand::EndNotification { run });
                     if let Err(error) = engine.replica().propose(command).await {
-                        tracing::warn!(%run, %error, "a notification is delivered once more");
+                        tracing::warn!(%run, %error, "a notification will be delivered again");
                     }
                     under_way.remove(&run);
                 }
@@ -76,7 +76,7 @@ pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
                     *count += 1;
                     let pause = Duration::from_secs(1 << (*count).min(9)).min(MAX_PAUSE);
                     *at = Instant::now() + pause;
-                    tracing::warn!(%run, %error, tries = *count, "a webhook did not take a notification");
+                    tracing::warn!(%run, %error, tries = *count, "a webhook did not accept a notification");
                     under_way.remove(&run);
                 }
                 None => {}
@@ -94,7 +94,7 @@ async fn one_try(engine: &Engine, stores: &Stores, notification: &Notification) 
         (Ok(Some(run)), Ok(Some(integration))) => (run, integration),
         (Err(error), _) | (_, Err(error)) => return Outcome::Failed(error),
         _ => {
-            tracing::warn!(integration = notification.integration, "a failure has nobody to be told to");
+            tracing::warn!(integration = notification.integration, "a failure cannot be reported: its run or integration no longer exists");
             return Outcome::Done;
         }
     };
@@ -112,13 +112,13 @@ async fn one_try(engine: &Engine, stores: &Stores, notification: &Notification) 
             let error = match failed {
                 Ok(Err(error)) => error,
                 _ => Error::unavailable(format!(
-                    "the webhook of '{}' did not answer within {} seconds",
+                    "the webhook of '{}' did not respond within {} seconds",
                     integration.name,
                     DEADLINE.as_secs()
                 )),
             };
             if engine.replica().now_ms() - notification.created_on_ms > GIVE_UP_AFTER_MS {
-                tracing::error!(run = %run.number, %error, "a notification is given up after a day");
+                tracing::error!(run = %run.number, %error, "giving up on a notification after a day");
                 return Outcome::Done;
             }
             Outcome::Failed(error)
@@ -137,11 +137,11 @@ async fn send(
 ) -> Result<()> {
     let webhook = &integration.webhook;
     let url = stores.open(&SecretLocation::webhook_url(&integration.name).owner(), &webhook.url)?;
-    let url = Url::parse(url.expose()).map_err(|_| Error::invalid("the URL of a webhook cannot be read"))?;
+    let url = Url::parse(url.expose()).map_err(|_| Error::invalid("invalid webhook URL"))?;
     let egress = stores.egress();
     egress.check_url(&url)?;
     let method = reqwest::Method::from_bytes(webhook.method.as_bytes())
-        .map_err(|_| Error::internal("the method of a webhook cannot be read"))?;
+        .map_err(|_| Error::internal("invalid webhook method"))?;
     let mut request = egress
         .client()?
         .request(method, url)
@@ -162,7 +162,7 @@ async fn send(
     if answer.status().is_success() {
         return Ok(());
     }
-    Err(Error::unavailable(format!("the webhook of '{}' answered {}", integration.name, answer.status())))
+    Err(Error::unavailable(format!("the webhook of '{}' returned {}", integration.name, answer.status())))
 }
 
 fn time(ms: Option<UnixMillis>) -> serde_json::Value {

@@ -102,7 +102,7 @@ pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
                 Err(error) => tracing::warn!(run = %number, %error, "the end of a run was not recorded yet"),
             }
         } else {
-            tracing::info!(run = %number, %error, "a step of a run is tried again");
+            tracing::info!(run = %number, %error, "retrying a step of a run");
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(MAX_PAUSE);
@@ -144,7 +144,7 @@ impl<'a> Attempt<'a> {
                         return;
                     }
                 }
-                Err(error) => tracing::info!(run = %self.number, %error, "a run waits for its workers"),
+                Err(error) => tracing::info!(run = %self.number, %error, "a run is waiting for workers"),
             }
             tokio::time::sleep(WORKER_POLL_INTERVAL).await;
         }
@@ -163,10 +163,10 @@ impl<'a> Attempt<'a> {
         }
         let became = match task {
             None => "dropped",
-            Some(task) if task.definition.warehouse != *warehouse => "given another warehouse",
+            Some(task) if task.definition.warehouse != *warehouse => "moved to another warehouse",
             Some(_) => return Ok(Some(Waits::On)),
         };
-        let why = format!("no worker of warehouse '{warehouse}' came before the task was {became}");
+        let why = format!("no worker of warehouse '{warehouse}' connected before the task was {became}");
         Ok(Some(Waits::InVain(why)))
     }
 
@@ -212,12 +212,12 @@ impl<'a> Attempt<'a> {
                     Ok(true) => {}
                     Ok(false) => {
                         return self
-                            .end(RunEnd::Skipped("the condition of WHEN was not true".into()), None)
+                            .end(RunEnd::Skipped("the WHEN condition was not true".into()), None)
                             .await;
                     }
                     Err(error) if may_pass(&error) => return Err((error, None)),
                     Err(error) => {
-                        return self.end(RunEnd::Failed(error.context("the condition of WHEN")), None).await;
+                        return self.end(RunEnd::Failed(error.context("the WHEN condition")), None).await;
                     }
                 }
             }
@@ -234,7 +234,7 @@ impl<'a> Attempt<'a> {
                         Error::invalid(
                             "the statements of the task left a transaction open: it was rolled back",
                         )
-                        .hint("end it by COMMIT"),
+                        .hint("end it with COMMIT"),
                     ),
                     end => end,
                 }
@@ -322,11 +322,11 @@ impl<'a> Attempt<'a> {
             let values = batch.columns().first().and_then(|c| c.as_any().downcast_ref::<BooleanArray>());
             let Some(values) = values.filter(|values| !values.is_empty()) else { continue };
             if holds.is_some() || values.len() > 1 {
-                return Err(Error::invalid("the condition gave more than one row"));
+                return Err(Error::invalid("the condition returned more than one row"));
             }
             holds = Some(values.is_valid(0) && values.value(0));
         }
-        holds.ok_or_else(|| Error::internal("a worker gave no value for the condition"))
+        holds.ok_or_else(|| Error::internal("a worker returned no value for the condition"))
     }
 
     /// Where the task's own database is gone, nothing it names is found: that is what to do something about.
@@ -337,8 +337,8 @@ impl<'a> Attempt<'a> {
             return error;
         }
         error.hint(format!(
-            "task '{}' runs in database '{name}', which does not exist any more: create it again, or the task in \
-             another one",
+            "task '{}' runs in database '{name}', which no longer exists: recreate the database, or create \
+             the task in another one",
             run.name
         ))
     }

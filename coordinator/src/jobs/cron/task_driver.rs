@@ -92,14 +92,14 @@ impl CronDriver {
                 let wait = match self.look(&mut runs, &mut driven).await {
                     Ok(wait) => wait,
                     Err(error) => {
-                        tracing::error!(%error, "scheduled tasks could not be looked at");
+                        tracing::error!(%error, "could not check scheduled tasks");
                         POLL_INTERVAL
                     }
                 };
                 if trimmed.elapsed() > TRIM_EVERY {
                     trimmed = Instant::now();
                     if let Err(error) = self.trim().await {
-                        tracing::debug!(%error, "old runs are forgotten later");
+                        tracing::debug!(%error, "could not delete old runs yet");
                     }
                 }
                 wait
@@ -178,9 +178,9 @@ impl CronDriver {
             Ok(_) => metrics::counter!("stevedore_task_ticks_total").increment(1),
             // It was altered or dropped meanwhile, or runs.
             Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound) => {
-                tracing::debug!(task = name, %error, "a tick was not taken");
+                tracing::debug!(task = name, %error, "a tick was rejected");
             }
-            Err(error) => tracing::warn!(task = name, %error, "a tick was not taken yet"),
+            Err(error) => tracing::warn!(task = name, %error, "could not record a tick yet"),
         }
     }
 

@@ -76,7 +76,7 @@ pub(crate) async fn claim_files(
 }
 
 pub(super) fn record_of(view: &dyn ReadView, job: JobId) -> Result<Job> {
-    jobs::job(view, job)?.ok_or_else(|| Error::not_found(format!("job {job} is gone")))
+    jobs::job(view, job)?.ok_or_else(|| Error::not_found(format!("job {job} no longer exists")))
 }
 
 /// Proposes a chunk of the listing.
@@ -164,7 +164,7 @@ async fn claim(
         let spec = jobs::job_spec(&*view, job)?
             .ok_or_else(|| Error::internal(format!("job {job} has no specification")))?;
         let table = spec.table.map(|table| catalog::table_by_id(&*view, table)).transpose()?.flatten();
-        let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} is gone")))?;
+        let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
         (table, ClaimRule { force: spec.force, max_files: spec.max_files })
     };
     let mut screening = Screening::open(replica, &table, source, rule, fingerprint).await?;

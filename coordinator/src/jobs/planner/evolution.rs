@@ -95,8 +95,8 @@ impl FileColumns {
                 Some((other, _)) if other == name || !self.case_sensitive => {}
                 Some((other, whose)) => {
                     return Err(Error::invalid(format!(
-                        "column '{name}' of the files differs from column '{other}' of {whose} in case only, and a \
-                         table has no two such columns"
+                        "column '{name}' of the files differs from column '{other}' of {whose} only in case, \
+                         and a table cannot have both"
                     ))
                     .hint("COLUMN_MATCH_MODE = CASE_INSENSITIVE loads both into one column"));
                 }
@@ -158,7 +158,7 @@ async fn ask(
     for batch in &batches {
         let texts = |column: usize| {
             let texts = batch.columns().get(column).and_then(|column| column.as_string_opt::<i32>());
-            texts.ok_or_else(|| Error::internal("a worker told the columns of files in another form"))
+            texts.ok_or_else(|| Error::internal("a worker returned the columns of files in an unexpected format"))
         };
         let (names, types) = (texts(0)?, texts(1)?);
         for row in 0..batch.num_rows() {

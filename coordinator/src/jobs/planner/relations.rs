@@ -46,7 +46,7 @@ fn decode_base64(text: &str) -> Result<Vec<u8>> {
     use base64::Engine as _;
     base64::engine::general_purpose::STANDARD
         .decode(text)
-        .map_err(|_| Error::internal("the bytes of a plan are damaged"))
+        .map_err(|_| Error::internal("the encoded plan is corrupt"))
 }
 
 /// A relation as a worker reads it; files are listed now.
@@ -173,6 +173,6 @@ fn no_files(plan: &SourcePlan) -> Error {
         LocationPlan::Connection { url, .. } | LocationPlan::Inline { url, .. } => url,
     };
     let pattern = plan.pattern.as_ref().map(|text| format!(" with PATTERN '{text}'")).unwrap_or_default();
-    Error::not_found(format!("no file that holds anything matches '{url}{}'{pattern}", plan.path))
+    Error::not_found(format!("no file matches '{url}{}'{pattern} (empty files are ignored)", plan.path))
         .hint("LIST shows the files of a stage")
 }

@@ -84,7 +84,7 @@ impl JobCleanup {
                 () = term.cancelled() => return,
                 event = events.recv() => self.note(event),
                 _ = rounds.tick() => if let Err(error) = self.round().await {
-                    tracing::debug!(%error, "housekeeping was put off");
+                    tracing::debug!(%error, "job cleanup was postponed");
                 },
             }
         }
@@ -130,7 +130,7 @@ impl JobCleanup {
         {
             self.waiting.pop_front();
             if let Err(error) = self.sweep(job).await {
-                tracing::info!(%job, %error, "what a job left behind is swept later");
+                tracing::info!(%job, %error, "could not delete a job's leftover files yet");
             }
         }
         transactions::clean_up(&self.context).await?;
@@ -181,7 +181,7 @@ impl JobCleanup {
                 Err(error) if error.kind() == ErrorKind::Conflict => {}
                 // Workers that came back after their group was dropped, and there is no room for it any more.
                 Err(error) if error.kind() == ErrorKind::ResourceExhausted => {
-                    tracing::warn!(%error, "a group of workers is not known to statements");
+                    tracing::warn!(%error, "could not register a worker group, so statements cannot use it");
                 }
                 result => {
                     result?;
@@ -271,7 +271,7 @@ impl JobCleanup {
             sweep::sweep_job(warehouse.store(), &folder, id, &kept).await?
         };
         if swept > 0 {
-            tracing::info!(job = %id, files = swept, "swept what a job left behind");
+            tracing::info!(job = %id, files = swept, "deleted a job's leftover files");
             metrics::counter!("stevedore_files_swept_total").increment(swept);
         }
         Ok(())
@@ -284,7 +284,7 @@ impl JobCleanup {
         if let JobPlan::Unload(plan) = JobPlan::load(&spec.plan, stores.warehouse().store()).await? {
             let swept = unload::sweep(stores, view, job, &plan).await?;
             if swept > 0 {
-                tracing::info!(job = %job.id, files = swept, "swept what an unload left behind");
+                tracing::info!(job = %job.id, files = swept, "deleted an unload's leftover files");
             }
         }
         Ok(())

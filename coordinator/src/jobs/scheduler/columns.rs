@@ -57,7 +57,7 @@ pub(super) async fn reserve(
             .collect();
         if let Some(columns) = propose(context, job, &metadata, wanted).await? {
             let names: Vec<&str> = columns.columns.iter().map(|column| column.name.as_str()).collect();
-            tracing::info!(%job, columns = names.join(", "), "looked for columns that the table lacks");
+            tracing::info!(%job, columns = names.join(", "), "checked the files for new columns");
             return Ok(());
         }
     }
@@ -87,7 +87,7 @@ async fn find(
         if !may_be_asked_again(&error) || tries >= MAX_TRIES {
             return Err(error);
         }
-        tracing::warn!(%job, %error, tries, "no worker told the columns of the files, trying again");
+        tracing::warn!(%job, %error, tries, "no worker returned the columns of the files, trying again");
         let phase = jobs::job(&*context.replica.local(), job)?.map(|job| job.phase);
         if phase != Some(JobPhase::Claiming) {
             return Ok(None);
@@ -132,7 +132,7 @@ pub(super) async fn metadata_of(context: &Context, job: JobId) -> Result<TableMe
         Some((transaction, table)) => transactions::table_of_job(&*view, transaction, table)?,
         None => None,
     };
-    let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} is gone")))?;
+    let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
     context.committer.load(&table.metadata_location).await
 }
 

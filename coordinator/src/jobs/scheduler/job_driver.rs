@@ -193,7 +193,7 @@ impl Driver {
         let now = self.context.replica.now_ms();
         let lease_ms = self.context.scheduling.lease_ms;
         for lost in self.workers.expire(now, lease_ms) {
-            self.release(lost, "its worker was not heard for longer than the lease");
+            self.release(lost, "its worker sent no heartbeat for longer than the lease");
         }
         let mut running = Vec::new();
         let mut known = std::mem::take(small);
@@ -330,7 +330,7 @@ impl Driver {
         let spec = self.spec(attempt).await.and_then(|spec| match spec.encoded_len() {
             bytes if bytes < MAX_MESSAGE_BYTES => Ok(spec),
             bytes => Err(Error::exhausted(format!(
-                "the statement takes {bytes} bytes on its way to a worker; at most {MAX_MESSAGE_BYTES} are sent"
+                "the statement needs a message of {bytes} bytes to a worker; the limit is {MAX_MESSAGE_BYTES}"
             ))
             .hint("load large values from files, or in several statements")),
         });
@@ -459,7 +459,7 @@ impl Driver {
     }
 
     async fn abort(&self, id: JobId, error: Error) {
-        tracing::warn!(job = %id, %error, "a job is aborted");
+        tracing::warn!(job = %id, %error, "aborting a job");
         let end = Command::EndJob { job: id, end: JobEnding::Aborted(error) };
         if let Err(error) = self.context.replica.propose(end).await {
             tracing::warn!(job = %id, %error, "a job was not aborted yet");
@@ -481,7 +481,7 @@ impl Driver {
                 match self.outages.judge(&job, &error).await {
                     Verdict::Unrelated => {}
                     Verdict::Retry(pause) => {
-                        tracing::info!(job = %id, %error, "a job waits for the warehouse");
+                        tracing::info!(job = %id, %error, "a job is waiting for the warehouse");
                         tokio::time::sleep(pause).await;
                         continue;
                     }

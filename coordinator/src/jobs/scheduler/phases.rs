@@ -77,7 +77,7 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     if job.kind == JobKind::Unload {
         return match context.plan(&spec).await? {
             JobPlan::Unload(plan) => unload::commit(context, job, &plan).await,
-            _ => Err(Error::internal("an unload without its plan")),
+            _ => Err(Error::internal("an unload has no plan")),
         };
     }
     rejected_files::record(context, job, &spec).await?;
@@ -89,7 +89,7 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
         (Some(table), None) => table_commits::commit(context, id, spec, table, change).await,
         (None, _) => match context.plan(&spec).await?.new_table() {
             Some(new) => table_commits::commit_new_table(context, id, &spec, new, &change).await,
-            None => Err(Error::internal("a job without a table creates none")),
+            None => Err(Error::internal("a job without a target cannot create a table")),
         },
     }
 }
@@ -135,8 +135,8 @@ pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()
         }
         if !purged.is_empty() {
             let note = |first: &Error| match refusals.len() {
-                1 => format!("PURGE has not deleted a file: {first}"),
-                count => format!("PURGE has not deleted {count} files: {first}"),
+                1 => format!("PURGE could not delete a file: {first}"),
+                count => format!("PURGE could not delete {count} files: {first}"),
             };
             let notes = refusals.first().map(note).into_iter().collect();
             context.replica.propose(Command::RecordPurged { job: job.id, files: purged, notes }).await?;

@@ -94,7 +94,7 @@ fn current(context: &Context, attempt: &Attempt<'_>, table: TableId, name: &str)
         metrics::counter!("stevedore_commit_conflicts_total").increment(1);
     }
     catalog::table_by_id(&*context.replica.local(), table)?
-        .ok_or_else(|| Error::not_found(format!("table '{name}' is gone")))
+        .ok_or_else(|| Error::not_found(format!("table '{name}' no longer exists")))
 }
 
 fn report_commit(job: JobId, table: &str, summary: &CommitSummary) {

@@ -51,9 +51,9 @@ impl Operation for PrepareJob<'_> {
     async fn plan(&mut self, attempt: &mut Attempt<'_>) -> Result<Option<Effects>> {
         let view = self.context.replica.read().await?;
         let record = transactions::transaction(&*view, self.transaction)?
-            .ok_or_else(|| Error::not_found(format!("transaction {} is gone", self.transaction)))?;
+            .ok_or_else(|| Error::not_found(format!("transaction {} no longer exists", self.transaction)))?;
         let current = catalog::table_by_id(&*view, self.table)?
-            .ok_or_else(|| Error::not_found("the table of a statement is gone"))?;
+            .ok_or_else(|| Error::not_found("the table of a statement no longer exists"))?;
         let own = transactions::version_in(&*view, &record, current)?;
         drop(view);
         let base = attempt.catalog.load(&own).await?;

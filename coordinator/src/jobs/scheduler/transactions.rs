@@ -40,9 +40,9 @@ pub(super) async fn clean_up(context: &Context) -> Result<()> {
             continue;
         }
         let error = Error::cancelled(format!("the transaction was idle for {} s", idle / 1_000))
-            .hint("nothing was changed; SET transaction_idle_timeout allows more");
+            .hint("nothing was changed; SET transaction_idle_timeout raises the limit");
         let idle_since_ms = Some(record.active_on_ms);
-        tracing::info!(transaction = %record.id, "rolled back: its client has not been heard of");
+        tracing::info!(transaction = %record.id, "rolled back an idle transaction");
         propose(
             &context.replica,
             TransactionCommand::Fail { id: record.id, error, told: false, idle_since_ms },

@@ -49,7 +49,7 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
                 Err(error) if error.kind() == ErrorKind::NotFound => match store.head(&name).await {
                     Ok(there) if there.version.size == file.bytes => Ok(()),
                     _ => {
-                        Err(error.context(format!("file '{}' was removed before it had its name", file.name)))
+                        Err(error.context(format!("file '{}' was deleted before it could be given its final name", file.name)))
                     }
                 },
                 other => other,

@@ -141,7 +141,7 @@ impl AuditLog {
 
 /// What somebody asks for, until it is known what became of it. The default is no record at all.
 #[derive(Default)]
-#[must_use = "dropped without an end it counts as cancelled"]
+#[must_use = "if it is dropped before it is finished, the statement is recorded as cancelled"]
 pub struct Entry {
     /// None: nothing is to be recorded, or it has been.
     log: Option<Arc<Shared>>,
@@ -269,7 +269,7 @@ impl Entry {
 impl Drop for Entry {
     fn drop(&mut self) {
         if self.log.is_some() && !self.is_only_failure {
-            self.record.fail(&Error::cancelled("the client went away"), false);
+            self.record.fail(&Error::cancelled("the client disconnected"), false);
             self.write();
         }
     }

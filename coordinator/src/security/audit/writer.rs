@@ -141,19 +141,19 @@ impl Writer {
         if dropped > 0 {
             tracing::warn!(
                 dropped,
-                "the audit log lacks records: they came faster than they could be written"
+                "the audit log dropped records: they arrived faster than they could be written"
             );
         }
         match self.files.write(lines, self.clock.now_ms()) {
             Ok(()) if self.lost > 0 => {
-                tracing::warn!(lost = self.lost, "the audit log is written again, without the records since");
+                tracing::warn!(lost = self.lost, "the audit log is writable again; records were lost in the meantime");
                 self.lost = 0;
             }
             Ok(()) => {}
             Err(error) => {
                 // Told once, however long it goes on: the metric has the number.
                 if self.lost == 0 {
-                    tracing::error!(%error, "the audit log cannot be written: statements go on without records");
+                    tracing::error!(%error, "the audit log cannot be written: statements continue without being recorded");
                 }
                 self.lost += records;
                 counter!(DROPPED).increment(records);

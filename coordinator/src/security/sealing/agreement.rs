@@ -36,7 +36,8 @@ fn judge(own: &[String], needed: &[Vec<String>], majority: usize) -> Result<bool
     match missing.into_iter().find(|(_, count)| *count >= majority) {
         _ if alike >= majority => Ok(true),
         Some((key, _)) => Err(Error::invalid(format!(
-            "this coordinator has sealing key {}, the others of its cluster have key {key}, which secrets need",
+            "this coordinator has sealing key {}, but the other coordinators need key {key} for the \
+             cluster's secrets",
             own.join(", ")
         ))
         .hint(MISSING_KEY)),

@@ -81,7 +81,7 @@ impl Sealing {
         }
         let newest = self.newest_of_all().await?;
         if newest == used.key_id && self.keys.ids().len() == 1 {
-            return Err(Error::invalid(format!("the coordinators have no other sealing key than {newest}"))
+            return Err(Error::invalid(format!("the coordinators have no sealing key other than {newest}"))
                 .hint("start each with a new key before the old one: --sealing-key 'NEW OLD'"));
         }
         self.replica.propose(Command::Sealing(SealingCommand::Use { key_id: newest.clone() })).await?;
@@ -97,12 +97,12 @@ impl Sealing {
             return Ok(known);
         }
         if !agrees(self.replica.peers(), &self.keys).await? {
-            return Err(Error::unavailable("too few coordinators say which sealing key they have"));
+            return Err(Error::unavailable("too few coordinators have reported their sealing keys"));
         }
         let key_id = self.keys.sealing().id().to_owned();
         self.replica.propose(Command::Sealing(SealingCommand::Use { key_id })).await?;
         let known = sealing_keys(&*self.replica.read().await?)?;
-        known.ok_or_else(|| Error::internal("the sealing key that was just set is not there"))
+        known.ok_or_else(|| Error::internal("the sealing key that was just set is missing"))
     }
 
     /// The newest key of this coordinator, if it is that of all others too.
@@ -113,10 +113,10 @@ impl Sealing {
         for peer in peers.all().into_iter().filter(|peer| peer.id != self.replica.id()) {
             let Some(answer) = answers.get(&peer.id) else {
                 return Err(Error::unavailable(format!(
-                    "coordinator '{}' does not answer, and must have the new sealing key",
+                    "coordinator '{}' does not respond, and must have the new sealing key",
                     peer.name
                 ))
-                .hint("start it, or take it out of the cluster: stevedore member remove"));
+                .hint("start it, or remove it from the cluster: stevedore member remove"));
             };
             if answer.sealing_keys.first() != own.first() {
                 return Err(Error::conflict(format!(
@@ -156,7 +156,8 @@ impl Sealing {
                     if !lost.is_empty() && lost != told {
                         let objects = Vec::from_iter(lost.iter().map(String::as_str)).join(", ");
                         tracing::warn!(
-                            "secrets are sealed with a key that is not here: {objects}; {MISSING_KEY}"
+                            "secrets are encrypted with a sealing key that this coordinator does not have: \
+                             {objects}; {MISSING_KEY}"
                         );
                     }
                     told = lost;
@@ -164,7 +165,7 @@ impl Sealing {
                 }
                 Ok(_) => GO_ON_AFTER,
                 Err(error) => {
-                    tracing::debug!(%error, "secrets were not sealed anew yet");
+                    tracing::debug!(%error, "could not re-encrypt secrets yet");
                     GO_ON_AFTER
                 }
             };
@@ -211,7 +212,7 @@ impl Sealing {
             tracing::info!(
                 key = used.key_id,
                 ?older,
-                "all secrets are sealed anew: older keys are not needed"
+                "all secrets are re-encrypted: older keys are no longer needed"
             );
             let command = SealingCommand::Retire { key_id: used.key_id, older };
             self.replica.propose(Command::Sealing(command)).await?;

@@ -61,11 +61,11 @@ pub(super) fn check_usable(view: &dyn ReadView, token: &AccessToken, now_ms: i64
             "token '{}' of user '{}' expired at {ended}",
             token.name, token.user
         ))
-        .hint("CREATE TOKEN makes another one; sign in with the password for it"));
+        .hint("sign in with the password and run CREATE TOKEN to get a new one"));
     }
     match accounts::user(view, &token.user)? {
         Some(user) => enabled(&user).map(drop),
-        None => Err(Error::unauthenticated(format!("user '{}' does not exist any more", token.user))),
+        None => Err(Error::unauthenticated(format!("user '{}' no longer exists", token.user))),
     }
 }
 
@@ -95,8 +95,8 @@ impl SignIn {
         };
         let Some(token) = known else {
             return Err(failed(
-                Error::unauthenticated("this access token was dropped, or this cluster has never given it")
-                    .hint("SHOW TOKENS lists those that you have; CREATE TOKEN makes another one"),
+                Error::unauthenticated("this access token was dropped, or was not issued by this cluster")
+                    .hint("SHOW TOKENS lists your tokens; CREATE TOKEN creates a new one"),
             ));
         };
         if let Some(name) = name
@@ -106,9 +106,9 @@ impl SignIn {
             let owner = &token.user;
             return Err(failed(
                 Error::unauthenticated(format!(
-                    "this access token is that of user '{owner}', not of the one named"
+                    "this access token belongs to user '{owner}', not to the specified user"
                 ))
-                .hint("give the name of the user whose token it is"),
+                .hint("specify the user who owns the token"),
             ));
         }
         check_usable(&*view, &token, self.replica.now_ms()).map_err(failed)?;

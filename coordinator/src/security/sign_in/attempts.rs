@@ -63,7 +63,7 @@ pub(super) struct Attempts {
 
 fn too_many(wait_ms: i64) -> Error {
     Error::unauthenticated(format!(
-        "too many sign-ins have failed: the next one is looked at in {} s",
+        "too many sign-ins have failed: try again in {} s",
         (wait_ms + 999) / 1_000
     ))
     .retryable(true)

@@ -47,7 +47,7 @@ pub async fn plan(
     }
     let data_dir = config.data_dir.clone();
     let owed = tokio::task::spawn_blocking(move || note_if_owed(&data_dir, start)).await;
-    if !owed.map_err(|e| Error::internal(format!("looking at the data folder: {e}")))?? {
+    if !owed.map_err(|e| Error::internal(format!("inspecting the data directory: {e}")))?? {
         return Ok(None);
     }
     let password = Secret::new(hex::encode(rand::random::<[u8; 16]>()));
@@ -77,7 +77,7 @@ pub async fn settle(
 ) -> Result<()> {
     let settled = async {
         while let Err(error) = settle_once(&replica, first.as_ref(), &config).await {
-            tracing::debug!(%error, "whether the cluster has users is not settled yet");
+            tracing::debug!(%error, "could not determine yet whether the cluster has users");
             tokio::time::sleep(TRY_AGAIN_AFTER).await;
         }
         // Most data folders have none, and one that stays does nothing once there are users.
@@ -98,7 +98,8 @@ async fn settle_once(replica: &Replica, first: Option<&FirstUser>, config: &Coor
         {
             tracing::warn!(
                 %listen,
-                "the cluster has no users: whoever reaches this port may do everything, until CREATE USER makes the first"
+                "the cluster has no users: anyone who can reach this port has full access until CREATE USER \
+                 creates the first one"
             );
         }
         return Ok(());
@@ -120,7 +121,7 @@ async fn create_once(replica: &Replica, password: &PasswordHash) -> Result<()> {
         return Ok(());
     }
     if stevedore_state::catalog::cluster(&*view)?.is_none() {
-        return Err(Error::unavailable("the catalog is not founded yet"));
+        return Err(Error::unavailable("the catalog is not initialized yet"));
     }
     drop(view);
     let command = AccountCommand::CreateUser {

@@ -144,8 +144,8 @@ impl SignIn {
         }
         // Without an account the command line shows a random name for its session.
         match shown.filter(|(scheme, token)| scheme != "bearer" || uuid::Uuid::try_parse(token).is_err()) {
-            None => Err(Error::unauthenticated("this cluster has accounts, and nobody has signed in")
-                .hint("give a user's name and password; the command line takes --user")),
+            None => Err(Error::unauthenticated("this cluster requires authentication, and no credentials were provided")
+                .hint("provide a user name and password; on the command line, use --user")),
             Some((scheme, token)) if scheme == "bearer" && is_access_token(token) => {
                 drop(view);
                 self.of_access_token(token, None, from).await
@@ -170,7 +170,7 @@ impl SignIn {
             // It goes on when the password is changed.
             Credential::AccessToken(id) => {
                 let token = accounts::access_token(view, id)?.ok_or_else(|| {
-                    Error::unauthenticated("the access token that this session began with was dropped")
+                    Error::unauthenticated("the access token that started this session was dropped")
                 })?;
                 access_tokens::check_usable(view, &token, now_ms)?;
                 Some(token.stamp)
@@ -181,7 +181,7 @@ impl SignIn {
         };
         if stamp != Some(session.stamp) {
             return Err(Error::unauthenticated(format!(
-                "user '{}' was changed since this session began: its token has ended",
+                "user '{}' was changed after this session began: the session token is no longer valid",
                 session.user
             ))
             .hint("sign in again"));
@@ -197,7 +197,7 @@ impl SignIn {
         let given = basic_text(basic);
         let given = given.as_deref().and_then(|text| text.split_once(':'));
         let Some((name, password)) = given else {
-            return Err(Error::unauthenticated("the authorization header holds no user and password"));
+            return Err(Error::unauthenticated("the authorization header does not contain a user name and password"));
         };
         if is_access_token(password) {
             return self.of_access_token(password, Some(name), from).await;
@@ -234,7 +234,7 @@ impl SignIn {
                 let known = user.as_ref().map(|user| user.name.as_str());
                 tracing::warn!(user = known, ?from, "a sign-in failed");
                 Err(Error::unauthenticated(format!(
-                    "there is no user '{}' with this password",
+                    "authentication failed for user '{}': wrong user name or password",
                     name.chars().take(100).collect::<String>()
                 )))
             }

@@ -28,7 +28,7 @@ const NOBODYS: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$c3RldmVkb3Jlc3RldmVkbw$4Xkm0aYNyQYZyF2DBmMFCYcXBcEzFCIRwiDb2Y5LBgk";
 
 async fn computed<T: Send + 'static>(compute: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let _turn = TURNS.acquire().await.map_err(|_| Error::internal("passwords are not hashed any more"))?;
+    let _turn = TURNS.acquire().await.map_err(|_| Error::internal("password hashing has shut down"))?;
     tokio::task::spawn_blocking(compute)
         .await
         .map_err(|e| Error::internal(format!("hashing a password: {e}")))?
@@ -48,7 +48,7 @@ pub async fn hash(password: &Secret<String>) -> Result<PasswordHash> {
         )));
     }
     if is_access_token(password.expose()) {
-        return Err(Error::invalid("the password is an access token").hint("choose a password of its own"));
+        return Err(Error::invalid("the password is an access token").hint("choose a password that is not a token"));
     }
     let password = password.clone();
     computed(move || {

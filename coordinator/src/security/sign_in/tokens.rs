@@ -110,8 +110,8 @@ impl Tokens {
         now_ms: UnixMillis,
     ) -> Result<SessionToken> {
         let foreign = || {
-            Error::unauthenticated("the token is none that this cluster has given")
-                .hint("sign in for another one")
+            Error::unauthenticated("the token was not issued by this cluster")
+                .hint("sign in to get a new one")
         };
         let data = token.strip_prefix(PREFIX).ok_or_else(foreign)?;
         let with = |key: &SealingKey| {
@@ -129,7 +129,7 @@ impl Tokens {
         let session: SessionToken = serde_json::from_str(text.expose()).map_err(|_| foreign())?;
         let session = SessionToken { is_of_older_key, ..session };
         if session.ends_on_ms <= now_ms {
-            return Err(Error::unauthenticated("the session's token has ended").hint("sign in again"));
+            return Err(Error::unauthenticated("the session token is no longer valid").hint("sign in again"));
         }
         Ok(session)
     }

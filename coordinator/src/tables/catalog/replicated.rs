@@ -177,7 +177,7 @@ fn not_applied(proposal: Proposal, files: impl Iterator<Item = String>) -> Commi
 fn command(versions: &[NewVersion<'_>], effects: &Effects) -> Result<Command> {
     let version = || match versions {
         [version] => Ok(version),
-        _ => Err(Error::internal(format!("a commit of one table has changes of {}", versions.len()))),
+        _ => Err(Error::internal(format!("a single-table commit has changes for {} tables", versions.len()))),
     };
     Ok(match effects {
         Effects::Job { job, table, overwrite } => {

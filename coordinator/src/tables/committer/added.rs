@@ -61,7 +61,7 @@ impl AddedFiles {
                 let file = layout.parse(json)?;
                 let path = file.file_path();
                 if file.content_type() != DataContentType::Data {
-                    return Err(Error::internal(format!("{path} is reported and holds no rows")));
+                    return Err(Error::internal(format!("reported data file {path} has no rows")));
                 }
                 if !seen.insert(path.to_owned()) {
                     return Err(Error::internal(format!("data file {path} is reported twice")));

@@ -75,12 +75,12 @@ fn plan_new_columns(
     for column in columns {
         if fields.iter().any(|field| field.name.eq_ignore_ascii_case(&column.name)) {
             return Err(
-                Error::already_exists(format!("column '{}' exists already", column.name)).about(&column.name)
+                Error::already_exists(format!("column '{}' already exists", column.name)).about(&column.name)
             );
         }
         if !column.nullable && metadata.current_snapshot().is_some() {
             return Err(Error::invalid(format!(
-                "column '{}' cannot be added as NOT NULL: the rows that are there have no value for it",
+                "column '{}' cannot be added as NOT NULL: existing rows have no value for it",
                 column.name
             )));
         }
@@ -107,7 +107,7 @@ pub(super) fn rebuilt(current: &Schema, fields: Vec<NestedFieldRef>) -> Result<S
         .with_fields(fields)
         .with_identifier_field_ids(identifiers)
         .build()
-        .map_err(|e| Error::invalid(format!("the columns make no valid table: {}", e.message())))
+        .map_err(|e| Error::invalid(format!("the columns do not form a valid table: {}", e.message())))
 }
 
 impl Committer {
@@ -138,7 +138,7 @@ impl Committer {
         let index = position(&fields, name)?;
         let field = fields.remove(index);
         if fields.is_empty() {
-            return Err(Error::invalid(format!("column '{name}' is the only one of the table")));
+            return Err(Error::invalid(format!("column '{name}' is the only column of the table")));
         }
         if metadata.default_partition_spec().fields().iter().any(|p| p.source_id == field.id) {
             return Err(Error::invalid(format!("the table is partitioned by column '{name}'")));
@@ -162,7 +162,7 @@ impl Committer {
         let mut fields = metadata.current_schema().as_struct().fields().to_vec();
         let index = position(&fields, name)?;
         if fields.iter().enumerate().any(|(i, f)| i != index && f.name.eq_ignore_ascii_case(to)) {
-            return Err(Error::already_exists(format!("column '{to}' exists already")));
+            return Err(Error::already_exists(format!("column '{to}' already exists")));
         }
         let mut field = fields[index].as_ref().clone();
         check_partition_names(metadata, Some(field.id), to)?;
@@ -197,7 +197,7 @@ impl Committer {
             }
             if change.nullable == Some(false) && column.nullable && metadata.current_snapshot().is_some() {
                 return Err(Error::invalid(format!(
-                    "column '{}' cannot become NOT NULL: rows that are there may have no value for it",
+                    "column '{}' cannot be changed to NOT NULL: existing rows may contain NULL",
                     column.name
                 )));
             }
@@ -259,14 +259,14 @@ impl Committer {
 fn check_widening(metadata: &TableMetadata, column: &Column, ty: &SqlType) -> Result<()> {
     let Column { name, ty: known, .. } = column;
     if !widens_to(known, ty) {
-        return Err(Error::invalid(format!("column '{name}' ({known}) cannot become {ty}")).hint(
-            "integers become wider integers, FLOAT becomes DOUBLE, DECIMAL gets more digits of the same scale; for \
-             other types add a column and fill it",
+        return Err(Error::invalid(format!("column '{name}' ({known}) cannot be changed to {ty}")).hint(
+            "allowed changes: an integer to a wider integer, FLOAT to DOUBLE, DECIMAL to more digits with \
+             the same scale; for other types, add a column and fill it",
         ));
     }
     if metadata.default_partition_spec().fields().iter().any(|field| field.source_id == column.id) {
         return Err(Error::invalid(format!(
-            "the table is partitioned by column '{name}', which keeps its type"
+            "the table is partitioned by column '{name}', so its type cannot be changed"
         )));
     }
     Ok(())

@@ -185,7 +185,7 @@ async fn fit(
     let base = current
         .schema_by_id(append.schema_id)
         .cloned()
-        .ok_or_else(|| Error::conflict(format!("the table has no schema {} any more", append.schema_id)))?;
+        .ok_or_else(|| Error::conflict(format!("the table no longer has schema {}", append.schema_id)))?;
     let (updates, schema) = match &append.evolution {
         Some(evolution) => evolution.updates(current, &base)?,
         None => (Vec::new(), base),

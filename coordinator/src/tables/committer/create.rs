@@ -79,7 +79,7 @@ fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
             .position(|c| c.name == field.column)
             .or_else(|| new.schema.columns.iter().position(|c| c.name.eq_ignore_ascii_case(&field.column)))
             .ok_or_else(|| {
-                Error::invalid(format!("PARTITION BY names column '{}', which the table lacks", field.column))
+                Error::invalid(format!("PARTITION BY column '{}' is not a column of the table", field.column))
             })?;
         let column = &new.schema.columns[index];
         let source = &schema.as_struct().fields()[index];
@@ -116,7 +116,7 @@ fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
             .current_schema()
             .field_by_name(&column.name)
             .map(|field| field.id)
-            .ok_or_else(|| Error::internal(format!("column '{}' got no field id", column.name)))?;
+            .ok_or_else(|| Error::internal(format!("column '{}' has no field id", column.name)))?;
         properties.insert(type_property(id), column.ty.to_string());
         if let Some(default) = &column.default {
             properties.insert(default_property(id), default.clone());

@@ -219,7 +219,7 @@ impl Committer {
     /// The bytes of a file.
     pub async fn size_of(&self, location: &str) -> Result<u64> {
         let size = async { self.file_io.new_input(location)?.metadata().await };
-        Ok(size.await.map_err(|e| failed(&format!("asking for the size of {location}"), e))?.size)
+        Ok(size.await.map_err(|e| failed(&format!("reading the size of {location}"), e))?.size)
     }
 
     async fn manifests_by_path(

@@ -68,7 +68,7 @@ impl Committer {
                 files.filter(|file| file.bytes < bytes || file.delete_files > 0).collect::<Vec<_>>()
             });
             candidates
-                .extend(found.await.map_err(|e| Error::internal(format!("looking at data files: {e}")))?);
+                .extend(found.await.map_err(|e| Error::internal(format!("inspecting data files: {e}")))?);
         }
         Ok(candidates)
     }

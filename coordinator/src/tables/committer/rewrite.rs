@@ -23,7 +23,7 @@ pub enum RewrittenRows {
 }
 
 fn moved() -> Error {
-    Error::conflict("rows that the statement changes were changed by another commit meanwhile")
+    Error::conflict("rows that the statement changes were changed by a concurrent commit")
         .hint("nothing was changed; run the statement again")
 }
 

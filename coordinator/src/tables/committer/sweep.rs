@@ -35,7 +35,7 @@ pub async fn sweep_job(warehouse: &Store, table: &str, job: JobId, kept: &HashSe
 /// Deletes the whole folder of a table that never was: that of a CREATE TABLE AS that did not commit.
 pub async fn sweep_table(warehouse: &Store, table: &str) -> Result<u64> {
     if table.is_empty() || table.ends_with('/') {
-        return Err(Error::internal(format!("'{table}' is not the folder of a table")));
+        return Err(Error::internal(format!("'{table}' is not a table directory")));
     }
     delete(warehouse, &format!("{table}/"), |_| true).await
 }
@@ -43,7 +43,7 @@ pub async fn sweep_table(warehouse: &Store, table: &str) -> Result<u64> {
 /// The files below a folder that were written before a time.
 pub async fn files_before(warehouse: &Store, folder: &str, before_ms: UnixMillis) -> Result<Vec<String>> {
     if folder.is_empty() || folder.ends_with('/') {
-        return Err(Error::internal(format!("'{folder}' is not the folder of a table")));
+        return Err(Error::internal(format!("'{folder}' is not a table directory")));
     }
     let mut files = warehouse.list(&format!("{folder}/"), ListOptions::default());
     let mut old = Vec::new();

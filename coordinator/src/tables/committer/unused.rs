@@ -92,7 +92,7 @@ impl UnusedJournal {
     pub async fn open(path: PathBuf, committer: &Committer) -> Self {
         let text = tokio::fs::read(&path).await.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(path = %path.display(), %error, "what was noted of unused files cannot be read");
+                tracing::warn!(path = %path.display(), %error, "the saved list of unused files cannot be read");
             }
             Vec::new()
         });

@@ -219,7 +219,7 @@ pub(super) async fn in_background(
     }
     let _turn = (bytes <= QUICK).then_some(turn);
     let Some(job) = start(context, &table, name, &compaction).await? else { return Ok(Outcome::GaveWay) };
-    tracing::info!(%job, table = name, files, "small files are written together");
+    tracing::info!(%job, table = name, files, "compacting small files");
     metrics::counter!("stevedore_compactions_total").increment(1);
     let job = context.replica.wait_for_job(job).await?;
     Ok(match &job.error {

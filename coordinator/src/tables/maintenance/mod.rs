@@ -66,7 +66,7 @@ pub(crate) async fn delete_unused(
             _ = rounds.tick() => {}
         }
         if let Err(error) = journal.save(&context.committer).await {
-            tracing::warn!(%error, "'{name}' cannot be written: files that no table needs may stay for days");
+            tracing::warn!(%error, "'{name}' cannot be written: unused files may remain for days");
         }
         if !context.committer.has_unused(context.replica.now_ms()) {
             continue;
@@ -76,7 +76,7 @@ pub(crate) async fn delete_unused(
                 let deleted = context.committer.delete_unused(moment).await;
                 metrics::counter!("stevedore_unused_files_deleted_total").increment(deleted);
             }
-            Err(error) => tracing::debug!(%error, "files that no table needs are deleted later"),
+            Err(error) => tracing::debug!(%error, "could not delete unused files yet"),
         }
     }
 }
@@ -162,7 +162,7 @@ impl TableMaintenance {
         let moment = match history::moment(&self.context).await {
             Ok(moment) => moment,
             Err(error) => {
-                tracing::debug!(%error, "upkeep was put off");
+                tracing::debug!(%error, "maintenance was postponed");
                 return;
             }
         };
@@ -174,7 +174,7 @@ impl TableMaintenance {
             match result {
                 Ok(false) => {}
                 Ok(true) => drop(changed.insert(id)),
-                Err(error) => tracing::info!(table = %id, %error, "the upkeep of a table was put off"),
+                Err(error) => tracing::info!(table = %id, %error, "maintenance of a table was postponed"),
             }
         }
     }
@@ -239,7 +239,7 @@ impl TableMaintenance {
             table = table.name,
             snapshots = expired.len(),
             files = left.data.len(),
-            "old snapshots are gone"
+            "expired old snapshots"
         );
         metrics::counter!("stevedore_snapshots_expired_total").increment(expired.len() as u64);
         history::delete_later(context, left);
@@ -261,7 +261,7 @@ impl TableMaintenance {
             tracing::info!(
                 table = table.name,
                 files = orphans.len(),
-                "deleted files that no version of the table names"
+                "deleted orphan files"
             );
         }
         Ok(())
@@ -294,7 +294,7 @@ impl TableMaintenance {
         let (id, name, gave_way) = (table.id, format!("{database}.{}", table.name), seen.gave_way);
         let compaction = tokio::spawn(async move {
             compaction::in_background(&context, id, &name, gave_way).await.unwrap_or_else(|error| {
-                tracing::info!(table = name, %error, "a compaction was put off");
+                tracing::info!(table = name, %error, "a compaction was postponed");
                 Outcome::Failed
             })
         });

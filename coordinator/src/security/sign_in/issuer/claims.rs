@@ -43,7 +43,7 @@ fn genuine(error: Error) -> TokenError {
 }
 
 fn unreadable() -> Error {
-    Error::unauthenticated("the token cannot be read: it is no JWT with an algorithm such as RS256 or ES256")
+    Error::unauthenticated("the token cannot be read: it is not a JWT with an algorithm such as RS256 or ES256")
 }
 
 /// A claim by its own name, or by a path: `realm_access.roles`.
@@ -68,14 +68,15 @@ pub(super) fn claimed_user(token: &str, config: &IssuerConfig) -> String {
 pub(super) fn header(token: &str, config: &IssuerConfig) -> Result<Header, Error> {
     if token.len() > MAX_TOKEN {
         return Err(Error::unauthenticated(format!(
-            "the token has {} bytes, and {MAX_TOKEN} at most are taken",
+            "the token has {} bytes; the limit is {MAX_TOKEN}",
             token.len()
         )));
     }
     let header = decode_header(token).map_err(|_| unreadable())?;
     if AlgorithmFamily::Hmac.algorithms().contains(&header.alg) {
         return Err(Error::unauthenticated(
-            "the token is signed with a shared secret; only those are taken that are signed with the issuer's private key",
+            "the token is signed with a shared secret; only tokens signed with the issuer's private key are \
+             accepted",
         ));
     }
     let claims: Map<String, Value> = dangerous::insecure_decode(token).map_err(|_| unreadable())?.claims;
@@ -107,22 +108,22 @@ pub(super) fn signed(
             },
         }
     }
-    Err(Error::unauthenticated("the token's signature is wrong").into())
+    Err(Error::unauthenticated("the token's signature is invalid").into())
 }
 
 fn refusal(kind: &ErrorKind, config: &IssuerConfig) -> TokenError {
     let audience = &config.audience;
     genuine(match kind {
         ErrorKind::ExpiredSignature => {
-            Error::unauthenticated("the token has expired").hint("have the issuer give you another one")
+            Error::unauthenticated("the token has expired").hint("request a new token from the issuer")
         }
-        ErrorKind::ImmatureSignature => Error::unauthenticated("the token does not hold yet")
+        ErrorKind::ImmatureSignature => Error::unauthenticated("the token is not valid yet")
             .hint("the clocks of the issuer and of this coordinator may differ"),
         ErrorKind::InvalidAudience => Error::unauthenticated(format!(
             "the token is for another service: its audience lacks '{audience}'"
         )),
         ErrorKind::MissingRequiredClaim(name) | ErrorKind::InvalidClaimFormat(name) => {
-            Error::unauthenticated(format!("the token does not say its '{name}', or not as it should"))
+            Error::unauthenticated(format!("the token's '{name}' claim is missing or invalid"))
         }
         _ => return unreadable().into(),
     })
@@ -133,7 +134,7 @@ fn read(claims: &Map<String, Value>, config: &IssuerConfig) -> Result<Claims, Er
     let user =
         claim(claims, name).and_then(Value::as_str).filter(|user| !user.is_empty()).ok_or_else(|| {
             Error::unauthenticated(format!(
-                "the token names no user: it has no claim '{name}' that is a text"
+                "the token names no user: it has no string claim '{name}'"
             ))
         })?;
     // Some issuers write it as a text, and some never say it.

@@ -69,7 +69,7 @@ impl Keys {
             _ if !found.is_empty() => Ok(found),
             true => {
                 Err(Error::unavailable("the token cannot be checked: the issuer's keys cannot be fetched")
-                    .hint("the coordinator's log says why"))
+                    .hint("the coordinator's log has the details"))
             }
             false => {
                 Err(Error::unauthenticated("the token is signed with a key that the issuer does not have"))

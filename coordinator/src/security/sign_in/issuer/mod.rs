@@ -81,9 +81,9 @@ impl SignIn {
     ) -> Result<Caller> {
         let Some(issuer) = &self.issuer else {
             return Err(Error::unauthenticated(
-                "the token is that of an issuer, and this coordinator trusts none",
+                "the token is from an external issuer, but this coordinator has no trusted issuer",
             )
-            .hint("the operator names one in the section [issuer] of its configuration"));
+            .hint("the operator can set one in the [issuer] section of the coordinator's configuration"));
         };
         let now_ms = self.replica.now_ms();
         match issuer.check(token, now_ms).await {
@@ -92,7 +92,7 @@ impl SignIn {
                 if error.kind() == ErrorKind::Unauthenticated {
                     metrics::counter!("stevedore_failed_sign_ins_total").increment(1);
                     let user = claims::claimed_user(token, &issuer.config);
-                    tracing::warn!(user = %user.escape_debug(), ?from, %error, "a token was refused");
+                    tracing::warn!(user = %user.escape_debug(), ?from, %error, "a token was rejected");
                     if !is_genuine {
                         // No user's name has a colon: whoever guesses at a user's password is counted apart.
                         tokio::time::sleep(self.attempts.begin(&format!("token:{user}"), from, now_ms)?)
@@ -108,9 +108,9 @@ impl SignIn {
         let shown: String = name.chars().take(100).collect();
         if named.is_some_and(|named| named.to_lowercase() != name.to_lowercase()) {
             return Err(Error::unauthenticated(format!(
-                "the token is that of user '{shown}', not of the one named"
+                "the token belongs to user '{shown}', not to the specified user"
             ))
-            .hint("sign in under the name that the token has"));
+            .hint("sign in with the user name in the token"));
         }
         let quoted = shown.replace('\'', "''");
         match accounts::user(&*self.replica.local(), &name)? {

@@ -68,7 +68,7 @@ pub(super) enum KeySource {
 }
 
 fn parsed(url: &str) -> Result<Url> {
-    Url::parse(url).map_err(|e| Error::invalid(format!("the issuer's URL '{url}' cannot be read: {e}")))
+    Url::parse(url).map_err(|e| Error::invalid(format!("invalid issuer URL '{url}': {e}")))
 }
 
 /// Refuses URLs whose answers others could change on their way.
@@ -83,7 +83,7 @@ fn check_transport(url: &Url) -> Result<()> {
         "https" => Ok(()),
         "http" if is_loopback => Ok(()),
         _ => Err(Error::invalid(format!("'{url}' is not https"))
-            .hint("whoever can change the issuer's keys on their way can be any user")),
+            .hint("anyone who can modify the issuer's keys in transit can impersonate any user")),
     }
 }
 
@@ -121,7 +121,7 @@ impl KeySource {
                 let found: Discovery = read(&get(client, discovery).await?, discovery.as_str())?;
                 if found.issuer != *name {
                     return Err(Error::invalid(format!(
-                        "the issuer calls itself '{}', and is '{name}' in the configuration",
+                        "the issuer identifies itself as '{}', but is configured as '{name}'",
                         found.issuer
                     )));
                 }
@@ -142,16 +142,16 @@ fn read<T: DeserializeOwned>(text: &[u8], what: &str) -> Result<T> {
 }
 
 fn keys_in(text: &[u8]) -> Result<Vec<PublicKey>> {
-    let set: KeySet = read(text, "the set of keys (JWKS)")?;
+    let set: KeySet = read(text, "the key set (JWKS)")?;
     let keys: Vec<_> = set.keys.into_iter().filter_map(PublicKey::of).collect();
     match keys.is_empty() {
-        true => Err(Error::invalid("the set of keys (JWKS) has none that signs tokens")),
+        true => Err(Error::invalid("the key set (JWKS) contains no signing key")),
         false => Ok(keys),
     }
 }
 
 async fn get(client: &reqwest::Client, url: &Url) -> Result<Vec<u8>> {
-    let failed = |e: reqwest::Error| Error::unavailable(format!("{url} does not answer: {}", root_cause(&e)));
+    let failed = |e: reqwest::Error| Error::unavailable(format!("{url} does not respond: {}", root_cause(&e)));
     let mut answer = client.get(url.clone()).timeout(RESPONSE_TIMEOUT).send().await.map_err(failed)?;
     if !answer.status().is_success() {
         return Err(Error::unavailable(format!("{url} answers {}", answer.status())));
@@ -159,7 +159,7 @@ async fn get(client: &reqwest::Client, url: &Url) -> Result<Vec<u8>> {
     let mut text = Vec::new();
     while let Some(piece) = answer.chunk().await.map_err(failed)? {
         if text.len() + piece.len() > MAX_RESPONSE_BYTES {
-            return Err(Error::invalid(format!("{url} answers more than {MAX_RESPONSE_BYTES} bytes")));
+            return Err(Error::invalid(format!("{url} returned more than {MAX_RESPONSE_BYTES} bytes")));
         }
         text.extend_from_slice(&piece);
     }
