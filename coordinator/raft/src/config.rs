@@ -118,7 +118,7 @@ impl NodeConfig {
         }
         if self.max_bytes_in_flight < 2 * crate::MAX_COMMAND_BYTES {
             return Err(Error::invalid(
-                "the bytes in flight must have room for two commands of the largest size",
+                "the limit on bytes in flight must allow two commands of the maximum size",
             ));
         }
         if self.tick.is_zero() || self.max_inputs_per_cycle == 0 || self.event_buffer == 0 {
@@ -134,7 +134,7 @@ impl NodeConfig {
         let count = voters.len();
         voters.dedup();
         if voters.len() != count || voters.contains(&0) {
-            return Err(Error::invalid(format!("the voters {:?} must differ and not be 0", self.voters)));
+            return Err(Error::invalid(format!("the voters {:?} must be distinct and not 0", self.voters)));
         }
         if !voters.contains(&self.id.0) {
             return Err(Error::invalid(format!("node {} is not among the voters {voters:?}", self.id)));

@@ -78,7 +78,7 @@ pub(crate) fn run<M: StateMachine>(
         driver.node.close()
     }));
     if !matches!(closed, Ok(Ok(()))) && outcome.is_ok() {
-        tracing::warn!("closing the state store failed; the log has everything");
+        tracing::warn!("closing the state store failed; the state can be recovered from the log");
     }
     drop(driver);
     // Whoever comes from now on finds nobody, and so knows that nothing was proposed.

@@ -355,7 +355,7 @@ impl SnapshotReceiver {
     pub fn write(&mut self, offset: u64, data: &[u8], crc32: u32) -> Result<()> {
         if crc32fast::hash(data) != crc32 {
             return Err(Error::bad_data(format!(
-                "the piece of a snapshot at {offset} does not match its checksum"
+                "the snapshot chunk at offset {offset} does not match its checksum"
             )));
         }
         self.partial.write(offset, data)

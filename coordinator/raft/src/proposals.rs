@@ -20,7 +20,7 @@ pub struct Proposed {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Not proposed: this node does not lead. Certainly without effect.
-    #[error("this node is not the leader{}", match leader { Some(id) => format!("; node {id} is"), None => "; none is known".to_owned() })]
+    #[error("this node is not the leader{}", match leader { Some(id) => format!("; the leader is node {id}"), None => "; no leader is known".to_owned() })]
     NotLeader {
         /// Who leads, if known.
         leader: Option<NodeId>,

@@ -35,8 +35,8 @@ impl Seed {
     /// Already exists, if there is a store; bad data, for a damaged snapshot; storage.
     pub fn plant(place: &Path, snapshot: &mut impl Read) -> Result<Self> {
         if place.exists() {
-            return Err(Error::already_exists(format!("'{}' holds a store already", place.display()))
-                .hint("restore into an empty data folder"));
+            return Err(Error::already_exists(format!("'{}' already contains a store", place.display()))
+                .hint("restore into an empty data directory"));
         }
         let folder = place.with_extension("new");
         if folder.exists() {

@@ -110,7 +110,7 @@ impl SnapshotFolder {
         };
         prepare()
             .map_err(Error::from)
-            .context(|| format!("preparing the snapshot folder '{}'", path.display()))?;
+            .context(|| format!("preparing the snapshot directory '{}'", path.display()))?;
         Ok(Self { inner: Arc::new(FolderInner { path: path.to_owned(), temporary }) })
     }
 
@@ -194,7 +194,7 @@ impl SnapshotFolder {
         let (mut meta, installation) = read_snapshot(&mut input, store)?;
         if (meta.applied, meta.applied_term) != (manifest.index, manifest.term) {
             return Err(Error::bad_data(format!(
-                "it is of log entry {}, not {}",
+                "it is a snapshot of log entry {}, not {}",
                 meta.applied, manifest.index
             )));
         }
@@ -214,12 +214,12 @@ impl SnapshotFolder {
     pub(crate) fn receive(&self, message: &Bytes) -> Result<(SnapshotManifest, PartialSnapshot)> {
         let message = crate::wire::parse(message)?;
         if message.msg_type != MessageType::MsgSnapshot {
-            return Err(Error::invalid("a snapshot was announced by another kind of message"));
+            return Err(Error::invalid("the message that announces a snapshot has the wrong type"));
         }
         let manifest = SnapshotManifest::decode(&message.get_snapshot().data)?;
         let metadata = message.get_snapshot().get_metadata();
         if (metadata.index, metadata.term) != (manifest.index, manifest.term) {
-            return Err(Error::invalid("a snapshot message and its manifest name different log entries"));
+            return Err(Error::invalid("a snapshot message and its manifest refer to different log entries"));
         }
         let path = self.partial();
         let out = BufWriter::with_capacity(1 << 20, File::create_new(&path)?);
@@ -292,7 +292,7 @@ pub(crate) fn read_snapshot(input: &mut impl Read, store: &StateStore) -> Result
     let mut expected = [0; 8];
     input.read_exact(&mut expected)?;
     if u64::from_be_bytes(expected) != count {
-        return Err(Error::bad_data("it does not have as many pairs as it says"));
+        return Err(Error::bad_data("its number of key-value pairs does not match the declared count"));
     }
     Ok((meta, installation))
 }
@@ -305,7 +305,7 @@ fn number(input: &mut impl Read) -> Result<u32> {
 
 fn take_exactly(input: &mut impl Read, length: u32) -> Result<Vec<u8>> {
     if length >= MAX_LENGTH {
-        return Err(Error::bad_data("it has a length that cannot be"));
+        return Err(Error::bad_data("it contains an invalid length"));
     }
     let mut bytes = Vec::new();
     // Grows with what is really there, so that a wrong length does not allocate.
@@ -313,7 +313,7 @@ fn take_exactly(input: &mut impl Read, length: u32) -> Result<Vec<u8>> {
     if bytes.len() as u64 == u64::from(length) {
         Ok(bytes)
     } else {
-        Err(Error::bad_data("it ends too early"))
+        Err(Error::bad_data("it is truncated"))
     }
 }
 
@@ -383,11 +383,11 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Checksummed<T> {
 impl PartialSnapshot {
     pub(crate) fn write(&mut self, offset: u64, data: &[u8]) -> Result<()> {
         let Some(out) = &mut self.out else {
-            return Err(Error::internal("the snapshot was finished already"));
+            return Err(Error::internal("the snapshot is already finished"));
         };
         if offset != out.bytes {
             return Err(Error::invalid(format!(
-                "a piece of a snapshot starts at {offset} where {} was expected",
+                "a snapshot chunk starts at offset {offset}, expected {}",
                 out.bytes
             )));
         }
@@ -402,7 +402,7 @@ impl PartialSnapshot {
         out.flush()?;
         if (out.bytes, out.hasher.clone().finalize()) != (self.manifest.bytes, self.manifest.crc32) {
             return Err(Error::bad_data(format!(
-                "the snapshot of log entry {} did not arrive whole: {} of {} bytes, or a wrong checksum",
+                "the snapshot of log entry {} is incomplete or has a wrong checksum: received {} of {} bytes",
                 self.manifest.index, out.bytes, self.manifest.bytes
             )));
         }
@@ -453,7 +453,7 @@ impl SnapshotPieces {
         let mut data = Vec::with_capacity(SNAPSHOT_PIECE_BYTES);
         (&mut self.file).take(SNAPSHOT_PIECE_BYTES as u64).read_to_end(&mut data)?;
         if data.is_empty() {
-            return Err(Error::bad_data("a snapshot file became shorter while it was sent"));
+            return Err(Error::bad_data("a snapshot file was truncated while it was being sent"));
         }
         let offset = self.offset;
         self.offset += data.len() as u64;

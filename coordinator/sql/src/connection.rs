@@ -17,7 +17,7 @@ fn key_of(storage_type: StorageType, name: &str) -> Option<&'static ConnectionKe
 
 fn allowed_keys(storage_type: StorageType) -> String {
     let names: Vec<String> = storage_type.traits().keys.iter().map(|key| key.names.join("|")).collect();
-    if names.is_empty() { "it takes no keys".to_owned() } else { format!("allowed: {}", names.join(", ")) }
+    if names.is_empty() { "this type takes no options".to_owned() } else { format!("allowed: {}", names.join(", ")) }
 }
 
 /// Whether an option's name is, or looks like, that of a secret: what masking hides, whatever the
@@ -77,7 +77,7 @@ impl ConnectionOptions {
                     "option {} is given twice{}",
                     canonical.to_ascii_uppercase(),
                     if key.names.len() > 1 {
-                        format!("; {} are one option", key.names.join(" and "))
+                        format!("; {} are the same option", key.names.join(" and "))
                     } else {
                         String::new()
                     }
@@ -117,7 +117,7 @@ impl ConnectionOptions {
                     let lower = text.to_ascii_lowercase();
                     if text.is_empty() || (lower.contains("://") && !lower.starts_with("http")) {
                         return Err(Error::invalid(format!(
-                            "option {upper} is '{text}'; a URL that begins with https:// or http:// is expected"
+                            "option {upper} is '{text}'; expected a URL that begins with https:// or http://"
                         )));
                     }
                     // A bare host means HTTPS, as in the reference.
@@ -143,21 +143,21 @@ impl ConnectionOptions {
             needs(option)?;
         }
         if self.secrets.contains_key("master_key") {
-            return Err(Error::not_supported("option MASTER_KEY: files that their writer encrypted")
-                .hint("encryption by the store itself needs no key here"));
+            return Err(Error::not_supported("option MASTER_KEY (client-side encryption)")
+                .hint("server-side encryption needs no key here"));
         }
         if self.secrets.contains_key("external_id") && !self.params.contains_key("role_arn") {
-            return Err(Error::invalid("option EXTERNAL_ID needs ROLE_ARN with it"));
+            return Err(Error::invalid("option EXTERNAL_ID needs ROLE_ARN"));
         }
         let Some((id, key)) = traits.credentials else { return Ok(()) };
         match (self.params.contains_key(id), self.secrets.contains_key(key)) {
             (true, false) if traits.required != Some(id) => Err(Error::invalid(format!(
-                "option {} needs {} with it",
+                "option {} needs {}",
                 id.to_uppercase(),
                 key.to_uppercase()
             ))),
             (false, true) => Err(Error::invalid(format!(
-                "option {} needs {} with it",
+                "option {} needs {}",
                 key.to_uppercase(),
                 id.to_uppercase()
             ))),

@@ -244,7 +244,7 @@ impl<'a> Lexer<'a> {
         if matches!(word, "x" | "X") && self.peek() == Some('\'') {
             let digits = self.string()?;
             if digits.len() % 2 != 0 || !digits.chars().all(|c| c.is_ascii_hexdigit()) {
-                return Err((Error::invalid("X'…' must hold an even number of hexadecimal digits"), false));
+                return Err((Error::invalid("X'…' must contain an even number of hexadecimal digits"), false));
             }
             return Ok(Tok::Hex(digits));
         }
@@ -339,12 +339,12 @@ impl<'a> Lexer<'a> {
                         self.bump();
                         name.push(quote);
                     } else if name.is_empty() {
-                        return Err((Error::invalid("a name in quotes is empty"), false));
+                        return Err((Error::invalid("a quoted name is empty"), false));
                     } else {
                         return Ok(name);
                     }
                 }
-                Some('\0') => return Err((Error::invalid("a name holds a NUL character"), false)),
+                Some('\0') => return Err((Error::invalid("a name contains a NUL character"), false)),
                 Some(c) => name.push(c),
             }
         }
@@ -356,7 +356,7 @@ impl<'a> Lexer<'a> {
             self.bump();
             let Some(length) = self.rest().find("$$") else {
                 self.pos = self.text.len();
-                return Err((Error::invalid("the text $$ is not closed with $$"), true));
+                return Err((Error::invalid("the $$ string is not closed with $$"), true));
             };
             let text = self.rest().get(..length).unwrap_or("").to_owned();
             let end = self.pos + length + 2;
@@ -373,8 +373,7 @@ impl<'a> Lexer<'a> {
             Ok(n) if n > 0 && n <= 100_000 && !self.peek().is_some_and(is_name_part) => Ok(Tok::Dollar(n)),
             _ => Err((
                 Error::invalid(
-                    "after $ the number of a file's column is expected, as in $1, counted from 1, or the name of a \
-                     variable",
+                    "expected a column position (starting at $1) or a variable name after $",
                 ),
                 false,
             )),
@@ -410,7 +409,7 @@ impl<'a> Lexer<'a> {
         if at.name.is_empty() || !(ends(self.peek()) || self.peek() == Some('/')) {
             return Err((
                 Error::invalid(
-                    "after @ the name of a stage is expected, as in @stage, @stage/path or @~/path",
+                    "expected a stage name after @, as in @stage, @stage/path or @~/path",
                 ),
                 false,
             ));
@@ -429,7 +428,7 @@ impl<'a> Lexer<'a> {
                     }
                     Some('\'' | '"') => {
                         return Err((
-                            Error::invalid("a quote stands inside a path")
+                            Error::invalid("unexpected quote in a path")
                                 .hint("write the whole location as a string: '@stage/path'"),
                             false,
                         ));
@@ -472,7 +471,7 @@ impl<'a> Lexer<'a> {
         let number = self.text.get(start..self.pos).unwrap_or("");
         if self.peek().is_some_and(is_name_part) {
             // Not quoted: it may be a piece of a secret.
-            let error = Error::invalid("a number runs into letters: this is neither a number nor a name");
+            let error = Error::invalid("unexpected letters after a number: not a valid number or name");
             return Err((error, false));
         }
         Ok(Tok::Number(number.to_owned()))
@@ -484,9 +483,9 @@ fn utf8(bytes: Vec<u8>) -> Result<String, Failed> {
     String::from_utf8(bytes).map_err(|error| {
         let wrong = error.as_bytes().get(error.utf8_error().valid_up_to()).copied().unwrap_or_default();
         let error = Error::invalid(format!(
-            "the string literal has the byte \\x{wrong:02X}, which is no character"
+            "invalid UTF-8 byte \\x{wrong:02X} in a string literal"
         ))
-        .hint("bytes from \\x80 up must make UTF-8, as \\xC3\\xA9 makes é; or write the character itself");
+        .hint("bytes from \\x80 up must form valid UTF-8, as in \\xC3\\xA9 for é; or write the character itself");
         (error, false)
     })
 }

@@ -47,7 +47,7 @@ pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Tok
         }
         let Some(value) = variables.get(name) else {
             let error = Error::not_found(format!("variable '{name}' is not set"))
-                .hint(format!("SET VARIABLE {name} = …; SHOW VARIABLES lists those that are"));
+                .hint(format!("use SET VARIABLE {name} = …; SHOW VARIABLES lists the variables that are set"));
             return Err(at(error, token));
         };
         expanded_bytes += value.len();
@@ -56,7 +56,7 @@ pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Tok
                 "the variables of the statement expand to more than {} MiB",
                 MAX_EXPANDED_BYTES >> 20
             ));
-            return Err(at(error.hint("name a large value once: WITH v AS (SELECT $x AS x) …"), token));
+            return Err(at(error.hint("reference a large value only once: WITH v AS (SELECT $x AS x) …"), token));
         }
         let value = tokenize(value).map_err(|_| {
             at(Error::internal(format!("the value of variable '{name}' cannot be read")), token)
@@ -94,8 +94,8 @@ fn identifiers(tokens: Vec<Token>) -> Result<Vec<Token>> {
             _ => false,
         };
         if pieces.len().is_multiple_of(2) || !pieces.iter().enumerate().all(is_name) {
-            let error = Error::invalid(format!("IDENTIFIER of '{name}': this is no name"))
-                .hint("a name is t, db.t or \"my table\"");
+            let error = Error::invalid(format!("IDENTIFIER of '{name}': the value is not a valid name"))
+                .hint("valid names look like t, db.t or \"my table\"");
             return Err(at(error, first));
         }
         named.extend(pieces.into_iter().map(|tok| Token { tok, end, ..first.clone() }));

@@ -90,7 +90,7 @@ impl ViewQuery {
 /// The error for something that a view cannot read.
 pub fn not_in_a_view(what: &str) -> Error {
     Error::not_supported(format!("{what} in a view"))
-        .hint("a view reads tables, other views and named stages")
+        .hint("a view can read only tables, other views and named stages")
 }
 
 /// Answers the query of a name that is a view's.
@@ -229,13 +229,13 @@ impl<'a> Expansion<'a> {
         if self.path.contains(view) {
             let circle = self.path.iter().skip_while(|other| *other != view).chain([view]);
             let circle: Vec<String> = circle.map(ToString::to_string).collect();
-            return Err(Error::invalid(format!("view '{view}' reads itself: {}", circle.join(" reads ")))
+            return Err(Error::invalid(format!("view '{view}' depends on itself: {}", circle.join(" reads ")))
                 .about(&view.name)
-                .hint("give one of them another query"));
+                .hint("change the query of one of these views"));
         }
         if self.path.len() >= MAX_LEVELS {
             return Err(too_many(format!(
-                "more than {MAX_LEVELS} views rest on each other, down to '{view}'"
+                "views are nested more than {MAX_LEVELS} levels deep, down to '{view}'"
             )));
         }
         if self.names > 10 * MAX_READS {
@@ -247,7 +247,7 @@ impl<'a> Expansion<'a> {
 }
 
 fn too_many(what: String) -> Error {
-    Error::exhausted(what).hint("make a table of one of them: CREATE TABLE … AS SELECT")
+    Error::exhausted(what).hint("materialize one of the views as a table: CREATE TABLE … AS SELECT")
 }
 
 fn too_many_reads() -> Error {
@@ -257,7 +257,7 @@ fn too_many_reads() -> Error {
 /// Rendered SQL with names replaced. Adds the views that are so read to `reads`.
 fn replaced(sql: &str, replacements: &HashMap<String, Replacement>, reads: &mut usize) -> Result<String> {
     if sql.to_lowercase().contains(GENERATED) {
-        return Err(Error::invalid(format!("'{GENERATED}' is reserved where views are read"))
+        return Err(Error::invalid(format!("'{GENERATED}' is reserved in statements that read views"))
             .hint("choose another name"));
     }
     let mut out = String::with_capacity(sql.len());

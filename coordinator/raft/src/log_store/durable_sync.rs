@@ -49,14 +49,16 @@ impl DurableDb {
 
 fn way_back(folder: &Path) -> String {
     format!(
-        "if the disk is sound, start again; otherwise move '{}' and its sibling folders away and join the cluster again as a new member",
+        "if the disk is healthy, restart; otherwise move '{}' and its sibling directories away and join the \
+         cluster again as a new member",
         folder.display()
     )
 }
 
 fn damaged(folder: &Path, what: impl std::fmt::Display) -> Error {
     Error::bad_data(format!("the store in '{}' is damaged: {what}", folder.display())).hint(format!(
-        "it is not repaired: move '{}' and its sibling folders away and join the cluster again as a new member, or restore all of them from a backup",
+        "it is not repaired automatically: move '{}' and its sibling directories away and join the cluster \
+         again as a new member, or restore all of them from a backup",
         folder.display()
     ))
 }
@@ -90,7 +92,7 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
     let fresh = !folder.join("db").exists();
     std::fs::create_dir_all(folder)
         .map_err(Error::from)
-        .context(|| format!("creating the folder '{}'", folder.display()))?;
+        .context(|| format!("creating the directory '{}'", folder.display()))?;
     if !fresh && !folder.join("conf").exists() {
         return Err(damaged(folder, "its file 'conf' is missing"));
     }
@@ -119,7 +121,7 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
         Ok(Ok(db)) => db,
         locked if is_locked(&locked) => {
             return Err(Error::conflict(format!("another process uses the store in '{}'", folder.display()))
-                .hint("stop it, or give this one a data folder of its own"));
+                .hint("stop it, or give this process its own data directory"));
         }
         Ok(Err(sled::Error::Io(e))) => {
             return Err(Error::from(e)
@@ -154,7 +156,7 @@ pub(crate) fn sync_folder(folder: &Path) -> Result<()> {
     File::open(folder)
         .and_then(|f| f.sync_all())
         .map_err(Error::from)
-        .context(|| format!("syncing the folder '{}'", folder.display()))
+        .context(|| format!("syncing the directory '{}'", folder.display()))
 }
 
 #[cfg(test)]

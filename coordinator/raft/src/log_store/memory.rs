@@ -63,7 +63,7 @@ impl LogStore for MemoryLogStore {
         let mut content = self.content.lock();
         content.check_disk()?;
         if content.identity.is_some() {
-            return Err(Error::already_exists("the log store has an identity already"));
+            return Err(Error::already_exists("the log store already has an identity"));
         }
         content.identity = Some(identity.clone());
         content.start = start;

@@ -112,7 +112,7 @@ fn check_continuity(entries: &[Entry], start: LogStart, last_index: u64) -> Resu
     let Some(first) = entries.first() else { return Ok(()) };
     if first.index <= start.index {
         return Err(Error::internal(format!(
-            "log entry {} lies below the start of the log at {}",
+            "log entry {} precedes the start of the log at {}",
             first.index, start.index
         )));
     }

@@ -73,7 +73,7 @@ impl SledLogStore {
         let commit = self.hard_state()?.commit;
         if commit > self.last_index {
             return Err(self.store.damaged(format!(
-                "it had committed up to log entry {commit} and now ends at {}",
+                "the log was committed up to entry {commit} but now ends at {}",
                 self.last_index
             )));
         }
@@ -103,7 +103,7 @@ impl SledLogStore {
         if entry.index == index {
             Ok(entry)
         } else {
-            Err(self.store.damaged(format!("in place of log entry {index} there is {}", entry.index)))
+            Err(self.store.damaged(format!("expected log entry {index}, found {}", entry.index)))
         }
     }
 }
@@ -142,7 +142,7 @@ impl LogStore for SledLogStore {
 
     fn bootstrap(&mut self, identity: &Identity, start: LogStart, hard_state: &HardState) -> Result<()> {
         if self.identity()?.is_some() {
-            return Err(Error::already_exists("the log store has an identity already"));
+            return Err(Error::already_exists("the log store already has an identity"));
         }
         let mut batch = Batch::default();
         batch.insert(IDENTITY, identity.encode()?);
@@ -201,7 +201,7 @@ impl LogStore for SledLogStore {
                 let value = encode(entry)?;
                 if value.len() > MAX_VALUE_BYTES {
                     return Err(Error::internal(format!(
-                        "log entry {} has {} bytes, more than a store takes",
+                        "log entry {} has {} bytes, which exceeds the store's limit",
                         entry.index,
                         value.len()
                     )));

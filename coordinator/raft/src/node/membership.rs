@@ -54,7 +54,7 @@ impl<M: StateMachine> NodeCore<M> {
         }
         // raft-rs would silently turn a second change into an empty entry.
         if self.raw.raft.has_pending_conf() {
-            return Err(ProposeError::dropped("another membership change is not applied yet"));
+            return Err(ProposeError::dropped("another membership change is still pending"));
         }
         let Membership { voters, learners, .. } = &self.meta.membership;
         let mut checked = ConfChange::default();
@@ -62,7 +62,7 @@ impl<M: StateMachine> NodeCore<M> {
             MembershipChange::AddLearner { node, note } => {
                 if node.0 == 0 || voters.contains(&node.0) || learners.contains(&node.0) {
                     return Err(ProposeError::dropped(format!(
-                        "node {node} is a member already, or not an id"
+                        "node {node} is already a member, or its id is not valid"
                     )));
                 }
                 if note.len() > MAX_COMMAND_BYTES / 2 {
@@ -89,7 +89,7 @@ impl<M: StateMachine> NodeCore<M> {
             MembershipChange::Remove { node } => {
                 if node == self.config.id {
                     return Err(ProposeError::dropped(
-                        "the leader cannot remove itself: hand the leadership over first",
+                        "the leader cannot remove itself: transfer leadership first",
                     ));
                 }
                 if !voters.contains(&node.0) && !learners.contains(&node.0) {
@@ -106,7 +106,7 @@ impl<M: StateMachine> NodeCore<M> {
         // The membership is written on its own, so that the effects before it go first.
         self.flush()?;
         let change = ConfChange::parse_from_bytes(&entry.data).map_err(|e| {
-            Error::internal(format!("log entry {} is no membership change: {e}", entry.index))
+            Error::internal(format!("log entry {} is not a valid membership change: {e}", entry.index))
         })?;
         let conf_state = self.raw.apply_conf_change(&change).map_err(|e| {
             Error::internal(format!("the membership change of log entry {} failed: {e}", entry.index))

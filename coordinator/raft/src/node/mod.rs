@@ -310,12 +310,12 @@ impl<M: StateMachine> NodeCore<M> {
             return ProposeError::dropped(error.to_string());
         }
         if let Some(to) = self.raw.raft.lead_transferee {
-            return ProposeError::dropped(format!("leadership is being handed to node {to}"));
+            return ProposeError::dropped(format!("leadership is being transferred to node {to}"));
         }
         if self.raw.raft.prs().get(self.config.id.0).is_none() {
             return ProposeError::dropped("this node has been removed from the cluster");
         }
-        ProposeError::dropped("too much is waiting to be committed; is a majority of the members keeping up?")
+        ProposeError::dropped("too much data is waiting to be committed; is a majority of the members keeping up?")
     }
 
     /// Asks for an index at which a read is linearizable.
@@ -329,7 +329,7 @@ impl<M: StateMachine> NodeCore<M> {
     /// Invalid input, if the node is no other voter; unavailable, if this node does not lead.
     pub fn transfer_leadership(&mut self, to: Option<NodeId>) -> Result<()> {
         if !self.leads() {
-            return Err(Error::unavailable("this node is not the leader and cannot hand leadership over"));
+            return Err(Error::unavailable("this node is not the leader and cannot transfer leadership"));
         }
         let me = self.config.id.0;
         let voters = &self.meta.membership.voters;
@@ -392,18 +392,18 @@ impl<M: StateMachine> NodeCore<M> {
     pub fn admit_peer(&mut self, cluster_id: &str, peer: NodeId, incarnation: &str) -> Result<()> {
         if cluster_id != self.identity.cluster_id {
             return Err(Error::conflict(format!(
-                "node {peer} belongs to cluster '{cluster_id}', this one is '{}'",
+                "node {peer} belongs to cluster '{cluster_id}', but this node belongs to '{}'",
                 self.identity.cluster_id
             )));
         }
         if peer.0 == self.identity.node_id {
-            return Err(Error::conflict(format!("another process runs as node {peer}, as this one does")));
+            return Err(Error::conflict(format!("another process is also running as node {peer}")));
         }
         let log = self.raw.mut_store().log_mut();
         match log.peer(peer.0)? {
             Some(known) if known == incarnation => Ok(()),
-            Some(_) => Err(Error::conflict(format!("node {peer} has come back with another disk")).hint(
-                "a member that lost its disk joins again: remove it, wipe it, and add it as a new member",
+            Some(_) => Err(Error::conflict(format!("node {peer} has come back with a different disk")).hint(
+                "a member that lost its disk must rejoin: remove it, wipe it, and add it as a new member",
             )),
             None => log.set_peer(peer.0, Some(incarnation)),
         }

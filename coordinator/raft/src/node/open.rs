@@ -55,14 +55,15 @@ pub fn stored_identity(folder: &Path) -> Result<Option<Identity>> {
 
 fn place(config: &NodeConfig) -> String {
     match &config.data_dir {
-        Some(folder) => format!("the data folder '{}'", folder.display()),
-        None => "the store in memory".to_owned(),
+        Some(folder) => format!("the data directory '{}'", folder.display()),
+        None => "the in-memory store".to_owned(),
     }
 }
 
 fn no_store(config: &NodeConfig) -> Error {
-    Error::not_found(format!("{} holds no store of node {}", place(config), config.id)).hint(
-        "found a new cluster with an explicit bootstrap; a member that lost its disk must join again as a new member, under a new id",
+    Error::not_found(format!("{} contains no store for node {}", place(config), config.id)).hint(
+        "to create a new cluster, bootstrap it explicitly; a member that lost its disk must join again as a \
+         new member, under a new id",
     )
 }
 
@@ -76,8 +77,8 @@ pub(super) fn prepare(
     match (log.identity()?, start) {
         (None, Start::Open) => Err(no_store(config)),
         (Some(_), Start::Bootstrap | Start::Join) => {
-            Err(Error::already_exists(format!("{} holds the store of a member already", place(config)))
-                .hint("start without bootstrapping or joining to go on with it"))
+            Err(Error::already_exists(format!("{} already contains a member's store", place(config)))
+                .hint("to use the existing store, start without bootstrapping or joining"))
         }
         (None, Start::Bootstrap | Start::OpenOrBootstrap) => {
             let voters = config.founding_voters()?;
@@ -105,8 +106,9 @@ fn create(
 ) -> Result<Identity> {
     let meta = state.meta();
     if meta.applied > 1 {
-        return Err(Error::conflict(format!("{} holds a state but no log", place(config))).hint(
-            "the log was lost: move what is left away and join the cluster again as a new member, or restore all of it from a backup",
+        return Err(Error::conflict(format!("{} contains a state but no log", place(config))).hint(
+            "the log was lost: move the remaining files away and join the cluster again as a new member, or \
+             restore all of them from a backup",
         ));
     }
     let mut identity = Identity::generate(&config.cluster_id, config.id.0, voters);
@@ -138,7 +140,7 @@ fn check_identity(config: &NodeConfig, start: Start, identity: &Identity) -> Res
             config.id,
             config.cluster_id
         ))
-        .hint("check the data folder, the node id and the cluster id"));
+        .hint("check the data directory, the node id and the cluster id"));
     }
     if start == Start::OpenOrBootstrap
         && !identity.bootstrap_voters.is_empty()
@@ -151,7 +153,7 @@ fn check_identity(config: &NodeConfig, start: Start, identity: &Identity) -> Res
             config.voters.iter().map(|v| v.0).collect::<Vec<_>>()
         ))
         .hint(
-            "members are added and removed while the cluster runs; the founding voters stay what they were",
+            "add and remove members while the cluster is running; the bootstrap voters cannot be changed",
         ));
     }
     Ok(())
@@ -168,7 +170,8 @@ fn check_state(
     let meta = state.meta();
     let lost = |what: String| {
         Err(Error::bad_data(format!("{} is damaged: {what}", place(config))).hint(
-            "it is not repaired: move it away and join the cluster again as a new member, or restore all of it from a backup",
+            "it is not repaired automatically: move it away and join the cluster again as a new member, or \
+             restore all of it from a backup",
         ))
     };
     if meta.incarnation != identity.incarnation {
@@ -179,7 +182,7 @@ fn check_state(
     let mut hard_state = log.hard_state()?;
     if meta.applied < start.index {
         return lost(format!(
-            "the state ends at log entry {}, the log begins after {}",
+            "the state ends at log entry {}, but the log begins after {}",
             meta.applied, start.index
         ));
     }

@@ -40,7 +40,7 @@ impl<M: StateMachine> NodeCore<M> {
             self.raw.advance_apply();
         }
         let leading_in = self.leads().then_some(self.raw.raft.term);
-        self.proposals.give_up(leading_in, "this node lost the leadership before it was applied");
+        self.proposals.give_up(leading_in, "this node lost leadership before it was applied");
         self.reads.applied(self.meta.applied);
         Ok(())
     }
@@ -98,7 +98,7 @@ impl<M: StateMachine> NodeCore<M> {
         for entry in entries {
             if entry.index <= self.meta.applied {
                 return Err(Error::internal(format!(
-                    "raft gave log entry {} again after {}",
+                    "raft returned log entry {} again after {}",
                     entry.index, self.meta.applied
                 )));
             }
@@ -107,7 +107,7 @@ impl<M: StateMachine> NodeCore<M> {
                 EntryType::EntryConfChange => self.apply_membership(&entry)?,
                 EntryType::EntryConfChangeV2 => {
                     return Err(Error::internal(
-                        "a joint membership change is in the log; none is ever proposed",
+                        "the log contains an unexpected joint membership change",
                     ));
                 }
             }

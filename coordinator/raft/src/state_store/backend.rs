@@ -133,6 +133,6 @@ impl KeyValue for MemoryKeyValue {
     }
 
     fn damaged(&self, what: String) -> Error {
-        Error::bad_data(format!("the state in memory is damaged: {what}"))
+        Error::bad_data(format!("the in-memory state is damaged: {what}"))
     }
 }

@@ -149,7 +149,7 @@ impl Generation {
         let published = self.published();
         if meta.applied <= published.applied {
             return Err(Error::internal(format!(
-                "log entry {} was applied again; the state is at {} already",
+                "log entry {} was applied again; the state is already at {}",
                 meta.applied, published.applied
             )));
         }

@@ -63,7 +63,7 @@ fn parse(kv: &dyn KeyValue, record: &Bytes) -> Result<Record> {
             Ok(count) => Ok(Record::Pieces(u32::from_be_bytes(count))),
             Err(_) => Err(kv.damaged("a record of the state has the wrong length".to_owned())),
         },
-        _ => Err(kv.damaged("a record of the state has an unknown form".to_owned())),
+        _ => Err(kv.damaged("a record of the state has an unknown format".to_owned())),
     }
 }
 
@@ -75,7 +75,7 @@ fn assemble(kv: &dyn KeyValue, generation: u64, key: &[u8], record: &Bytes) -> R
             for piece in 0..count {
                 let part = kv
                     .get(&piece_key(generation, key, piece))?
-                    .ok_or_else(|| kv.damaged("a piece of a large value is missing".to_owned()))?;
+                    .ok_or_else(|| kv.damaged("a chunk of a large value is missing".to_owned()))?;
                 value.extend_from_slice(&part);
             }
             Ok(value.into())

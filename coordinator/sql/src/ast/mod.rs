@@ -65,8 +65,8 @@ pub(crate) fn check_catalog(name: &str) -> Result<()> {
     if name.eq_ignore_ascii_case(CATALOG) || name.eq_ignore_ascii_case(OWN_CATALOG) {
         return Ok(());
     }
-    Err(Error::invalid(format!("there is no catalog '{name}'"))
-        .hint(format!("the only one is {CATALOG}: write {CATALOG}.database.name, or database.name")))
+    Err(Error::invalid(format!("catalog '{name}' does not exist"))
+        .hint(format!("the only catalog is {CATALOG}: write {CATALOG}.database.name, or database.name")))
 }
 
 impl ObjectRef {

@@ -41,7 +41,7 @@ impl Parser<'_> {
         {
             if host.name != "%" {
                 let error =
-                    Error::not_supported("a user of one host").hint("leave @'host' out, or write @'%'");
+                    Error::not_supported("a user restricted to one host").hint("omit @'host', or write @'%'");
                 return Err(self.at_token(error, Some(token)));
             }
             self.pos += 1;
@@ -54,7 +54,7 @@ impl Parser<'_> {
         self.expect_kw("IDENTIFIED")?;
         if self.eat_kw("WITH") {
             let token = self.peek();
-            let kind = self.account_name("the way in which the password is kept")?.to_lowercase();
+            let kind = self.account_name("an authentication method")?.to_lowercase();
             if kind == TOKEN_KIND {
                 return Ok(Identified::WithJwt);
             }
@@ -93,12 +93,12 @@ impl Parser<'_> {
                 "MUST_CHANGE_PASSWORD" | "SET" | "UNSET" => {
                     let what = match name.as_str() {
                         "MUST_CHANGE_PASSWORD" => "MUST_CHANGE_PASSWORD",
-                        _ => "policies for passwords and networks",
+                        _ => "password and network policies",
                     };
                     return Err(self.at_token(Error::not_supported_yet(what), token));
                 }
                 _ => {
-                    let error = Error::invalid(format!("unknown option {name} of a user"))
+                    let error = Error::invalid(format!("unknown user option {name}"))
                         .hint("options are DEFAULT_ROLE = 'role' and DISABLED = TRUE | FALSE");
                     return Err(self.at_token(error, token));
                 }
@@ -131,7 +131,8 @@ impl Parser<'_> {
         let identified = if self.is_kw("IDENTIFIED") { Some(self.identified()?) } else { None };
         if ["ADD", "REMOVE", "MODIFY", "ROTATE"].iter().any(|word| self.is_kw(word)) {
             let error = Error::not_supported("ALTER USER … PROGRAMMATIC ACCESS TOKEN")
-                .hint("CREATE [OR REPLACE] TOKEN name [FOR USER …] makes one, DROP TOKEN ends it");
+                .hint("use CREATE [OR REPLACE] TOKEN name [FOR USER …] to create a token and DROP TOKEN to \
+                     revoke it");
             return Err(self.at_token(error, self.peek()));
         }
         if identified.is_none() && self.at_end() {
@@ -151,7 +152,7 @@ impl Parser<'_> {
     pub(super) fn create_role(&mut self, or_replace: bool) -> Result<Statement> {
         if or_replace {
             let error = Error::not_supported("CREATE OR REPLACE ROLE")
-                .hint("DROP ROLE takes its grants away; CREATE ROLE IF NOT EXISTS keeps them");
+                .hint("DROP ROLE removes the role's grants; CREATE ROLE IF NOT EXISTS keeps them");
             return Err(self.at_token(error, self.peek()));
         }
         let mode = self.create_mode(or_replace)?;
@@ -208,7 +209,7 @@ impl Parser<'_> {
         }
         if let Granted::Ownership(_) = grant.what {
             let error = Error::not_supported("REVOKE OWNERSHIP: an object always has an owner")
-                .hint("GRANT OWNERSHIP ON … TO ROLE … gives it to another one");
+                .hint("use GRANT OWNERSHIP ON … TO ROLE … to transfer it to another role");
             return Err(self.at_token(error, what_token));
         }
         Ok(Statement::Revoke(grant))

@@ -115,8 +115,7 @@ impl<'a> Parser<'a> {
             && let Some(count) = transform.expression_count().filter(|count| *count != columns.len())
         {
             let error = Error::invalid(format!(
-                "the query has {count} expressions, the statement names {} columns of '{}'; \
-                     they must be as many",
+                "the query has {count} expressions, but the statement lists {} columns of '{}'",
                 columns.len(),
                 copy.table
             ));
@@ -160,7 +159,7 @@ impl<'a> Parser<'a> {
                 let more = self.copy_options()?;
                 let given = copy.options.to_pairs();
                 if given.iter().any(|(name, _)| more.to_pairs().iter().any(|(n, _)| n == name)) {
-                    let error = Error::invalid("COPY_OPTIONS gives an option twice");
+                    let error = Error::invalid("duplicate option in COPY_OPTIONS");
                     return Err(self.at_token(error, token));
                 }
                 copy.options = copy.options.or(&more);
@@ -193,7 +192,7 @@ impl<'a> Parser<'a> {
         mode.ok_or_else(|| {
             let error = Error::invalid(format!(
                 "option VALIDATION_MODE is '{text}'; allowed: RETURN_ERRORS, RETURN_ALL_ERRORS, RETURN_ROWS, \
-                 RETURN_n_ROWS with n from 1"
+                 RETURN_n_ROWS with n at least 1"
             ));
             self.at_token(error, token)
         })

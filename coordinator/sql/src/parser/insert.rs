@@ -64,7 +64,7 @@ impl Parser<'_> {
                 && columns.len() != width
             {
                 let error = Error::invalid(format!(
-                    "the rows of VALUES have {width} values, the statement names {} columns",
+                    "the rows of VALUES have {width} values, but the statement lists {} columns",
                     columns.len()
                 ));
                 return Err(self.at_token(error, self.peek()));
@@ -88,7 +88,7 @@ impl Parser<'_> {
         ] {
             if is_there {
                 let error =
-                    Error::not_supported(format!("{option} in INSERT, which answers a count of rows"));
+                    Error::not_supported(format!("{option} in INSERT, which returns a row count"));
                 return Err(self.at_token(error.hint("write COPY INTO"), token));
             }
         }

@@ -20,7 +20,7 @@ impl Parser<'_> {
         let token = self.peek();
         let text = self.string("the id of a job or query in single quotes")?;
         let id = text.parse::<JobId>().map_err(|_| {
-            let error = Error::invalid("the id of a job or query is a UUID");
+            let error = Error::invalid("the id of a job or query must be a UUID");
             self.at_token(error.hint("SHOW PROCESSLIST lists the ids"), token)
         })?;
         Ok(Statement::Kill { id })

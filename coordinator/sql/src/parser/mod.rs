@@ -168,7 +168,7 @@ impl Parser<'_> {
         match statement {
             Statement::Mutation(_) if analyze => {
                 let error = Error::not_supported("EXPLAIN ANALYZE of a statement that changes rows")
-                    .hint("EXPLAIN says what it would do; ANALYZE would have to do it");
+                    .hint("use EXPLAIN to see the plan; ANALYZE would have to run the statement");
                 Err(self.at_token(error, token))
             }
             Statement::Mutation(mutation) => Ok(Statement::ExplainMutation { mutation, verbose }),

@@ -91,7 +91,7 @@ impl<'a> Parser<'a> {
         let table = self.object_ref("the name of a table")?;
         if self.is_kw("AT") && self.peek_at(1).is_some_and(|token| token.is_sym("(")) {
             let error = Error::not_supported(format!("AT (…) on the table that {statement} changes"))
-                .hint("only what it is now can change; a query reads it as it was");
+                .hint("only the current version of a table can be changed; use a query to read an earlier one");
             return Err(self.at_token(error, self.peek()));
         }
         let named = self.eat_kw("AS") || (!self.at_end() && !before.iter().any(|word| self.is_kw(word)));
@@ -156,8 +156,8 @@ impl<'a> Parser<'a> {
                 let qualifies = column.eq_ignore_ascii_case(&target.alias)
                     || target.table.database.as_ref().is_some_and(|db| column.eq_ignore_ascii_case(db));
                 if !qualifies {
-                    let error = Error::invalid(format!("'{column}' is not the table that changes"))
-                        .hint(format!("SET names columns of '{}'", target.alias));
+                    let error = Error::invalid(format!("'{column}' is not the target table"))
+                        .hint(format!("SET can only assign columns of '{}'", target.alias));
                     return Err(self.at_token(error, token));
                 }
                 column = self.name("the name of a column")?.text;
@@ -242,7 +242,7 @@ impl<'a> Parser<'a> {
             made.push(Tok::Sym(","));
             let from = self.until(&["WHERE"], false);
             if from.is_empty() {
-                return Err(self.expected("what UPDATE reads"));
+                return Err(self.expected("a source for UPDATE"));
             }
             made.tokens.extend_from_slice(from);
         }
@@ -287,7 +287,7 @@ impl<'a> Parser<'a> {
             let action = self.merge_action(&target, inserts)?;
             let done = &mut complete[usize::from(inserts)];
             if std::mem::replace(done, *done || condition.is_none()) {
-                let error = Error::invalid("this WHEN is never reached: the one before it has no condition");
+                let error = Error::invalid("unreachable WHEN clause: the previous one has no condition");
                 return Err(self.at_token(error, token));
             }
             clauses.push((condition, action));

@@ -135,8 +135,9 @@ impl<'a> Parser<'a> {
                 | Statement::WithSettings { .. }
         );
         if keeps {
-            let error = Error::invalid(format!("SETTINGS (…) does not go before {}", statement.name()))
-                .hint("it goes before a query, COPY INTO, INSERT, and others that do something");
+            let error = Error::invalid(format!("SETTINGS (…) is not allowed before {}", statement.name()))
+                .hint("use it before a query, COPY INTO, INSERT, or another statement that does not just \
+                     change the session");
             return Err(self.at_token(error, token));
         }
         self.skip_rest();
@@ -221,7 +222,7 @@ impl<'a> Parser<'a> {
 }
 
 fn not_as_many(names: usize, values: usize, what: &str) -> Error {
-    Error::invalid(format!("{names} {what} are named, and {values} values given; they must be as many"))
+    Error::invalid(format!("the statement lists {names} {what} but {values} values"))
 }
 
 /// What stands in the parentheses that are all of these tokens.

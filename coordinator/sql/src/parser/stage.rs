@@ -33,7 +33,7 @@ impl<'a> Parser<'a> {
         }
         if storage_type != StorageType::Https && !url.ends_with('/') {
             return wrong(
-                Error::invalid(format!("the URL '{url}' of a stage must name a folder"))
+                Error::invalid(format!("the stage URL '{url}' must refer to a directory"))
                     .hint(format!("write '{url}/'")),
             );
         }
@@ -47,7 +47,7 @@ impl<'a> Parser<'a> {
         let name = self.object_name("the name of a stage")?;
         if name.is_empty() || name == "~" || name.contains('/') {
             return Err(
-                self.at_token(Error::invalid("a stage's name holds no '/' and is not '~'"), name_token)
+                self.at_token(Error::invalid("a stage name cannot contain '/' or be '~'"), name_token)
             );
         }
         let mut url = None;
@@ -83,7 +83,7 @@ impl<'a> Parser<'a> {
                 }
                 "CREDENTIALS" | "ENCRYPTION" => {
                     let error = Error::invalid(format!("a stage has no option {option}"))
-                        .hint(format!("credentials go into CONNECTION = (…); allowed: {STAGE_OPTIONS}"));
+                        .hint(format!("put credentials in CONNECTION = (…); allowed: {STAGE_OPTIONS}"));
                     return Err(self.at_token(error, token));
                 }
                 other => {
@@ -242,13 +242,13 @@ impl<'a> Parser<'a> {
         let token = self.peek();
         let local = match token.map(|token| &token.tok) {
             Some(Tok::Str(text) | Tok::Uri(text)) => text.clone(),
-            _ => return Err(self.expected("a local path, as in fs:///folder/*.csv")),
+            _ => return Err(self.expected("a local path, as in fs:///directory/*.csv")),
         };
         if !local.to_ascii_lowercase().starts_with("fs://")
             && !local.to_ascii_lowercase().starts_with("file://")
         {
             let error =
-                Error::invalid(format!("'{local}' is not a local path")).hint("write fs:///folder/file");
+                Error::invalid(format!("'{local}' is not a local path")).hint("write fs:///directory/file");
             return Err(self.at_token(error, token));
         }
         self.pos += 1;

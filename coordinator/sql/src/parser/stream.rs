@@ -61,7 +61,7 @@ impl Parser<'_> {
         let start = if key.is_word("STREAM") {
             StreamStart::Stream(match value {
                 [Token { tok: Tok::Str(name), .. }] => crate::parse_table_name(name).map_err(|_| {
-                    self.at_token(Error::invalid("AT (STREAM => …) names no stream"), Some(key))
+                    self.at_token(Error::invalid("AT (STREAM => …) needs a valid stream name"), Some(key))
                 })?,
                 name => read_object_ref(self.text, name).map_err(|e| self.at_token(e, Some(key)))?,
             })

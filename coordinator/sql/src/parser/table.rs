@@ -105,7 +105,7 @@ impl<'a> Parser<'a> {
                 let (column, missing) = self.column_definition()?;
                 unsupported = unsupported.or(missing);
                 if !names.insert(column.name.to_ascii_lowercase()) {
-                    let error = Error::invalid(format!("column '{}' stands twice", column.name));
+                    let error = Error::invalid(format!("duplicate column '{}'", column.name));
                     return Err(self.at_token(error, token));
                 }
                 create.columns.push(column);
@@ -266,13 +266,13 @@ impl<'a> Parser<'a> {
             };
             let field = PartitionField { column, transform };
             if fields.contains(&field) {
-                let error = Error::invalid(format!("partition field '{field}' stands twice"));
+                let error = Error::invalid(format!("duplicate partition field '{field}'"));
                 return Err(self.at_token(error, token));
             }
             let known = |known: &&PartitionField| known.column == field.column && known.transform.is_time();
             if let Some(known) = fields.iter().find(known).filter(|_| field.transform.is_time()) {
-                let error = Error::invalid(format!("'{field}' stands beside '{known}'"))
-                    .hint("the finer one alone says both");
+                let error = Error::invalid(format!("partition field '{field}' cannot be combined with '{known}'"))
+                    .hint("keep only the finer one, which implies the other");
                 return Err(self.at_token(error, token));
             }
             fields.push(field);
@@ -286,9 +286,9 @@ impl<'a> Parser<'a> {
 
     fn partition_width(&mut self) -> Result<u32> {
         let token = self.peek();
-        let width: u32 = self.number("a whole number from 1")?;
+        let width: u32 = self.number("a positive integer")?;
         if width == 0 || width > i32::MAX as u32 {
-            return Err(self.at_token(Error::invalid("a whole number from 1 is expected"), token));
+            return Err(self.at_token(Error::invalid("expected a positive integer"), token));
         }
         self.expect_sym(",")?;
         Ok(width)
@@ -343,7 +343,7 @@ impl<'a> Parser<'a> {
                     return Ok(None);
                 }
                 let error = Error::not_supported("CHANGE_TRACKING = FALSE")
-                    .hint("every table tracks its changes; leave the option out");
+                    .hint("every table tracks its changes; omit the option");
                 Err(self.at_token(error, value_token))
             }
             _ => {
@@ -374,7 +374,7 @@ impl<'a> Parser<'a> {
                 return Ok(Statement::NotSupportedYet(what));
             }
             if self.is_kw("FIRST") || self.is_kw("AFTER") {
-                return not_yet(self, "ADD COLUMN … FIRST | AFTER: new columns go to the end");
+                return not_yet(self, "ADD COLUMN … FIRST | AFTER: new columns are added at the end");
             }
             if !self.at_end() {
                 return Err(self.expected("NULL, NOT NULL, DEFAULT, COMMENT or the end of the statement"));
@@ -451,7 +451,7 @@ impl<'a> Parser<'a> {
                 return Ok(Statement::NotSupportedYet(what));
             }
             if changes.iter().any(|other| other.name.eq_ignore_ascii_case(&change.name)) {
-                let error = Error::invalid(format!("column '{}' stands twice", change.name));
+                let error = Error::invalid(format!("duplicate column '{}'", change.name));
                 return Err(self.at_token(error, token));
             }
             changes.push(change);

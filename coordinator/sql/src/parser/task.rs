@@ -183,7 +183,7 @@ impl Parser<'_> {
         let token = self.peek();
         let count: u64 = self.number("a number, as in 10 MINUTE, or USING CRON '…' '…'")?;
         let at_unit = self.peek();
-        let unit = self.name("MINUTE, SECOND or MILLISECOND")?.text.to_ascii_uppercase();
+        let unit = self.name("HOUR, MINUTE, SECOND or MILLISECOND")?.text.to_ascii_uppercase();
         let ms = match unit.as_str() {
             "HOUR" | "HOURS" => count.saturating_mul(3_600_000),
             "MINUTE" | "MINUTES" => count.saturating_mul(60_000),
@@ -191,10 +191,10 @@ impl Parser<'_> {
             "MILLISECOND" | "MILLISECONDS" if (500..=999).contains(&count) => count,
             "MILLISECOND" | "MILLISECONDS" => {
                 let error = Error::invalid(format!("SCHEDULE is {count} MILLISECOND"))
-                    .hint("allowed: 500 to 999 MILLISECOND, or a number of SECOND or MINUTE");
+                    .hint("allowed: 500 to 999 MILLISECOND, or a number of SECOND, MINUTE or HOUR");
                 return Err(self.at_token(error, token));
             }
-            _ => return Err(self.expected_at("MINUTE, SECOND or MILLISECOND", at_unit)),
+            _ => return Err(self.expected_at("HOUR, MINUTE, SECOND or MILLISECOND", at_unit)),
         };
         if ms == 0 || ms > MAX_INTERVAL_MS {
             let error = Error::invalid(format!("SCHEDULE is {count} {unit}"))
@@ -265,7 +265,7 @@ impl Parser<'_> {
         match crate::parse(&question).map_err(wrong)? {
             Statement::Query(query) if query.parameters == 0 => Ok(Checked::Text(text.to_owned())),
             Statement::Query(_) => {
-                Err(self.at_token(Error::invalid("a task has no parameters: ? in WHEN"), first))
+                Err(self.at_token(Error::invalid("parameters (?) are not allowed in a task's WHEN condition"), first))
             }
             other => Ok(Checked::Unsupported(other)),
         }
@@ -295,7 +295,8 @@ impl Parser<'_> {
             let token = piece.first();
             if let Some(what) = statement_text::procedural(piece) {
                 let error = Error::not_supported(format!("{what} in the script of a task"))
-                    .hint("a script is statements between BEGIN and END, one after the other; WHEN says when it runs");
+                    .hint("a script is a sequence of statements between BEGIN and END; use WHEN to run it \
+                         conditionally");
                 return Err(self.at_token(error, token));
             }
             let is = |at: usize, word: &str| piece.get(at).is_some_and(|token| token.is_word(word));
@@ -307,9 +308,9 @@ impl Parser<'_> {
             }
             let statement = parse_statement(self.text, piece)?;
             if let (true, Statement::Transaction(_)) = (alone, &statement) {
-                let error = Error::invalid(format!("a task of {} alone does nothing", statement.name()))
+                let error = Error::invalid(format!("a task that contains only {} does nothing", statement.name()))
                     .hint(
-                        "several statements stand in BEGIN … END: AS BEGIN BEGIN TRANSACTION; …; COMMIT; END",
+                        "enclose multiple statements in BEGIN … END: AS BEGIN BEGIN TRANSACTION; …; COMMIT; END",
                     );
                 return Err(self.at_token(error, token));
             }
@@ -319,13 +320,13 @@ impl Parser<'_> {
             }
             if let Statement::Put(_) | Statement::Get(_) = statement {
                 let error = Error::not_supported(format!(
-                    "{} in a task: it moves files of a client",
+                    "{} in a task: it transfers files on the client",
                     statement.name()
                 ));
                 return Err(self.at_token(error, token));
             }
             if statement.parameters() > 0 {
-                return Err(self.at_token(Error::invalid("a task has no parameters: ?"), token));
+                return Err(self.at_token(Error::invalid("parameters (?) are not allowed in a task"), token));
             }
         }
         self.skip_rest();
@@ -451,5 +452,5 @@ impl Parser<'_> {
 
 fn schedule_and_after() -> Error {
     Error::invalid("a task cannot have both SCHEDULE and AFTER")
-        .hint("what runs after other tasks has no schedule of its own: it runs whenever their graph does")
+        .hint("a task with AFTER has no schedule of its own: it runs as part of its predecessors' task graph")
 }

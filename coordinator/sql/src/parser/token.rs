@@ -50,9 +50,9 @@ impl Parser<'_> {
                 "EXPIRES_IN" => {
                     self.expect_equals()?;
                     let value = self.peek();
-                    let text = self.string("how long the token is taken, as in '90 days'")?;
+                    let text = self.string("the token's lifetime, as in '90 days'")?;
                     let parsed = duration(&text).ok_or_else(|| {
-                        let error = Error::invalid(format!("'{text}' is no duration"));
+                        let error = Error::invalid(format!("'{text}' is not a valid duration"));
                         self.at_token(
                             error.hint("write seconds, minutes, hours, days or weeks: '90 days'"),
                             value,
@@ -73,13 +73,14 @@ impl Parser<'_> {
                     self.once(&mut comment, text, &option, token)?;
                 }
                 "ROLE_RESTRICTION" => {
-                    let error = Error::not_supported_yet("tokens for one role").hint(
-                        "a token may do what its user may: make a user with that role alone for the program",
+                    let error = Error::not_supported_yet("tokens restricted to one role").hint(
+                        "a token has all the privileges of its user: create a user with only that role for \
+                         the program",
                     );
                     return Err(self.at_token(error, token));
                 }
                 _ => {
-                    let error = Error::invalid(format!("unknown option {option} of a token"))
+                    let error = Error::invalid(format!("unknown token option {option}"))
                         .hint(format!("options are {OPTIONS}"));
                     return Err(self.at_token(error, token));
                 }

@@ -97,7 +97,7 @@ impl Parser<'_> {
                     let value = value.as_u64(&option).map_err(|e| self.at_token(e, token))?;
                     if value == 0 {
                         return Err(self.at_token(
-                            Error::invalid("MAX_FILE_SIZE is 0; at least 1 byte is expected"),
+                            Error::invalid("MAX_FILE_SIZE is 0; it must be at least 1 byte"),
                             token,
                         ));
                     }
@@ -203,20 +203,20 @@ impl Parser<'_> {
 fn check(unload: &Unload, sized: bool) -> Result<()> {
     let wrong = |what: &str, hint: &str| Err(Error::invalid(what).hint(hint));
     if unload.single && sized {
-        return wrong("SINGLE = true and MAX_FILE_SIZE exclude each other", "leave one of them out");
+        return wrong("SINGLE = true and MAX_FILE_SIZE are mutually exclusive", "remove one of them");
     }
     if unload.single && unload.partitioned {
-        return wrong("SINGLE = true and PARTITION BY exclude each other", "leave one of them out");
+        return wrong("SINGLE = true and PARTITION BY are mutually exclusive", "remove one of them");
     }
     if unload.use_raw_path && !unload.single {
         return wrong(
             "USE_RAW_PATH = true names one file, so it needs SINGLE = true",
-            "add SINGLE = true, or leave USE_RAW_PATH out",
+            "add SINGLE = true, or remove USE_RAW_PATH",
         );
     }
     if unload.overwrite && unload.include_query_id && !unload.use_raw_path {
         return wrong(
-            "OVERWRITE = true has nothing to overwrite: names with the query's id are always new",
+            "OVERWRITE = true has nothing to overwrite: file names that include the query id are always new",
             "add INCLUDE_QUERY_ID = false, or USE_RAW_PATH = true",
         );
     }

@@ -37,7 +37,7 @@ impl Parser<'_> {
         if kind == "WAREHOUSE" && self.rest().len() > 1 {
             self.skip_rest();
             return Some(Statement::NotSupported(format!(
-                "{verb} WAREHOUSE: there is one for each group that workers name in their configuration, as in \
+                "{verb} WAREHOUSE: a warehouse exists for each group that workers are configured with, as in \
                  `stevedore worker --group NAME`"
             )));
         }

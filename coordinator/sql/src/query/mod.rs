@@ -74,7 +74,7 @@ pub(crate) fn analyze_values(text: &str, tokens: &[Token]) -> Result<AnalyzedVal
             && after.is_some_and(|t| t.is_sym(")") || t.is_sym(","))
         {
             return Err(Error::not_supported_yet("DEFAULT inside VALUES")
-                .hint("leave the column out of the list of columns: INSERT INTO t (a, b) VALUES …")
+                .hint("omit the column from the column list: INSERT INTO t (a, b) VALUES …")
                 .at(token.line, token.column));
         }
     }
@@ -136,8 +136,8 @@ pub(crate) fn render_default(text: &str, tokens: &[Token], column: &str) -> Resu
 /// Renders an expression that reads nothing: constants, functions of constants, arithmetic.
 fn render_constant(text: &str, tokens: &[Token], subject: &str) -> Result<String> {
     let wrong = |what: &str| {
-        let error = Error::invalid(format!("{subject} holds {what}"))
-            .hint("allowed are constants, and functions and arithmetic over them, as in now() or 1 + 1");
+        let error = Error::invalid(format!("{subject} contains {what}"))
+            .hint("use only constants, and functions and arithmetic on constants, as in now() or 1 + 1");
         Err(at_start(error, tokens))
     };
     let prepared = prepare(text, tokens)?;
@@ -251,7 +251,7 @@ fn parse_with<T>(
     match outcome {
         Ok(Ok(parsed)) => Ok(parsed),
         Ok(Err(_)) if dialect.is_exhausted() => {
-            let error = Error::invalid("the query is wrong somewhere in its nested parts")
+            let error = Error::invalid("syntax error in a nested part of the query")
                 .hint("check that each parenthesis, CASE and CAST is complete");
             Err(at_start(error, tokens))
         }
@@ -264,7 +264,7 @@ fn parse_with<T>(
 fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserError) -> Error {
     let message = match error {
         ParserError::RecursionLimitExceeded => {
-            let error = Error::exhausted(format!("the statement nests deeper than {MAX_NESTING} levels"));
+            let error = Error::exhausted(format!("the statement is nested more than {MAX_NESTING} levels deep"));
             return at_start(error, tokens);
         }
         ParserError::TokenizerError(message) | ParserError::ParserError(message) => message,
@@ -288,12 +288,12 @@ fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserE
             let mut characters = message.chars();
             match characters.next() {
                 Some(first) => first.to_lowercase().collect::<String>() + characters.as_str(),
-                None => "the query is not understood".to_owned(),
+                None => "syntax error in the query".to_owned(),
             }
         }
     };
     let what =
-        if prepare::mentions_generated(&what) { "the query is not understood here".to_owned() } else { what };
+        if prepare::mentions_generated(&what) { "syntax error in the query".to_owned() } else { what };
     let error = Error::invalid(what);
     match (place, tokens.last()) {
         (Some((line, column)), _) if line > 0 => {

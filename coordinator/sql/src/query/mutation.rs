@@ -72,7 +72,7 @@ pub(crate) fn analyze_mutation(
     rewriter.assign_positions()?;
     rewriter.check_suffixes()?;
     check(&query, statement).map_err(|e| at_start(e, tokens))?;
-    let lost = || Error::internal(format!("the target of {statement} is lost"));
+    let lost = || Error::internal(format!("the target of {statement} is missing"));
     let on = match query.body.as_ref() {
         SetExpr::Select(select) => joined(select).map(|(_, on)| on),
         _ => None,
@@ -83,7 +83,7 @@ pub(crate) fn analyze_mutation(
     let join = join.and_then(|(source, on)| Some((source.to_string(), alias_of(source)?, on.to_string())));
     if let Some((_, source, _)) = &join {
         if source == alias {
-            let error = Error::invalid(format!("the source of {statement} has the target's name, {alias}"));
+            let error = Error::invalid(format!("the source of {statement} has the same name as the target, {alias}"));
             return Err(at_start(error.hint("give it an alias: USING t AS s"), tokens));
         }
         of_source_alone(select, items, source, alias)?;
@@ -192,9 +192,9 @@ fn of_source_alone(select: &mut Select, items: &[Item], source: &str, target: &s
             let _ = walk_mut(expr, &mut columns);
             if let Some(name) = columns.of_target {
                 let error = Error::invalid(format!(
-                    "WHEN NOT MATCHED has no row of the target: its column {name} cannot be read there"
+                    "cannot read target column {name} in WHEN NOT MATCHED, which has no target row"
                 ));
-                return Err(error.hint("take columns of the source").at(*line, *column));
+                return Err(error.hint("use columns of the source").at(*line, *column));
             }
         }
     }

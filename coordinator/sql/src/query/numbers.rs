@@ -94,13 +94,13 @@ pub(super) fn make_exact(values: &mut Values) -> Result<()> {
         }
         if most.whole + most.fraction > MAX_DIGITS {
             return Err(Error::invalid(format!(
-                "column {} of VALUES has numbers with {} digits before the point and {} behind it; a DECIMAL has \
-                 {MAX_DIGITS} in all",
+                "column {} of VALUES has numbers with {} digits before the decimal point and {} after it; a \
+                 DECIMAL has at most {MAX_DIGITS} in total",
                 column + 1,
                 most.whole,
                 most.fraction,
             ))
-            .hint("write its numbers in quotes: each is then read as its column has it"));
+            .hint("put the numbers in quotes, so that each is parsed as the type of its column"));
         }
         for value in values.rows.iter_mut().filter_map(|row| row.get_mut(column)) {
             let decimal = Literal::of(value).filter(|literal| literal.parts().is_some());

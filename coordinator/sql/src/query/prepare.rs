@@ -256,7 +256,7 @@ impl<'a> Walk<'a> {
                     return self.stage(token);
                 }
                 let error =
-                    Error::invalid("a location stands only after FROM or JOIN, and as a string elsewhere");
+                    Error::invalid("a stage is allowed only after FROM or JOIN; elsewhere, write it as a string");
                 Err(place(error, Some(token)))
             }
             Tok::Sym(symbol) => self.symbol(token, symbol),
@@ -417,7 +417,7 @@ impl<'a> Walk<'a> {
                 Suffix::At(_) => ("AT (…)", "a table"),
                 Suffix::With(_) => ("WITH …", "a stream"),
             };
-            let error = Error::invalid(format!("{what} stands only after the name of {name} in FROM"));
+            let error = Error::invalid(format!("{what} is allowed only after the name of {name} in FROM"));
             return Err(place(error, Some(token)));
         };
         let after = (*line, *column);
@@ -476,7 +476,7 @@ impl<'a> Walk<'a> {
                 }
                 let Some(parent) = self.frames.pop() else {
                     let error =
-                        Error::invalid("expected the end of the statement, found ')' that nothing opens");
+                        Error::invalid("expected the end of the statement, found an unmatched ')'");
                     return Err(place(error, Some(token)));
                 };
                 self.close(parent);

@@ -77,7 +77,7 @@ pub(crate) fn time_travel(text: &str, key: Option<&Token>, value: &[Token]) -> R
             }
         },
         "TIMESTAMP" if value.is_empty() => {
-            fail(Error::invalid("AT (TIMESTAMP => …) names no time").hint(EXAMPLES), key)
+            fail(Error::invalid("AT (TIMESTAMP => …) needs a timestamp").hint(EXAMPLES), key)
         }
         "TIMESTAMP" => Ok(TimeTravel::Timestamp(render_constant(text, value, "AT (TIMESTAMP => …)")?)),
         "STREAM" | "OFFSET" | "TAG" | "BRANCH" | "STATEMENT" => {
@@ -121,7 +121,7 @@ pub(super) fn stream_options(after_with: &[Token]) -> Result<(StreamOptions, usi
                 let on = match word_of(Some(value)).as_deref() {
                     Some("TRUE") => true,
                     Some("FALSE") => false,
-                    _ => return fail(Error::invalid("CONSUME is TRUE or FALSE"), Some(value)),
+                    _ => return fail(Error::invalid("CONSUME must be TRUE or FALSE"), Some(value)),
                 };
                 consume.replace(on).is_some()
             }
@@ -131,14 +131,14 @@ pub(super) fn stream_options(after_with: &[Token]) -> Result<(StreamOptions, usi
                     _ => None,
                 };
                 let Some(rows) = rows else {
-                    let error = Error::invalid("MAX_BATCH_SIZE is a number of rows, at least 1");
+                    let error = Error::invalid("MAX_BATCH_SIZE must be a number of rows, at least 1");
                     return fail(error, Some(value));
                 };
                 max_batch_size.replace(rows).is_some()
             }
             other => {
-                let error = Error::invalid(format!("a stream is not read with {other}"));
-                return fail(error.hint("known are CONSUME and MAX_BATCH_SIZE"), Some(key));
+                let error = Error::invalid(format!("unknown stream option {other}"));
+                return fail(error.hint("allowed: CONSUME, MAX_BATCH_SIZE"), Some(key));
             }
         };
         if twice {

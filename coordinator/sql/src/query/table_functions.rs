@@ -153,7 +153,7 @@ fn check_task_history(arguments: &Arguments) -> Result<()> {
             (None, 0) => "task_name",
             (None, 1) => "result_limit",
             (None, _) => {
-                return Err(Error::invalid("task_history takes two arguments without names")
+                return Err(Error::invalid("task_history takes at most two positional arguments")
                     .hint(format!("write {EXAMPLE}")));
             }
         };
@@ -211,7 +211,7 @@ fn check_value(
     if holds == Holds::Count {
         return match value.count() {
             Some(1..) => Ok(()),
-            _ => Err(Error::invalid(format!("{name} of {function} must be an integer from 1"))),
+            _ => Err(Error::invalid(format!("{name} of {function} must be a positive integer"))),
         };
     }
     if holds == Holds::Bool {
@@ -227,8 +227,8 @@ fn check_value(
             let what = if holds == Holds::Table { "table" } else { "stream" };
             crate::parse_table_name(text).map(|_| ()).map_err(|e| {
                 let parts: Vec<String> = text.splitn(2, '.').map(in_quotes).collect();
-                Error::invalid(format!("{name} of {function} names no {what}: {}", e.message()))
-                    .hint(format!("other names stand in double quotes, as in '{}'", parts.join(".")))
+                Error::invalid(format!("{name} of {function} is not a valid {what} name: {}", e.message()))
+                    .hint(format!("put names with special characters in double quotes, as in '{}'", parts.join(".")))
             })
         }
         Holds::Pattern => crate::pattern::compile(text).map(|_| ()),

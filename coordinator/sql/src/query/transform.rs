@@ -122,7 +122,8 @@ const SET_RETURNING: &[&str] = &[
 
 fn refuse(what: impl std::fmt::Display) -> Error {
     Error::invalid(format!("COPY INTO cannot transform with {what}"))
-        .hint("it takes one location, expressions over a row, and WHERE; load into a table first for more")
+        .hint("a transform supports one location, per-row expressions and WHERE; for anything else, load into \
+             a table first")
 }
 
 /// What a function is, where it does not work on one row.
@@ -196,7 +197,7 @@ fn check(query: &Query) -> Result<()> {
             )));
         }
         SetExpr::Query(_) => return Err(refuse("a query in parentheses")),
-        SetExpr::Values(_) => return Err(refuse("VALUES; INSERT does it")),
+        SetExpr::Values(_) => return Err(refuse("VALUES; use INSERT instead")),
         _ => return Err(refuse("anything but SELECT")),
     };
     if query.order_by.is_some() {
@@ -266,7 +267,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
     let mut query = parse_query(text, tokens, &prepared)?;
     check(&query).map_err(|e| at_start(e, tokens))?;
     let SetExpr::Select(select) = query.body.as_mut() else {
-        return Err(Error::internal("a transform is no SELECT"));
+        return Err(Error::internal("a transform is not a SELECT"));
     };
     let alias = match select.from.first().map(|from| &from.relation) {
         Some(TableFactor::Table { alias, .. }) => alias.as_ref().map(|alias| alias.name.value.to_lowercase()),
@@ -278,7 +279,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
         .filter(|item| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)))
         .count();
     if wildcards > 0 && select.projection.len() > 1 {
-        return Err(at_start(refuse("'*' beside other expressions"), tokens));
+        return Err(at_start(refuse("'*' combined with other expressions"), tokens));
     }
     let mut pieces: Vec<(Option<ColumnRef>, Option<SqlType>, Option<String>)> = Vec::new();
     if wildcards == 0 {
@@ -309,11 +310,11 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
     let mut relations = rewriter.relations.into_iter();
     let (relation, stage) = match (relations.next(), relations.next()) {
         (Some(RelationRef { name, target: RelationTarget::Stage(stage) }), None) => (name, stage),
-        _ => return Err(Error::internal("a transform reads something else than one location")),
+        _ => return Err(Error::internal("a transform does not read exactly one location")),
     };
     let sql = query.to_string();
     let SetExpr::Select(select) = query.body.as_ref() else {
-        return Err(Error::internal("a transform is no SELECT"));
+        return Err(Error::internal("a transform is not a SELECT"));
     };
     let items = (wildcards == 0).then(|| {
         pieces

@@ -42,8 +42,8 @@ pub(crate) fn shown(token: &Token, text: &str) -> String {
     match &token.tok {
         Tok::Str(_) | Tok::Hex(_) => "a string".to_owned(),
         // A quote too many makes names of what was meant as values.
-        Tok::Quoted(name) if !is_harmless(name) => "a name in quotes".to_owned(),
-        Tok::At(at) if at.quoted && !is_harmless(&at.name) => "a stage whose name is in quotes".to_owned(),
+        Tok::Quoted(name) if !is_harmless(name) => "a quoted name".to_owned(),
+        Tok::At(at) if at.quoted && !is_harmless(&at.name) => "a quoted stage name".to_owned(),
         _ => format!("'{}'", excerpt(text.get(token.start..token.end).unwrap_or(""))),
     }
 }
@@ -237,7 +237,7 @@ impl<'a> Parser<'a> {
             let token = self.peek();
             let name = self.name("the name of a column")?.text;
             if columns.iter().any(|column| column.eq_ignore_ascii_case(&name)) {
-                return Err(self.at_token(Error::invalid(format!("column '{name}' stands twice")), token));
+                return Err(self.at_token(Error::invalid(format!("duplicate column '{name}'")), token));
             }
             columns.push(name);
             if !self.eat_sym(",") {
@@ -278,7 +278,7 @@ impl<'a> Parser<'a> {
         let if_not_exists = self.eat_kws(&["IF", "NOT", "EXISTS"]);
         match (or_replace, if_not_exists) {
             (true, true) => {
-                Err(self.at_token(Error::invalid("OR REPLACE and IF NOT EXISTS exclude each other"), token))
+                Err(self.at_token(Error::invalid("OR REPLACE and IF NOT EXISTS are mutually exclusive"), token))
             }
             (true, false) => Ok(CreateMode::OrReplace),
             (false, true) => Ok(CreateMode::IfNotExists),

@@ -152,7 +152,7 @@ impl<'a> Parser<'a> {
         if let Some(named) = pairs.iter().find(|pair| pair.name == "FORMAT_NAME") {
             if let Some(other) = pairs.iter().find(|pair| pair.name != "FORMAT_NAME") {
                 let error =
-                    Error::invalid(format!("options FORMAT_NAME and {} exclude each other", other.name));
+                    Error::invalid(format!("options FORMAT_NAME and {} are mutually exclusive", other.name));
                 return Err(self.at_token(error, Some(other.token)));
             }
             if pairs.len() > 1 {
@@ -209,7 +209,7 @@ impl<'a> Parser<'a> {
         if let Some(named) = pairs.iter().find(|pair| pair.name == "CONNECTION_NAME") {
             if let Some(other) = pairs.iter().find(|pair| pair.name != "CONNECTION_NAME") {
                 let error =
-                    Error::invalid(format!("options CONNECTION_NAME and {} exclude each other", other.name));
+                    Error::invalid(format!("options CONNECTION_NAME and {} are mutually exclusive", other.name));
                 return Err(self.at_token(error, Some(other.token)));
             }
             if pairs.len() > 1 {
@@ -272,7 +272,7 @@ impl<'a> Parser<'a> {
             return Err(self.at_token(Error::invalid("'..' is not allowed in a path"), token));
         }
         if path.contains('\0') {
-            return Err(self.at_token(Error::invalid("a path holds a NUL character"), token));
+            return Err(self.at_token(Error::invalid("a path contains a NUL character"), token));
         }
         if at.name == "~" && !at.quoted {
             return Ok(LocationRef::UserStage { path });
@@ -304,7 +304,7 @@ impl<'a> Parser<'a> {
             }
             LocationRef::Stage { .. } | LocationRef::UserStage { .. } => Err(self.at_token(
                 Error::invalid(
-                    "a stage has its own connection; CONNECTION goes with a 'scheme://…' location",
+                    "a stage has its own connection; CONNECTION is allowed only with a 'scheme://…' location",
                 ),
                 token,
             )),
@@ -327,7 +327,7 @@ impl<'a> Parser<'a> {
             return Err(self.at_token(Error::invalid("option FILES is an empty list"), token));
         }
         if let Some(file) = files.iter().find(|file| file.is_empty() || file.split('/').any(|s| s == "..")) {
-            let error = Error::invalid(format!("option FILES holds '{file}', which is not a relative path"));
+            let error = Error::invalid(format!("option FILES contains '{file}', which is not a relative path"));
             return Err(self.at_token(error, token));
         }
         Ok(files)
@@ -359,13 +359,13 @@ impl<'a> Parser<'a> {
             }
             "SPLIT_SIZE" => {
                 return unsupported(
-                    Error::not_supported("the option SPLIT_SIZE").hint("large files are split by themselves"),
+                    Error::not_supported("the option SPLIT_SIZE").hint("large files are split automatically"),
                 );
             }
             "VALIDATION_MODE" => {
                 return unsupported(
-                    Error::invalid("VALIDATION_MODE cannot be one of COPY_OPTIONS")
-                        .hint("write it in the COPY INTO whose files are to be checked"),
+                    Error::invalid("VALIDATION_MODE is not allowed in COPY_OPTIONS")
+                        .hint("put it in the COPY INTO statement whose files you want to check"),
                 );
             }
             "SCHEMA_EVOLUTION" => {
@@ -502,8 +502,8 @@ fn on_error(text: &str) -> Result<OnError> {
     let lower = text.to_ascii_lowercase();
     let wrong = || {
         Error::invalid(format!(
-            "option ON_ERROR is '{text}'; allowed: abort, abort_N, continue, skip_file, skip_file_N, skip_file_N%, \
-             with N from 1, N % from 0 to 100"
+            "option ON_ERROR is '{text}'; allowed: abort, abort_N, continue, skip_file, skip_file_N, \
+             skip_file_N%, with N at least 1 and N% from 0 to 100"
         ))
     };
     let count = |digits: &str| -> Result<u64> {

@@ -40,9 +40,9 @@ impl Rewriter {
             }
             if !found {
                 return Err(Error::invalid(format!(
-                    "${number} is a column of files by its position, and {}",
+                    "${number} refers to a file column by position, but {}",
                     match &qualifier {
-                        Some(qualifier) => format!("'{qualifier}' is no stage or location of the query"),
+                        Some(qualifier) => format!("'{qualifier}' is not a stage or location in the query"),
                         None => "the query reads no stage or location".to_owned(),
                     }
                 ))
@@ -182,7 +182,7 @@ impl Rewriter {
             return Ok(call("__variant_get", vec![expr, string(path)]));
         }
         let Some(ty) = self.generated(&name, TYPE).and_then(|i| self.types.get(i)) else {
-            return Err(Error::internal("the type of a cast is lost"));
+            return Err(Error::internal("the type of a cast is missing"));
         };
         let function = match kind {
             CastKind::Cast | CastKind::DoubleColon => "__cast",
@@ -305,7 +305,7 @@ fn elements(root: &mut Expr, chain: &mut Vec<AccessExpr>) -> Result<Expr> {
                 call("__variant_get", vec![value, string(&path)])
             }
             AccessExpr::Dot(other) => {
-                let error = Error::invalid(format!("'{other}' stands behind a dot, where a field is named"))
+                let error = Error::invalid(format!("expected a field name after the dot, found '{other}'"))
                     .hint("write value.name, value.1 for the first field of a TUPLE, or value['key']");
                 return Err(error);
             }

@@ -98,7 +98,7 @@ pub(super) fn check_name(function: &Function) -> Result<()> {
         return Ok(());
     };
     let (line, column) = place_of(odd);
-    let error = Error::invalid("the name of a function has only letters, digits and '_'");
+    let error = Error::invalid("a function name can contain only letters, digits and '_'");
     Err(error.hint("system.functions lists them").at(line, column))
 }
 

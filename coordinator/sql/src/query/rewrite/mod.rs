@@ -100,7 +100,7 @@ impl Rewriter {
         match walk_mut(tree, self) {
             ControlFlow::Continue(()) => Ok(()),
             ControlFlow::Break(()) => {
-                Err(self.error.take().unwrap_or_else(|| Error::internal("a query was left half rewritten")))
+                Err(self.error.take().unwrap_or_else(|| Error::internal("a query was only partly rewritten")))
             }
         }
     }
@@ -113,7 +113,7 @@ impl Rewriter {
             Suffix::With(_) => "a stream",
         };
         let error = Error::invalid(format!(
-            "{} stands right after the name of {of}, before its alias",
+            "{} must directly follow the name of {of}, before its alias",
             found.suffix.shown()
         ));
         Err(error.at(found.place.0, found.place.1))
@@ -172,7 +172,7 @@ impl Rewriter {
             || query.format_clause.is_some()
             || !query.pipe_operators.is_empty()
         {
-            return Err(Error::not_supported("what follows the query"));
+            return Err(Error::not_supported("FOR, SETTINGS, FORMAT or a pipe operator after a query"));
         }
         if let Some(LimitClause::OffsetCommaLimit { offset, limit }) = &query.limit_clause {
             query.limit_clause = Some(LimitClause::LimitOffset {

@@ -89,7 +89,7 @@ impl Rewriter {
                     || *with_ordinality
                 {
                     return Err(Error::not_supported(format!(
-                        "what follows the table '{name}' in the query"
+                        "the clause after table '{name}' in the query"
                     )));
                 }
                 if args.is_some() {
@@ -129,7 +129,7 @@ impl Rewriter {
         for part in &name.0 {
             match part {
                 ObjectNamePart::Identifier(ident) => parts.push(ident),
-                ObjectNamePart::Function(_) => return Err(Error::invalid("a function cannot name a table")),
+                ObjectNamePart::Function(_) => return Err(Error::invalid("a function cannot be used as a table name")),
             }
         }
         let Some(last) = parts.last().copied().cloned() else {
@@ -140,8 +140,8 @@ impl Rewriter {
         let no_suffix = |what: &str| match &suffix {
             Some(FoundSuffix { suffix, place: (line, column), .. }) => {
                 let (why, hint) = match suffix {
-                    Suffix::At(_) => ("it has no snapshots", "AT (…) follows the name of a table"),
-                    Suffix::With(_) => ("it is not consumed", "WITH … follows the name of a stream"),
+                    Suffix::At(_) => ("it has no snapshots", "AT (…) must follow the name of a table"),
+                    Suffix::With(_) => ("it cannot be consumed", "WITH … must follow the name of a stream"),
                 };
                 let error = Error::not_supported(format!("{} on {what}: {why}", suffix.shown()));
                 Err(error.hint(hint).at(*line, *column))
@@ -152,7 +152,7 @@ impl Rewriter {
             let _ = only;
             no_suffix("a stage or location")?;
             let source = self.stages.get_mut(stage).and_then(Option::take);
-            let source = source.ok_or_else(|| Error::internal("a location of the query is lost"))?;
+            let source = source.ok_or_else(|| Error::internal("a location of the query is missing"))?;
             let index = self.add_relation(RelationTarget::Stage(source));
             *name = relation_name(index);
             self.stage_aliases.push((alias.as_ref().map(|alias| alias.name.value.to_lowercase()), index));
@@ -173,7 +173,7 @@ impl Rewriter {
         };
         let table = match parts.as_slice() {
             [table] if self.is_cte(&table.value.to_lowercase()) => {
-                no_suffix(&format!("'{}', a query of WITH", table.value))?;
+                no_suffix(&format!("common table expression '{}'", table.value))?;
                 *name = ObjectName(vec![ObjectNamePart::Identifier(self.cte_name(&last.value))]);
                 if self.is_view {
                     alias.get_or_insert(TableAlias { explicit: true, name: last, columns: Vec::new() });
@@ -231,9 +231,8 @@ impl Rewriter {
         if !OWN_FUNCTIONS.contains(&function.as_str()) {
             return Err(Error::invalid(format!("unknown table function '{function}'"))
                 .hint(
-                    "known are list_stage, infer_schema, infer_format, inspect_parquet, copy_history, task_history, stream_status, system.snapshots, \
-                     numbers, range, \
-                     generate_series, unnest",
+                    "available: list_stage, infer_schema, infer_format, inspect_parquet, copy_history, \
+                     task_history, stream_status, system.snapshots, numbers, range, generate_series, unnest",
                 )
                 .at(line, column));
         }
@@ -288,8 +287,9 @@ impl Rewriter {
         match read_by(&expr) {
             None => Ok(FunctionArg::Time(expr.to_string())),
             // Names are in quotes by now, whether they were written so or not.
-            Some(what) => Err(Error::invalid(format!("{key} of {function} holds {}", what.replace('"', "")))
-                .hint("allowed are constants, and functions and arithmetic over them, as in now() - INTERVAL '1 hour'")),
+            Some(what) => Err(Error::invalid(format!("{key} of {function} contains {}", what.replace('"', "")))
+                .hint("use only constants, and functions and arithmetic on constants, as in now() - INTERVAL \
+                     '1 hour'")),
         }
     }
 
