@@ -316,12 +316,12 @@ impl CoordinatorConfig {
     pub fn validate(&self) -> Result<()> {
         if self.join.is_some() {
             if !self.peers.is_empty() {
-                return Err(Error::invalid("join and peers exclude each other")
-                    .hint("with join a coordinator finds the others by itself; remove peers and node_id"));
+                return Err(Error::invalid("join and peers are mutually exclusive")
+                    .hint("with join, a coordinator discovers the others automatically; remove peers and node_id"));
             }
         } else if !matches!(self.peers.len(), 1 | 3 | 5) {
             return Err(Error::invalid(format!(
-                "a group has 1, 3 or 5 coordinators, {} are given",
+                "a group must have 1, 3 or 5 coordinators, but {} are given",
                 self.peers.len()
             )));
         }
@@ -337,22 +337,22 @@ impl CoordinatorConfig {
             return Err(Error::invalid(
                 "a group of several coordinators needs a warehouse that all can reach",
             )
-            .hint("set warehouse to s3://bucket/path/ or a shared folder"));
+            .hint("set warehouse to s3://bucket/path/ or a shared directory"));
         }
         if self.http_sql == Some(true) && self.http_listen.is_none() {
-            return Err(Error::invalid("http_sql is set, and there is no HTTP port").hint("set http too"));
+            return Err(Error::invalid("http_sql is set, but there is no HTTP port").hint("set http too"));
         }
         if self.state_cache_bytes.is_some_and(|bytes| bytes < MIN_STATE_CACHE) {
-            return Err(Error::invalid(format!("state_cache_bytes must be {MIN_STATE_CACHE} at least")));
+            return Err(Error::invalid(format!("state_cache_bytes must be at least {MIN_STATE_CACHE}")));
         }
         if self.scheduling.orphans_after_ms < MIN_ORPHANS_AFTER_MS {
             return Err(Error::invalid(
-                "orphans_after_hours must be 1 at least: younger files may be somebody's commit",
+                "orphans_after_hours must be at least 1: newer files may belong to a commit in progress",
             ));
         }
         if let Some(tls) = self.cluster_tls.as_ref().filter(|tls| tls.cluster() != self.cluster_id) {
             return Err(Error::invalid(format!(
-                "the certificate is for cluster '{}', and cluster_id is '{}'",
+                "the certificate is for cluster '{}', but cluster_id is '{}'",
                 tls.cluster(),
                 self.cluster_id
             )));
@@ -367,7 +367,7 @@ impl CoordinatorConfig {
             ] {
                 if let Some(address) = address.filter(|address| !is_secured && !address.ip().is_loopback()) {
                     return Err(Error::denied(format!(
-                        "{option} is {address}, which others can reach, without TLS"
+                        "{option} is {address}, which is reachable from other machines without TLS"
                     ))
                     .hint("give it a certificate, listen on 127.0.0.1, or allow it with --insecure"));
                 }

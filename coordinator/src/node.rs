@@ -475,7 +475,7 @@ impl Coordinator {
         let handle = self.replica.handle().clone();
         let result = tokio::select! {
             () = self.asked.cancelled() => Ok(()),
-            ended = handle.ended() => ended.map_err(|e| e.context("the Raft node ended")),
+            ended = handle.ended() => ended.map_err(|e| e.context("the Raft node stopped")),
             Some(ended) = self.tasks.join_next() => match ended {
                 Ok(Ok(())) => Ok(()),
                 Ok(Err(error)) => Err(error),
@@ -504,7 +504,7 @@ impl Coordinator {
         let stop = async { while self.tasks.join_next().await.is_some() {} };
         let grace = self.stopping.grace;
         if tokio::time::timeout(grace, stop).await.is_err() {
-            tracing::warn!("calls that were still open after {grace:?} are cut off");
+            tracing::warn!("aborting calls that are still open after {grace:?}");
         }
         self.engine.audit().written().await;
         handle.shutdown(true).await?;
@@ -515,7 +515,7 @@ impl Coordinator {
 /// The place of a coordinator that was told its id and its peers.
 fn told_place(config: &CoordinatorConfig) -> Result<Placement> {
     let me = config.peers.iter().find(|peer| peer.id == config.node_id);
-    let me = me.ok_or_else(|| Error::internal("the peers were checked before"))?.clone();
+    let me = me.ok_or_else(|| Error::internal("this node is not among the validated peers"))?.clone();
     let start = match (config.bootstrap, config.peers.len()) {
         (true, 1) => Start::OpenOrBootstrap,
         (true, _) => Start::Bootstrap,
@@ -536,7 +536,7 @@ async fn found_cluster(
         loop {
             // Read before the catalog: the cluster's own word comes after it.
             let witness = ClusterMarker::read(warehouse).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "whose warehouse it is cannot be read");
+                tracing::warn!(%error, "cannot read the warehouse's cluster marker");
                 None
             });
             if let Ok(view) = replica.read().await {
@@ -550,7 +550,7 @@ async fn found_cluster(
                 match replica.propose(command).await {
                     Ok(_) => return Ok(()),
                     Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
-                    Err(error) => tracing::debug!(%error, "the catalog is not founded yet"),
+                    Err(error) => tracing::debug!(%error, "the catalog has not been initialized yet"),
                 }
             }
             tokio::time::sleep(Duration::from_millis(100)).await;

@@ -73,7 +73,7 @@ pub fn from_json(json: &str, spec_id: i32, partition_type: &StructType, schema: 
     let Ok(numbers) = serde_json::from_str::<Numbers>(json) else { return Ok(file) };
     let mut values: Vec<Option<Literal>> = file.partition().iter().map(|value| value.cloned()).collect();
     for (place, text) in numbers.values {
-        let broken = || Error::internal(format!("a reported partition has the value '{text}'"));
+        let broken = || Error::internal(format!("a reported partition has an invalid value: '{text}'"));
         let number: f64 = text.parse().map_err(|_| broken())?;
         let field = partition_type.fields().get(place).ok_or_else(broken)?;
         *values.get_mut(place).ok_or_else(broken)? = Some(match field.field_type.as_ref() {

@@ -74,9 +74,9 @@ fn parse(properties: &HashMap<String, String>) -> Result<Option<NameMapping>> {
     let parse = |text: &String| {
         serde_json::from_str(text).map_err(|e| {
             Error::bad_data(format!(
-                "the table property {MAPPING_PROPERTY}, which another engine has set, is damaged: {e}"
+                "the table property {MAPPING_PROPERTY}, set by another engine, is corrupt: {e}"
             ))
-            .hint("have that engine set it again")
+            .hint("set the property again with that engine")
         })
     };
     properties.get(MAPPING_PROPERTY).map(parse).transpose()

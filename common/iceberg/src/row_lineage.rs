@@ -72,7 +72,7 @@ pub fn with_lineage(schema: &Schema) -> Result<Schema> {
         .with_identifier_field_ids(schema.identifier_field_ids())
         .with_fields(fields)
         .build()
-        .map_err(|e| Error::internal(format!("a table's columns and those of row lineage: {e}")))
+        .map_err(|e| Error::internal(format!("adding the row lineage columns to a table schema: {e}")))
 }
 
 /// What a data file is called as the origin of rows: its name below the table's data folder, or all of its location.
@@ -109,14 +109,14 @@ impl std::fmt::Display for LineageGap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::FromGone(id) | Self::ToGone(id) | Self::BetweenGone(id) => {
-                write!(f, "snapshot {id} of the table is gone; it may have been expired")
+                write!(f, "snapshot {id} of the table no longer exists; it may have expired")
             }
             Self::NotAncestor { from, to } => {
-                write!(f, "snapshot {to} does not follow snapshot {from}: the table was set back")
+                write!(f, "snapshot {to} is not a descendant of snapshot {from}: the table was rolled back")
             }
             Self::Replaced { snapshot, operation } => write!(
                 f,
-                "snapshot {snapshot} ({operation}) was made by a writer that does not keep which row is which"
+                "snapshot {snapshot} ({operation}) was created by a writer that does not preserve row lineage"
             ),
         }
     }

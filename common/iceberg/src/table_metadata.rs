@@ -58,7 +58,7 @@ fn parse(bytes: &[u8], location: &str) -> iceberg::Result<TableMetadata> {
     if !put_in_order(&mut json) {
         return Err(error.into());
     }
-    tracing::warn!(location, "the times of this table metadata went back; they are read in order");
+    tracing::warn!(location, "table metadata has out-of-order timestamps; correcting them on read");
     Ok(serde_json::from_value(json)?)
 }
 

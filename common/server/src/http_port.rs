@@ -73,7 +73,7 @@ pub async fn serve(
         let routes = routes.into_make_service_with_connect_info::<Remote>();
         let served = axum::serve(port, routes).with_graceful_shutdown(shutdown.cancelled_owned()).await;
         if let Err(error) = served {
-            tracing::error!(%error, "the HTTP server ended");
+            tracing::error!(%error, "the HTTP server stopped");
         }
     });
     Ok(address)

@@ -31,14 +31,14 @@ pub fn render() -> String {
         }
     };
     let cpu = cpu_ticks(&stat).map(|spent| spent as f64 / TICKS_PER_SECOND);
-    add("process_cpu_seconds_total", "counter", "CPU time that the process has taken.", cpu);
-    add("process_resident_memory_bytes", "gauge", "Memory of the process that is in RAM.", kib("VmRSS:"));
-    add("process_virtual_memory_bytes", "gauge", "Addresses that the process has taken.", kib("VmSize:"));
+    add("process_cpu_seconds_total", "counter", "Total CPU time used by the process, in seconds.", cpu);
+    add("process_resident_memory_bytes", "gauge", "Resident memory size in bytes.", kib("VmRSS:"));
+    add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", kib("VmSize:"));
     add("process_threads", "gauge", "Threads.", number_behind(&status, "Threads:").map(|count| count as f64));
     add("process_open_fds", "gauge", "Open files and connections.", open.map(|count| count as f64));
-    add("process_max_fds", "gauge", "Most of them.", most_files(&limits).map(|count| count as f64));
+    add("process_max_fds", "gauge", "Maximum number of open files and connections.", most_files(&limits).map(|count| count as f64));
     let started = started.map(|since| since.as_secs_f64());
-    add("process_start_time_seconds", "gauge", "When it was started, since 1970.", started);
+    add("process_start_time_seconds", "gauge", "Start time of the process, in seconds since the Unix epoch.", started);
     text
 }
 

@@ -72,7 +72,7 @@ pub struct TelemetryConfig {
 
 /// Keeps telemetry running. [`Telemetry::shutdown`] sends what is still held.
 #[derive(Debug)]
-#[must_use = "spans that are not sent yet are lost when this is dropped without shutdown"]
+#[must_use = "unsent spans are lost if this is dropped without shutdown"]
 pub struct Telemetry {
     provider: Option<SdkTracerProvider>,
 }
@@ -116,7 +116,7 @@ pub fn init(config: &TelemetryConfig) -> Result<Telemetry> {
         .with(lines)
         .with(spans)
         .try_init()
-        .map_err(|e| Error::internal(format!("telemetry is set up already: {e}")))?;
+        .map_err(|e| Error::internal(format!("telemetry is already initialized: {e}")))?;
     Ok(Telemetry { provider })
 }
 
@@ -128,7 +128,7 @@ fn span_exporter(config: &TelemetryConfig, endpoint: &str) -> Result<SdkTracerPr
         .with_timeout(EXPORT_TIMEOUT)
         .build()
         .map_err(|e| {
-            Error::invalid(format!("invalid OTLP endpoint '{endpoint}': {e}")).hint("write http://host:4317")
+            Error::invalid(format!("invalid OTLP endpoint '{endpoint}': {e}")).hint("use the form http://host:4317")
         })?;
     let resource = Resource::builder()
         .with_service_name(config.service.clone())

@@ -80,13 +80,13 @@ impl Dialer {
         };
         match scheme {
             "https" if !self.has_tls() => {
-                return Err(wrong("asks for TLS, and this process has no certificate".to_owned())
+                return Err(wrong("requires TLS, but this process has no certificate".to_owned())
                     .hint("set tls_cert, tls_key and tls_ca"));
             }
             "http" | "https" => {}
-            _ => return Err(wrong("has another scheme than http".to_owned())),
+            _ => return Err(wrong("has a scheme other than http".to_owned())),
         }
-        Endpoint::from_shared(format!("http://{host}")).map_err(|e| wrong(format!("is no URL: {e}")))
+        Endpoint::from_shared(format!("http://{host}")).map_err(|e| wrong(format!("is not a valid URL: {e}")))
     }
 
     /// A channel to a process of this role, connected when it is first needed.

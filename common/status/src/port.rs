@@ -113,8 +113,8 @@ impl Interceptor for RoleInterceptor {
     fn call(&mut self, mut request: Request<()>) -> std::result::Result<Request<()>, Status> {
         let caller = request.extensions().get::<CallerInfo>().cloned();
         if self.needs_tls && !caller.as_ref().is_some_and(|caller| caller.is_secured) {
-            return Err(status_of(Error::denied("this port takes calls with TLS only").hint(
-                "write grpc+tls://host:port; processes of the cluster need tls_cert, tls_key and tls_ca",
+            return Err(status_of(Error::denied("this port requires TLS").hint(
+                "use grpc+tls://host:port; cluster processes need tls_cert, tls_key and tls_ca",
             )));
         }
         if let Some(caller) = caller {
@@ -158,7 +158,7 @@ impl Interceptor for Only {
             Some(caller) if caller.is_secured && !caller.memberships.contains(membership) => {
                 let (cluster, role) = membership;
                 Err(status_of(Error::denied(format!(
-                    "this service is for processes with a certificate for {}",
+                    "this service requires a certificate for {}",
                     role.uri(cluster)
                 ))))
             }

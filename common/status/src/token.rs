@@ -20,7 +20,7 @@ impl BearerToken {
     /// Internal, for a token that no header can hold.
     pub fn new(token: &Secret<String>) -> Result<Self> {
         let mut header = MetadataValue::try_from(format!("{SCHEME}{}", token.expose()))
-            .map_err(|_| Error::internal("the cluster's token cannot be a header"))?;
+            .map_err(|_| Error::internal("the cluster token is not a valid header value"))?;
         header.set_sensitive(true);
         Ok(Self(header))
     }

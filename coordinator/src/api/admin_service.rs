@@ -75,7 +75,7 @@ impl Admin {
         match self.config.sealing_key {
             Some(_) => String::new(),
             None => format!(
-                "it opens with the key in '{}' only: keep a copy of that elsewhere",
+                "the backup can be decrypted only with the key in '{}': keep a copy of the key elsewhere",
                 sealing::key_file(&self.config).display()
             ),
         }
@@ -255,7 +255,7 @@ impl AdminService for Admin {
         let transfer = self.replica.handle().transfer_leadership(to);
         match tokio::time::timeout(TRANSFER_TIMEOUT, transfer).await {
             Ok(result) => entry.end(result).map_err(status_of)?,
-            Err(_) => return Err(Status::deadline_exceeded("leadership was not taken over in time")),
+            Err(_) => return Err(Status::deadline_exceeded("the leadership transfer timed out")),
         }
         Ok(Response::new(v1::TransferLeadershipResponse {
             leader_id: self.replica.leader().map_or(0, |leader| leader.0),

@@ -155,6 +155,6 @@ pub fn require_super(view: Arc<dyn ReadView>, caller: &Caller, entry: &mut Entry
     if rights.may(Privilege::Super, &Object::Everything)? {
         return Ok(());
     }
-    Err(Error::denied(format!("{} does not look after the cluster: that needs SUPER", rights.shown()))
-        .hint("GRANT SUPER ON *.* TO ROLE …, by an administrator"))
+    Err(Error::denied(format!("{} may not administer the cluster: SUPER is required", rights.shown()))
+        .hint("an administrator can run GRANT SUPER ON *.* TO ROLE …"))
 }

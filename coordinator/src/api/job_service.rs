@@ -91,7 +91,7 @@ impl Jobs {
         traceparent: String,
     ) -> Result<v1::SubmitJobResponse> {
         if request.idempotency_key.len() > 256 {
-            return Err(Error::invalid("an idempotency key has at most 256 bytes"));
+            return Err(Error::invalid("an idempotency key must be at most 256 bytes"));
         }
         let database = if request.database.is_empty() { "default".to_owned() } else { request.database };
         let user = caller.user().unwrap_or(DEFAULT_USER).to_owned();
@@ -191,7 +191,7 @@ impl Jobs {
 }
 
 fn unknown(id: JobId) -> Error {
-    Error::not_found(format!("job {id} is not known"))
+    Error::not_found(format!("job {id} not found"))
 }
 
 fn page_size(asked: u32, default: usize, most: usize) -> usize {
@@ -202,11 +202,11 @@ fn token_number(token: &str) -> Result<Option<u64>> {
     if token.is_empty() {
         return Ok(None);
     }
-    token.parse().map(Some).map_err(|_| Error::invalid(format!("'{token}' is no page token of this call")))
+    token.parse().map(Some).map_err(|_| Error::invalid(format!("'{token}' is not a valid page token for this call")))
 }
 
 fn narrow(number: u64) -> Result<u32> {
-    u32::try_from(number).map_err(|_| Error::invalid(format!("'{number}' is no page token of this call")))
+    u32::try_from(number).map_err(|_| Error::invalid(format!("'{number}' is not a valid page token for this call")))
 }
 
 fn phase_message(phase: JobPhase) -> v1::JobPhase {

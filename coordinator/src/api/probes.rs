@@ -122,13 +122,13 @@ async fn has_caught_up(replica: &Replica, needs_users: bool) -> ProbeResponse {
         Ok(Some(_))
             if replica.peers().is_empty() && replica.level().is_ok_and(|level| level < KNOWN_LEVEL) =>
         {
-            Err("the cluster's feature level is not raised yet".to_owned())
+            Err("the cluster's feature level has not been raised yet".to_owned())
         }
         Ok(Some(_)) if needs_users && !accounts::has_users(&*view).unwrap_or(false) => {
-            Err("the first administrator is not created yet".to_owned())
+            Err("the first administrator has not been created yet".to_owned())
         }
         Ok(Some(_)) => Ok(()),
-        Ok(None) => Err("the catalog is not founded yet".to_owned()),
+        Ok(None) => Err("the catalog has not been initialized yet".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

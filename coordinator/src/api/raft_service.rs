@@ -59,7 +59,7 @@ impl RaftMessages {
             return Ok(());
         }
         Err(Error::denied(format!(
-            "this is cluster '{}', the message is for '{cluster_id}'",
+            "this is cluster '{}', but the message is for '{cluster_id}'",
             self.cluster_id
         )))
     }
@@ -68,7 +68,7 @@ impl RaftMessages {
         self.check_cluster(cluster_id)?;
         if to != self.context.replica.id().0 {
             return Err(Error::denied(format!(
-                "this is coordinator {}, the message is for {to}",
+                "this is coordinator {}, but the message is for {to}",
                 self.context.replica.id()
             )));
         }
@@ -83,7 +83,7 @@ impl RaftMessages {
         let mut bytes = 0;
         while let Some(chunk) = chunks.next().await {
             let chunk =
-                chunk.map_err(|s| Error::unavailable(format!("a snapshot broke off: {}", s.message())))?;
+                chunk.map_err(|s| Error::unavailable(format!("a snapshot transfer was interrupted: {}", s.message())))?;
             let mut open = match receiver.take() {
                 Some(open) => open,
                 None => {
@@ -108,7 +108,7 @@ impl RaftMessages {
             }
             receiver = Some(open);
         }
-        Err(Error::bad_data("a snapshot ended before its last piece"))
+        Err(Error::bad_data("a snapshot ended before its last chunk"))
     }
 }
 

@@ -160,7 +160,7 @@ impl Sessions {
     /// Resource exhausted, when there are too many; invalid input for an oversized id.
     pub fn get_or_make(&self, id: &str) -> Result<ClientSession> {
         if id.is_empty() || id.len() > 256 {
-            return Err(Error::invalid("a session id has 1 to 256 bytes"));
+            return Err(Error::invalid("a session id must be 1 to 256 bytes"));
         }
         let now = self.clock.now_ms();
         let mut entries = self.entries.lock();

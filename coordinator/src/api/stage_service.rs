@@ -41,7 +41,7 @@ pub struct StageFiles {
 }
 
 fn missing(what: &str) -> Error {
-    Error::invalid(format!("the request names no {what}"))
+    Error::invalid(format!("the request specifies no {what}"))
 }
 
 fn file_message(name: &str, version: &FileVersion, sha256: Vec<u8>) -> v1::StageFile {
@@ -144,16 +144,17 @@ impl StageFiles {
                         let sha256 = hash.finalize().to_vec();
                         if end.size != size || end.sha256 != sha256 {
                             return Err(Error::bad_data(format!(
-                                "file '{}' came damaged: {size} of {} bytes, or another checksum",
+                                "file '{}' was corrupted in transit: received {size} of {} bytes, or the \
+                                 checksum does not match",
                                 at.path, end.size
                             ))
                             .retryable(true));
                         }
                         return Ok(sha256);
                     }
-                    Some(UploadPart::File(_)) => return Err(Error::invalid("an upload is of one file")),
+                    Some(UploadPart::File(_)) => return Err(Error::invalid("an upload must contain exactly one file")),
                     None => {
-                        return Err(Error::unavailable(format!("file '{}' did not come whole", at.path)));
+                        return Err(Error::unavailable(format!("file '{}' was not received completely", at.path)));
                     }
                 }
             }
@@ -166,7 +167,7 @@ impl StageFiles {
             }
             Err(error) => {
                 if let Err(left) = writer.abort().await {
-                    tracing::debug!(path, %left, "an unfinished upload was left behind");
+                    tracing::debug!(path, %left, "failed to clean up an unfinished upload");
                 }
                 Err(error)
             }
@@ -186,7 +187,7 @@ impl StageFiles {
         let source = self.place(call, Some(&at), None, Privilege::Read, entry).await?;
         let version = version_of(&file);
         if request.offset > version.size {
-            return Err(Error::invalid(format!("offset {} is after the end of the file", request.offset)));
+            return Err(Error::invalid(format!("offset {} is beyond the end of the file", request.offset)));
         }
         let pinned = source.store.open(source.file()?, &version).await?;
         let transfer = self.transfers.begin(caller_of(&extensions).user()).await;

@@ -17,7 +17,7 @@ pub(super) fn without_values(replica: &Replica, job: JobId, error: Error) -> Err
         error.kind(),
         "the statement failed; the details may contain values of the table and are withheld",
     )
-    .hint("with SELECT on the table, the error shows them")
+    .hint("the details are shown to users with SELECT on the table")
 }
 
 fn reads_hidden_rows(replica: &Replica, job: JobId) -> Result<bool> {

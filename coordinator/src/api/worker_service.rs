@@ -116,7 +116,7 @@ impl WorkerSessions {
                 Some(Ok(v1::WorkerMessage { message: Some(message) })) => message,
                 Some(Ok(_)) => continue,
                 Some(Err(error)) => {
-                    tracing::info!(worker = %info.id, %error, "a worker's session broke");
+                    tracing::info!(worker = %info.id, %error, "a worker session failed");
                     return;
                 }
                 None => {
@@ -126,14 +126,14 @@ impl WorkerSessions {
                 }
             };
             if !self.workers.heard(&info, session, self.replica.now_ms()) {
-                tracing::info!(worker = %info.id, "a worker spoke in a session that was given up: it is to register again");
+                tracing::info!(worker = %info.id, "a worker sent a message in an abandoned session and must register again");
                 return;
             }
             match message {
                 worker_message::Message::Register(_) => {}
                 worker_message::Message::Heartbeat(heartbeat) => {
                     if let Err(error) = self.heartbeat(&info.id, session, heartbeat, &outbox).await {
-                        tracing::warn!(worker = %info.id, %error, "a heartbeat could not be answered");
+                        tracing::warn!(worker = %info.id, %error, "failed to respond to a heartbeat");
                     }
                 }
                 worker_message::Message::Progress(progress) => {
@@ -249,7 +249,7 @@ impl WorkerSessions {
 
     async fn stage(&self, chunk: v1::ReportChunk) -> Result<()> {
         let attempt =
-            attempt_of(chunk.slice.as_ref().ok_or_else(|| Error::invalid("a report names no slice"))?)?;
+            attempt_of(chunk.slice.as_ref().ok_or_else(|| Error::invalid("a report does not specify a slice"))?)?;
         let files = chunk.files.iter().map(file_report).collect::<Result<_>>()?;
         chunk.data_files.iter().try_for_each(|file| check_data_file(file))?;
         let totals = chunk.totals.as_ref().map(|totals| SliceTotals {
@@ -283,7 +283,7 @@ impl WorkerSessions {
             .map_or_else(|| Error::internal("a slice failed without a reason"), error_of);
         let error = super::withheld::without_values(&self.replica, attempt.slice.job, error);
         if failed.given_back {
-            tracing::info!(%attempt, "a worker that is stopping gave a slice back");
+            tracing::info!(%attempt, "a stopping worker returned a slice");
             self.workers.ended(attempt);
             self.progress.forget(attempt);
             let command = Command::ReleaseSlice { attempt, reason: error.to_string(), failure: false };
@@ -315,7 +315,7 @@ fn attempt_of(slice: &v1::SliceRef) -> Result<AttemptKey> {
 fn check_data_file(file: &str) -> Result<()> {
     serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(file)
         .map(|_| ())
-        .map_err(|error| Error::invalid(format!("a data file of a report is no JSON object: {error}")))
+        .map_err(|error| Error::invalid(format!("a data file in a report is not a JSON object: {error}")))
 }
 
 fn file_report(file: &v1::FileReport) -> Result<FileReport> {
@@ -351,7 +351,7 @@ impl WorkerService for WorkerSessions {
             Some(v1::WorkerMessage { message: Some(worker_message::Message::Register(register)) }) => {
                 register
             }
-            _ => return Err(status_of(Error::invalid("a worker's session begins with Register"))),
+            _ => return Err(status_of(Error::invalid("a worker session must begin with Register"))),
         };
         let (outbox, stream) = mpsc::channel(OUTBOX);
         if !self.replica.is_leader() {

@@ -145,7 +145,7 @@ impl Engine {
             Statement::Remove(list) => self.remove_files(handle, &list).await,
             Statement::Presign(presign) => self.presign(handle, &presign).await,
             Statement::Put(_) | Statement::Get(_) => Err(Error::not_supported(format!(
-                "{} outside of the client: it moves local files",
+                "{} outside the client, because it transfers local files",
                 statement.name()
             ))
             .hint("run it in `stevedore sql`, or use `stevedore put` and `stevedore get`")),

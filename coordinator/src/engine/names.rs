@@ -60,12 +60,12 @@ pub(super) fn existing_table(
     if view_of_name(view, handle, table)?.is_some() {
         return Err(Error::invalid(format!("'{database}.{name}' is a view, not a table"))
             .about(name)
-            .hint("a view has no rows or history of its own: SHOW CREATE VIEW names its tables"));
+            .hint("a view has no rows or history of its own: SHOW CREATE VIEW shows its tables"));
     }
     if stream_of_name(view, handle, table)?.is_some() {
         return Err(Error::invalid(format!("'{database}.{name}' is a stream, not a table"))
             .about(name)
-            .hint("a stream is read, and changes as its table does"));
+            .hint("a stream is read-only and follows the changes of its table"));
     }
     Err(Error::not_found(format!("table '{database}.{name}' does not exist"))
         .about(name)
@@ -179,7 +179,7 @@ pub(super) fn target_columns<'a>(
                 .hint(format!("its columns are {}", known.join(", ")))
         })?;
         if columns.iter().any(|other| other.id == column.id) {
-            return Err(Error::invalid(format!("column '{name}' is named twice")).about(name));
+            return Err(Error::invalid(format!("duplicate column '{name}'")).about(name));
         }
         columns.push(column);
     }
@@ -211,7 +211,7 @@ pub(super) fn location_of(text: &str, connection: Option<String>) -> Result<Loca
     };
     if connection.is_some() {
         return Err(Error::invalid(
-            "a stage has its own connection; connection goes with a 'scheme://…' location",
+            "a stage has its own connection; connection is allowed only with a 'scheme://…' location",
         ));
     }
     let (name, path) = stage.split_once('/').unwrap_or((stage, ""));

@@ -32,13 +32,13 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) fn refused(what: &str) -> Error {
     Error::invalid(format!("{what} cannot run inside a transaction: COMMIT or ROLLBACK first"))
         .hint(
-            "the transaction goes on; it may hold SELECT, INSERT, DELETE, UPDATE, MERGE INTO, COPY INTO a table and \
-             CONSUME STREAM",
+            "the transaction is still open; it may contain SELECT, INSERT, DELETE, UPDATE, MERGE INTO, COPY \
+             INTO a table and CONSUME STREAM",
         )
 }
 
 fn unknown(id: TransactionId) -> Error {
-    Error::not_found(format!("transaction {id} is not known, or not any more")).hint("begin another one")
+    Error::not_found(format!("transaction {id} does not exist or has expired")).hint("begin another one")
 }
 
 impl Engine {
@@ -118,7 +118,7 @@ impl Engine {
     async fn roll_back(&self, id: TransactionId) -> Result<()> {
         match propose(&self.replica, TransactionCommand::RollBack { id }).await {
             Ok(TransactionOutcome::Committed) => {
-                Err(Error::conflict(format!("transaction {id} has committed: it cannot be rolled back")))
+                Err(Error::conflict(format!("transaction {id} has already committed and cannot be rolled back")))
             }
             Ok(_) => Ok(()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -243,8 +243,8 @@ impl Engine {
             }
             record.check_open()?;
         } else if !transaction.named {
-            return Err(Error::not_found(format!("transaction {id} is not known any more"))
-                .hint("nothing of it was changed; BEGIN another one"));
+            return Err(Error::not_found(format!("transaction {id} no longer exists"))
+                .hint("none of its changes were applied; BEGIN another one"));
         } else {
             self.check_recent(id)?;
         }
@@ -300,7 +300,7 @@ impl Engine {
                     signed = tokio::time::Instant::now();
                     let sign = propose(&replica, TransactionCommand::Touch { id });
                     if let Err(error) = sign.await {
-                        tracing::debug!(transaction = %id, %error, "a sign of its client was not recorded");
+                        tracing::debug!(transaction = %id, %error, "failed to record client activity for a transaction");
                     }
                 }
                 Some((batch, (batches, replica, unrecorded, signed)))
@@ -319,7 +319,7 @@ async fn fail(replica: &Replica, unrecorded: &Unrecorded, id: TransactionId, err
         // It has not begun: there is nothing to roll back.
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => {
-            tracing::warn!(transaction = %id, %error, "a transaction of which a statement failed is not rolled back yet");
+            tracing::warn!(transaction = %id, %error, "a transaction with a failed statement has not been rolled back yet");
             unrecorded.insert(id, failure.clone());
         }
     }

@@ -76,7 +76,7 @@ impl Certificates {
         if let Err(error) = listed
             && !was_refused
         {
-            tracing::error!(%error, "a new list of revoked keys cannot be used: the one before stays");
+            tracing::error!(%error, "cannot use the new list of revoked keys; keeping the previous one");
         }
         let contents = self.files.read();
         let digest = contents.as_ref().ok().map(super::files::Contents::digest);
@@ -95,7 +95,7 @@ impl Certificates {
             }
             Err(_) if is_known => {}
             Err(error) => {
-                tracing::error!(%error, "a new certificate cannot be used: the one before stays");
+                tracing::error!(%error, "cannot use the new certificate; keeping the previous one");
             }
         }
     }

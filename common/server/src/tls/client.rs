@@ -50,8 +50,8 @@ impl ClientTls {
             Authorities::System => {
                 roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
                 if roots.is_empty() {
-                    return Err(Error::invalid("this machine knows no CA that it trusts")
-                        .hint("name the file of the server's CA with --tls-ca"));
+                    return Err(Error::invalid("no trusted CA certificates found on this machine")
+                        .hint("specify the server's CA file with --tls-ca"));
                 }
             }
         }
@@ -78,7 +78,7 @@ pub async fn secure(
     let name = match tls.is_of_cluster {
         true => ServerName::from(IpAddr::from(Ipv4Addr::UNSPECIFIED)),
         false => ServerName::try_from(host.to_owned())
-            .map_err(|_| Error::invalid(format!("'{host}' is no name that a certificate can have")))?,
+            .map_err(|_| Error::invalid(format!("'{host}' is not a valid TLS server name")))?,
     };
     match TlsConnector::from(tls.config.clone()).connect(name, stream).await {
         Ok(stream) => Ok(Connection::secured(stream.into(), tls.revoked.clone())),
@@ -88,7 +88,7 @@ pub async fn secure(
                 Some(rustls::Error::InvalidMessage(_)) | None if tls.is_optional => None,
                 Some(reason) => Some(explain(reason, host, tls.is_of_cluster)),
                 None => Some(Error::unavailable(format!(
-                    "cannot connect to {host}: the connection ended before it was secured: {error}"
+                    "cannot connect to {host}: the connection closed during the TLS handshake: {error}"
                 ))),
             })
         }
@@ -101,12 +101,12 @@ fn explain(reason: &rustls::Error, host: &str, is_of_cluster: bool) -> Error {
     match reason {
         rustls::Error::InvalidCertificate(reason) => match reason {
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                refused("no CA that is trusted here has signed its certificate")
-                    .hint("name the file of its CA with --tls-ca")
+                refused("its certificate is not signed by a trusted CA")
+                    .hint("specify its CA file with --tls-ca")
             }
             CertificateError::NotValidForNameContext { presented, .. } => {
                 let names: Vec<&str> = presented.iter().map(|name| readable(name)).collect();
-                refused(&format!("its certificate is for other names: {}", names.join(", ")))
+                refused(&format!("its certificate is valid only for other names: {}", names.join(", ")))
                     .hint("use one of them as the address, or give the server a certificate for this name")
             }
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -114,15 +114,15 @@ fn explain(reason: &rustls::Error, host: &str, is_of_cluster: bool) -> Error {
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 refused("its certificate is not valid yet")
-                    .hint("see whether the clocks of both machines are right")
+                    .hint("check the clocks of both machines")
             }
             CertificateError::Revoked => refused("its certificate was revoked"),
             CertificateError::Other(OtherError(ours)) => refused(&ours.to_string()),
             other => refused(&format!("its certificate is not accepted: {other}")),
         },
-        rustls::Error::InvalidMessage(_) => refused("it answers without TLS").hint(match is_of_cluster {
+        rustls::Error::InvalidMessage(_) => refused("it does not use TLS").hint(match is_of_cluster {
             true => "give it a certificate, or set tls_optional here until it has one",
-            false => "write grpc://host:port",
+            false => "use grpc://host:port",
         }),
         other => Error::unavailable(format!("cannot connect to {host}: {other}")),
     }

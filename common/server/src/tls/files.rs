@@ -60,9 +60,9 @@ pub(super) fn read(path: &Path, what: &str) -> Result<Vec<u8>> {
 /// The certificates in PEM text, one at least.
 pub(super) fn certificates(text: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let found: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
-    let found = found.map_err(|e| Error::invalid(format!("'{}' is no valid PEM: {e}", path.display())))?;
+    let found = found.map_err(|e| Error::invalid(format!("'{}' is not valid PEM: {e}", path.display())))?;
     if found.is_empty() {
-        return Err(Error::invalid(format!("'{}' holds no certificate", path.display()))
+        return Err(Error::invalid(format!("'{}' contains no certificate", path.display()))
             .hint("a PEM file with -----BEGIN CERTIFICATE----- is expected"));
     }
     Ok(found)
@@ -74,7 +74,7 @@ pub(super) fn authorities(text: &[u8], path: &Path) -> Result<RootCertStore> {
     for certificate in certificates(text, path)? {
         roots
             .add(certificate)
-            .map_err(|e| Error::invalid(format!("'{}' holds no CA certificate: {e}", path.display())))?;
+            .map_err(|e| Error::invalid(format!("'{}' contains no CA certificate: {e}", path.display())))?;
     }
     Ok(roots)
 }
@@ -98,15 +98,15 @@ impl CertificateFiles {
         let expires_at =
             valid_until(chain.first(), now).map_err(|e| e.context(format!("certificate '{path}'")))?;
         let key = PrivateKeyDer::from_pem_slice(&contents.key).map_err(|_| {
-            Error::invalid(format!("'{key_path}' holds no private key that can be read"))
+            Error::invalid(format!("'{key_path}' contains no readable private key"))
                 .hint("a PEM file with -----BEGIN PRIVATE KEY----- is expected, without a password")
         })?;
         let provider = CryptoProvider::get_default()
             .ok_or_else(|| Error::internal("the process has no crypto provider"))?;
         let certified = CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
-                Error::invalid(format!("the key '{key_path}' is not that of the certificate '{path}'"))
-                    .hint("both files must come from one request")
+                Error::invalid(format!("the key '{key_path}' does not match the certificate '{path}'"))
+                    .hint("both files must come from the same certificate request")
             }
             other => Error::invalid(format!("the key '{key_path}' cannot be used: {other}")),
         })?;
@@ -130,7 +130,7 @@ impl Pair {
     pub(super) fn replaces(self, before: &Self) -> Result<Self> {
         match before.memberships.iter().find(|membership| !self.memberships.contains(membership)) {
             Some((cluster, role)) => Err(Error::invalid(format!(
-                "the new certificate is not for {}, as the one before",
+                "the new certificate is not valid for {}, unlike the previous one",
                 role.uri(cluster)
             ))),
             None => Ok(self),
@@ -152,7 +152,7 @@ impl Contents {
 
 /// Until when a certificate is valid, seconds since 1970, if it is now.
 fn valid_until(certificate: Option<&CertificateDer<'_>>, now: UnixTime) -> Result<u64> {
-    let certificate = certificate.ok_or_else(|| Error::internal("a chain without a certificate"))?;
+    let certificate = certificate.ok_or_else(|| Error::internal("the certificate chain is empty"))?;
     let parsed = EndEntityCert::try_from(certificate)
         .map_err(|e| Error::invalid(format!("it cannot be read: {e}")))?;
     // Times are checked before the chain, which nobody is asked for here.
@@ -166,7 +166,7 @@ fn valid_until(certificate: Option<&CertificateDer<'_>>, now: UnixTime) -> Resul
         }
         Some(webpki::Error::CertNotValidYet { not_before, .. }) => {
             return Err(Error::invalid(format!("it is not valid before {}", date(not_before)))
-                .hint("see whether this machine's clock is right"));
+                .hint("check this machine's clock"));
         }
         _ => {}
     }

@@ -108,7 +108,7 @@ async fn accept(listener: TcpListener, acceptor: Option<Acceptor>, taken: mpsc::
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::debug!(%error, "a connection was not taken");
+                tracing::debug!(%error, "failed to accept a connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
@@ -126,7 +126,7 @@ async fn accept(listener: TcpListener, acceptor: Option<Acceptor>, taken: mpsc::
             match tokio::time::timeout(HANDSHAKE, secure(stream, acceptor)).await {
                 Ok(Ok(connection)) => drop(taken.send(connection).await),
                 Ok(Err(error)) => tell(&error, from, &said),
-                Err(_) => tracing::debug!("a client did not say in time whether it speaks TLS"),
+                Err(_) => tracing::debug!("timed out waiting for a client's TLS handshake or first byte"),
             }
         });
     }
@@ -141,9 +141,9 @@ fn tell(error: &std::io::Error, from: SocketAddr, said: &Mutex<String>) {
         Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)
     );
     if is_of_certificates && std::mem::replace(&mut *said.lock(), reason.clone()) != reason {
-        tracing::warn!(%from, %error, "a process was refused: its certificate is not one of this cluster");
+        tracing::warn!(%from, %error, "rejected a process: its certificate does not belong to this cluster");
     } else {
-        tracing::debug!(%from, %error, "a connection could not be secured");
+        tracing::debug!(%from, %error, "TLS handshake failed");
     }
 }
 

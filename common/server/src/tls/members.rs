@@ -85,15 +85,16 @@ impl ClusterTls {
     pub fn new(certificates: Arc<Certificates>, role: Role, is_optional: bool) -> Result<Self> {
         let files = certificates.files();
         if files.authorities.is_none() {
-            return Err(Error::invalid("a certificate is set (tls_cert), and no tls_ca")
-                .hint("the processes of a cluster know each other by the CA of their certificates"));
+            return Err(Error::invalid("tls_cert is set, but tls_ca is not")
+                .hint("the processes of a cluster authenticate each other with the CA of their certificates"));
         }
         let cluster = certificates.current().memberships.iter().find(|(_, known)| *known == role).cloned();
         let (cluster, _) = cluster.ok_or_else(|| {
             let path = files.certificate.display();
-            Error::invalid(format!("the certificate '{path}' does not say that it is for a {role}")).hint(
+            Error::invalid(format!("the certificate '{path}' is not valid for a {role}")).hint(
                 format!(
-                    "it needs the URI {} as one of its names; 'stevedore certs' makes such",
+                    "it needs the URI {} as a subject alternative name; 'stevedore certs' creates such \
+                     certificates",
                     role.uri("CLUSTER_ID")
                 ),
             )
@@ -171,7 +172,7 @@ impl Members {
         }
         let wanted: Vec<String> = self.roles.iter().map(|role| role.uri(&self.cluster)).collect();
         let found: Vec<String> = found.iter().map(|(cluster, role)| role.uri(cluster)).collect();
-        let found = if found.is_empty() { "nothing of a cluster".to_owned() } else { found.join(", ") };
+        let found = if found.is_empty() { "no cluster role".to_owned() } else { found.join(", ") };
         let error = Error::denied(format!("its certificate is for {found}, not for {}", wanted.join(" or ")));
         Err(CertificateError::Other(OtherError(Arc::new(error))).into())
     }

@@ -95,7 +95,7 @@ fn with_parameters(sql: &str, json: &str) -> Result<String> {
     })?;
     if wanted != listed.len() {
         return Err(Error::invalid(format!(
-            "the statement has {wanted} parameters, and {} values were given",
+            "the statement has {wanted} parameters, but {} values were given",
             listed.len()
         ))
         .hint("give one value for each ?"));
@@ -109,7 +109,7 @@ fn literal(json: &str, depth: usize) -> Result<String> {
         Some(b'"') => text_literal(&read::<String>(json)?),
         Some(b'{') => format!("parse_json({})", text_literal(json)),
         Some(b'[') if depth == MAX_DEPTH => {
-            return Err(Error::invalid(format!("a parameter nests more than {MAX_DEPTH} lists")));
+            return Err(Error::invalid(format!("a parameter has more than {MAX_DEPTH} levels of nested lists")));
         }
         Some(b'[') => {
             let items = read::<Vec<&RawValue>>(json)?.into_iter().map(|item| literal(item.get(), depth + 1));
@@ -168,7 +168,7 @@ pub(super) fn with_sent_file(sql: &str, path: &str) -> Result<String> {
     let text =
         filled(sql, |placeholder| Ok((placeholder == Placeholder::SentFile).then(|| format!("@~/{path}"))))?;
     if text == sql {
-        return Err(Error::invalid("the statement of a streaming load does not read @_databend_load")
+        return Err(Error::invalid("the statement of a streaming load must read from @_databend_load")
             .hint("write INSERT INTO t FROM @_databend_load FILE_FORMAT = (TYPE = CSV)"));
     }
     Ok(text)

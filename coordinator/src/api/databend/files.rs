@@ -66,7 +66,7 @@ fn bad_form(error: multer::Error) -> Error {
 }
 
 fn no_file() -> Error {
-    Error::invalid("the upload holds no file").hint("send it as the part 'upload'")
+    Error::invalid("the upload contains no file").hint("send it as the part 'upload'")
 }
 
 impl<'a> Form<'a> {
@@ -128,7 +128,7 @@ impl AppState {
         };
         if let Err(error) = received.await {
             if let Err(left) = writer.abort().await {
-                tracing::debug!(path, %left, "an unfinished upload was left behind");
+                tracing::debug!(path, %left, "failed to clean up an unfinished upload");
             }
             return Err(error);
         }
@@ -202,7 +202,7 @@ impl AppState {
         let never = CancellationToken::new();
         let loaded = statement.run(&never, &never).await.map(|execution| execution.affected.unwrap_or(0));
         if let Err(error) = file.store.delete(file.file()?).await {
-            tracing::warn!(path, %error, "the file of a streaming load stays in its user's stage");
+            tracing::warn!(path, %error, "failed to delete the file of a streaming load from the user stage");
         }
         let session = statement.session_to_send(loaded.is_ok()).await;
         let header = session.map(|session| [(QUERY_CONTEXT, URL_SAFE.encode(session.to_string()))]);
@@ -219,7 +219,7 @@ fn missing(header: &str) -> Error {
 /// JSON, as it is or in base64.
 fn sent_session(header: &str) -> Result<SentSession> {
     serde_json::from_slice(&URL_SAFE.decode(header).unwrap_or_else(|_| header.into()))
-        .map_err(|e| Error::invalid(format!("the header X-DATABEND-QUERY-CONTEXT holds no session: {e}")))
+        .map_err(|e| Error::invalid(format!("the header X-DATABEND-QUERY-CONTEXT does not contain a valid session: {e}")))
 }
 
 pub(super) async fn upload_to_stage(

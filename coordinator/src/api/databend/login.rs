@@ -78,8 +78,8 @@ fn tokens(app: &AppState, session: &SessionToken) -> Result<Value> {
 
 pub(super) async fn refresh(State(app): State<Arc<AppState>>, Extension(call): Extension<Call>) -> ApiResult {
     let Caller::User { session: Some(session), .. } = &call.caller else {
-        return Err(Error::unauthenticated("the request shows no refresh token")
-            .hint("log in for one")
+        return Err(Error::unauthenticated("the request has no refresh token")
+            .hint("log in to get one")
             .into());
     };
     // Some drivers look for them at the top, others in `tokens`.

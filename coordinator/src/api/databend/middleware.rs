@@ -25,7 +25,7 @@ pub(super) fn check_id(what: &str, id: &str) -> Result<()> {
         || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     {
         return Err(Error::invalid(format!(
-            "a {what} has at most {MAX_NAME_BYTES} letters, digits, '-' and '_'"
+            "a {what} must consist of at most {MAX_NAME_BYTES} letters, digits, '-' and '_'"
         )));
     }
     Ok(())

@@ -50,7 +50,7 @@ impl OpenQueries {
             Some(query) if query.may_run_again() => {}
             Some(query) if query.run == run => return Ok(query.clone()),
             Some(query) if query.final_page_bytes().is_none() => {
-                return Err(Error::conflict(format!("another statement runs under the query id {id}"))
+                return Err(Error::conflict(format!("the query id {id} is in use by another statement"))
                     .hint("give each statement its own id"));
             }
             // databend-py sends an INSERT under the id of the PRESIGN before it.
@@ -62,9 +62,9 @@ impl OpenQueries {
             || owners.iter().filter(|owner| **owner == user).count() >= MAX_OPEN_OF_USER
         {
             return Err(Error::exhausted(format!(
-                "too many results are open: a coordinator holds {MAX_OPEN}, and {MAX_OPEN_OF_USER} for one user"
+                "too many open results: the limit is {MAX_OPEN} per coordinator and {MAX_OPEN_OF_USER} per user"
             ))
-            .hint("read results to their end, or close them"));
+            .hint("read results to the end, or close them"));
         }
         let query = Arc::new(start());
         all.insert(key, Kept { query: query.clone(), used: Instant::now() });
@@ -75,7 +75,7 @@ impl OpenQueries {
     pub(super) fn touch(&self, user: &str, id: &str) -> Result<Arc<Query>> {
         let mut all = self.0.lock();
         let kept = all.get_mut(&(user.to_owned(), id.to_owned())).ok_or_else(|| {
-            Error::not_found(format!("query {id} is not known here: it has expired, was closed, or runs on another coordinator"))
+            Error::not_found(format!("query {id} not found: it has expired, was closed, or is running on another coordinator"))
                 .hint("fetch pages sooner or raise http_handler_result_timeout_secs; a load balancer must keep a client on one coordinator")
         })?;
         kept.used = Instant::now();

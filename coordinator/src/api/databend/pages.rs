@@ -191,7 +191,7 @@ impl Query {
             return Ok(page.clone());
         }
         if number != reader.next_number || matches!(reader.source, PageSource::Ended) {
-            return Err(Error::not_found(format!("page {number} of query {} is not kept", self.id))
+            return Err(Error::not_found(format!("page {number} of query {} is not available", self.id))
                 .hint("follow next_uri; only the latest page can be fetched again"));
         }
         reader.last_page = None;

@@ -75,7 +75,7 @@ impl Session {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         if let Some(catalog) = given(sent.catalog).filter(|name| name != DEFAULT && name != CATALOG) {
             return Err(
-                Error::not_supported(format!("the catalog '{catalog}'")).hint("the only one is 'default'")
+                Error::not_supported(format!("the catalog '{catalog}'")).hint("the only catalog is 'default'")
             );
         }
         if sent.secondary_roles.as_ref().is_some_and(|roles| !roles.is_empty()) {
@@ -127,7 +127,7 @@ impl Session {
         for (name, value) in self.client.settings.iter().filter(|(name, _)| *name != WAREHOUSE) {
             engine.check_setting(&self.client.who(), name, Some(value)).await?;
             if !engine.has_effect(name) {
-                warnings.push(format!("setting {name} tunes Databend and has no effect here"));
+                warnings.push(format!("setting {name} is specific to Databend and has no effect here"));
             }
         }
         self.client.settings.retain(|name, _| engine.has_effect(name));
@@ -153,7 +153,7 @@ impl Session {
         };
         if record.is_none() && self.believes_in_transaction {
             return Err(Error::not_found(
-                "transaction of this session is not known, and the statement did not run",
+                "transaction of this session was not found; the statement did not run",
             )
             .hint("ROLLBACK and begin again; a driver must send back the whole session that it was given"));
         }
@@ -194,7 +194,7 @@ impl Internal {
     fn read(text: &str) -> Result<Self> {
         let read = (text.len() <= MAX_INTERNAL_BYTES).then(|| serde_json::from_str(text).ok());
         read.flatten().ok_or_else(|| {
-            Error::invalid("the field 'internal' of the session was not made by Stevedore")
+            Error::invalid("the field 'internal' of the session was not created by Stevedore")
                 .hint("connect again")
         })
     }

@@ -91,7 +91,7 @@ impl Statement {
             self.session.client.change(change);
         }
         if let Some(user) = &self.session.client.first_user {
-            self.warnings.push(format!("the cluster has accounts now: connect again as '{user}'"));
+            self.warnings.push(format!("the cluster now has user accounts: reconnect as '{user}'"));
         }
         if execution.schema.fields().is_empty()
             && let Ok(statement) = self.parsed()

@@ -27,7 +27,7 @@ impl FlightSql {
         let request = request_of(&command).map_err(status_of)?;
         let first = rows.peek().await.and_then(|first| first.as_ref().ok());
         let schema = first.and_then(schema_of).ok_or_else(|| {
-            status_of(Error::invalid("the data to ingest begins with no Arrow schema that can be read"))
+            status_of(Error::invalid("the data to ingest does not begin with a valid Arrow schema"))
         })?;
         let handle = self.handle(session, request.to_string(), command.transaction_id.as_deref()).await?;
         let rows = rows.map_err(|status| error_of_status(&status));
@@ -47,13 +47,13 @@ fn schema_of(message: &FlightData) -> Option<Schema> {
 fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
     if let Some(catalog) = command.catalog.as_deref().filter(|name| !name.is_empty() && *name != CATALOG) {
         return Err(Error::not_found(format!("catalog '{catalog}' does not exist"))
-            .hint(format!("there is one: {CATALOG}; databases are schemas in it")));
+            .hint(format!("the only catalog is {CATALOG}; databases are schemas in it")));
     }
     if let Some(option) = command.options.keys().min() {
-        return Err(Error::invalid(format!("unknown option '{option}' of a bulk ingestion; there are none")));
+        return Err(Error::invalid(format!("unknown bulk ingestion option '{option}'; no options are supported")));
     }
     if command.table.is_empty() {
-        return Err(Error::invalid("a bulk ingestion names no table"));
+        return Err(Error::invalid("a bulk ingestion requires a table name"));
     }
     let definition = command.table_definition_options.unwrap_or_default();
     let mode = match (definition.if_not_exist(), definition.if_exists()) {
@@ -64,7 +64,7 @@ fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
         (TableNotExistOption::Fail, TableExistsOption::Replace) => IngestMode::ReplaceExisting,
         (TableNotExistOption::Fail, TableExistsOption::Fail) => {
             return Err(Error::invalid(
-                "a bulk ingestion that fails where its table exists and where it does not",
+                "a bulk ingestion cannot set both if_exists and if_not_exist to FAIL",
             ));
         }
         (TableNotExistOption::Unspecified, _) => return Err(unspecified("if_not_exist", "CREATE, FAIL")),
@@ -78,7 +78,7 @@ fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
 }
 
 fn unspecified(option: &str, allowed: &str) -> Error {
-    Error::invalid(format!("a bulk ingestion leaves {option} open; allowed: {allowed}"))
+    Error::invalid(format!("a bulk ingestion must specify {option}; allowed: {allowed}"))
 }
 
 #[cfg(test)]

@@ -164,7 +164,7 @@ fn named_transaction(id: Option<&[u8]>) -> Result<Option<TransactionRef>> {
     match known {
         Some(id) => Ok(Some(TransactionRef { id: TransactionId(id), named: true })),
         None => {
-            Err(Error::invalid("the transaction's id is none of ours").hint("ask for one: BeginTransaction"))
+            Err(Error::invalid("invalid transaction id").hint("get one from BeginTransaction"))
         }
     }
 }
@@ -186,8 +186,9 @@ fn check_begin(handle: &StatementHandle, session: Option<String>, given: bool) -
     {
         return Ok(());
     }
-    Err(Error::invalid("BEGIN needs a session, and this client has none to come back to").hint(format!(
-        "log in, or keep the cookie {SESSION_COOKIE}; ADBC does where adbc.flight.sql.rpc.with_cookie_middleware is true"
+    Err(Error::invalid("BEGIN requires a session, but this client does not keep one").hint(format!(
+        "log in, or keep the cookie {SESSION_COOKIE}; ADBC keeps it if \
+         adbc.flight.sql.rpc.with_cookie_middleware is true"
     )))
 }
 
@@ -244,7 +245,7 @@ fn one_batch(batch: RecordBatch) -> DoGetStream {
 
 fn command_of(descriptor: &FlightDescriptor) -> std::result::Result<Command, Status> {
     let any = Any::decode(&*descriptor.cmd)
-        .map_err(|e| status_of(Error::invalid(format!("the descriptor is no Flight SQL command: {e}"))))?;
+        .map_err(|e| status_of(Error::invalid(format!("the descriptor is not a Flight SQL command: {e}"))))?;
     Command::try_from(any).map_err(|e| status_of(Error::invalid(format!("unknown Flight SQL command: {e}"))))
 }
 

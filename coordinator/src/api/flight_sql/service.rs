@@ -192,7 +192,7 @@ impl FlightSqlService for FlightSql {
         };
         let user = basic.split_once(':').map_or(basic.as_str(), |(user, _)| user);
         if user.len() > MAX_USER {
-            return Err(status_of(Error::invalid(format!("a user's name has at most {MAX_USER} bytes"))));
+            return Err(status_of(Error::invalid(format!("a user name must be at most {MAX_USER} bytes"))));
         }
         let token = new_token(user);
         ok_or_status(self.sessions.get_or_make(&token))?;
@@ -537,14 +537,14 @@ impl FlightSqlService for FlightSql {
     ) -> Result<()> {
         let named = ok_or_status(named_transaction(Some(&query.transaction_id)))?;
         let Some(transaction) = named else {
-            return Err(status_of(Error::invalid("EndTransaction names no transaction")));
+            return Err(status_of(Error::invalid("EndTransaction requires a transaction id")));
         };
         let commits = match query.action() {
             EndTransaction::Commit => true,
             EndTransaction::Rollback => false,
             EndTransaction::Unspecified => {
                 return Err(status_of(Error::invalid(
-                    "EndTransaction leaves open whether to commit or to roll back",
+                    "EndTransaction must specify whether to commit or roll back",
                 )));
             }
         };
@@ -583,7 +583,7 @@ impl FlightSqlService for FlightSql {
             action(SET_SESSION_OPTIONS, "Sets options of the session."),
             action(GET_SESSION_OPTIONS, "Reads the options of the session."),
             action(CLOSE_SESSION, "Closes the session."),
-            action(GET_QUERY_PROGRESS, "Says how far a query is, by its FlightInfo."),
+            action(GET_QUERY_PROGRESS, "Returns the progress of a query by its FlightInfo."),
         ])
     }
 

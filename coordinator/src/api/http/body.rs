@@ -26,9 +26,9 @@ pub(crate) fn json_response(value: &Value) -> Response {
 
 pub(crate) async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>> {
     let piece = timeout(MAX_SILENCE, body.next()).await.map_err(|_| {
-        Error::invalid(format!("nothing of the request's body came for {} s", MAX_SILENCE.as_secs()))
+        Error::invalid(format!("no data of the request body was received for {} s", MAX_SILENCE.as_secs()))
     })?;
-    piece.transpose().map_err(|e| Error::invalid(format!("the request's body did not come whole: {e}")))
+    piece.transpose().map_err(|e| Error::invalid(format!("the request body is incomplete: {e}")))
 }
 
 /// Reads on for a while and keeps nothing: a client that is still sending would see a broken connection, not the answer.

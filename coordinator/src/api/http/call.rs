@@ -89,6 +89,6 @@ fn own_name(basic: &str) -> Result<String> {
     match basic_text(basic).as_deref().and_then(|text| text.split_once(':')) {
         None | Some(("", _)) => Ok(DEFAULT_USER.to_owned()),
         Some((name, _)) if name.len() <= MAX_NAME_BYTES => Ok(name.to_owned()),
-        Some(_) => Err(Error::invalid(format!("a user's name has at most {MAX_NAME_BYTES} bytes"))),
+        Some(_) => Err(Error::invalid(format!("a user name must be at most {MAX_NAME_BYTES} bytes"))),
     }
 }

@@ -43,8 +43,8 @@ impl OriginPolicy {
         let why = match self {
             Self::Anywhere => return Ok(()),
             Self::ThisMachine if is_local(headers) => return Ok(()),
-            Self::ThisMachine => "this HTTP port takes SQL only as localhost, and not through a proxy",
-            Self::Nowhere => "this HTTP port takes no SQL",
+            Self::ThisMachine => "this HTTP port accepts SQL only on localhost, and not through a proxy",
+            Self::Nowhere => "this HTTP port does not accept SQL",
         };
         Err(Error::denied(why).hint("start the server with --http-sql, or set http_sql = true"))
     }

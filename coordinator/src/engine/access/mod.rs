@@ -81,7 +81,7 @@ fn denied(rights: &Rights, privilege: Privilege, what: &str, name: &str) -> Erro
         Privilege::Ownership => {
             format!("its owner or an administrator can do it, or GRANT OWNERSHIP ON {on} TO ROLE …")
         }
-        _ => format!("its owner or an administrator can help: GRANT {privilege} ON {on} TO ROLE …"),
+        _ => format!("its owner or an administrator can run GRANT {privilege} ON {on} TO ROLE …"),
     };
     Error::denied(format!("{} has no {privilege} on {of}", rights.shown()))
         .about(name.rsplit('.').next().unwrap_or_default())
@@ -137,11 +137,12 @@ impl Check<'_> {
             if !is_his && matches!(object, Object::View(_) | Object::Task(_)) {
                 let (who, kind) = (rights.shown(), object.kind().as_str());
                 let error = Error::denied(format!(
-                    "{who} may not give {kind} '{name}' to {owner}, whose rights it would use"
+                    "{who} may not transfer {kind} '{name}' to {owner}, because it would run with that \
+                     owner's privileges"
                 ));
                 return Err(error
                     .about(owner.name())
-                    .hint("give it to a role that you have, or ask an administrator"));
+                    .hint("transfer it to one of your roles, or ask an administrator"));
             }
         }
         Ok(())
@@ -171,7 +172,7 @@ impl Check<'_> {
                             "{} has no SELECT on the table of stream '{name}'",
                             rights.shown()
                         ))
-                        .hint("who reads a stream reads its table: GRANT SELECT on that too"));
+                        .hint("reading a stream reads its table: GRANT SELECT on the table too"));
                     }
                 }
             }
@@ -182,7 +183,7 @@ impl Check<'_> {
                 for FoundObject { object, name } in find(&**rights.view(), handle, on).unwrap_or_default() {
                     let kind = object.kind().as_str();
                     if !rights.sees(&object)? {
-                        return Err(Error::already_exists(format!("{kind} '{name}' exists already"))
+                        return Err(Error::already_exists(format!("{kind} '{name}' already exists"))
                             .hint("choose another name"));
                     }
                     if !rights.may(*privilege, &object)? {
@@ -193,12 +194,12 @@ impl Check<'_> {
             Need::Operators { url, has_keys, privilege } => {
                 if is_operators(url, *has_keys, *allows_ambient) && !rights.may(*privilege, &everything)? {
                     return Err(Error::denied(format!(
-                        "{} may not name '{url}', which is reached with the rights of the server itself",
+                        "{} may not use '{url}', which is accessed with the server's own permissions",
                         rights.shown()
                     ))
                     .hint(format!(
-                        "use a stage or a connection that you may use; or an administrator's GRANT {privilege} ON *.* \
-                         TO ROLE …"
+                        "use a stage or a connection that you have access to, or ask an administrator to \
+                         GRANT {privilege} ON *.* TO ROLE …"
                     )));
                 }
             }
@@ -218,19 +219,19 @@ impl Check<'_> {
                     return Err(denied(rights, Privilege::Grant, "", ""));
                 }
                 if accounts::with_their_roles(&**rights.view(), [role.clone()])?.contains(ACCOUNT_ADMIN) {
-                    return Err(administrators_only(&format!("gives and takes role '{role}'")));
+                    return Err(administrators_only(&format!("grant or revoke role '{role}'")));
                 }
             }
             Need::Administration { of_user } => {
                 if rights.is_role() || of_user.as_deref() != Some(rights.name()) {
-                    return Err(administrators_only("changes other users"));
+                    return Err(administrators_only("alter other users"));
                 }
             }
             Need::DroppingUser(name) => {
                 let user = accounts::user(&**rights.view(), name)?;
                 let is_one = |user| accounts::is_administrator(&**rights.view(), user);
                 if user.as_ref().map_or(Ok(false), is_one)? {
-                    return Err(administrators_only("drops administrators"));
+                    return Err(administrators_only("drop administrators"));
                 }
             }
         }
@@ -405,13 +406,14 @@ impl Engine {
         }
         let found = find(view, handle, &On::of(on))?.into_iter().next();
         found.map(|found| found.object).ok_or_else(|| {
-            Error::denied("system and information_schema are built in: everybody sees there what he may see")
+            Error::denied("system and information_schema are built in: they show each user the objects that the user \
+                 may see")
         })
     }
 }
 
 fn administrators_only(what: &str) -> Error {
-    Error::denied(format!("only an administrator {what}")).hint(format!(
-        "administrators are those with role {ACCOUNT_ADMIN}: SHOW GRANTS OF ROLE {ACCOUNT_ADMIN}"
+    Error::denied(format!("only an administrator can {what}")).hint(format!(
+        "administrators are users with the role {ACCOUNT_ADMIN}: SHOW GRANTS OF ROLE {ACCOUNT_ADMIN}"
     ))
 }

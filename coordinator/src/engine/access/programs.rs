@@ -19,7 +19,7 @@ pub(super) fn check(who: &Identity, name: &str, statement: &Statement) -> Result
     };
     let is_own = |user: Option<&String>| user.is_none_or(|user| user == name);
     let what = match statement {
-        Statement::CreateToken(_) => "make tokens",
+        Statement::CreateToken(_) => "create tokens",
         Statement::AlterUser(alter) if alter.identified.is_some() && is_own(alter.name.as_ref()) => {
             "change the password of its own user"
         }
@@ -31,7 +31,7 @@ pub(super) fn check(who: &Identity, name: &str, statement: &Statement) -> Result
         Statement::WithSettings { settings: _, statement } => return check(who, name, statement),
         _ => return Ok(()),
     };
-    Err(Error::denied(format!("{by} cannot {what}")).hint("sign in with the user's password for that"))
+    Err(Error::denied(format!("{by} cannot {what}")).hint("sign in with the user's password to do that"))
 }
 
 #[cfg(test)]

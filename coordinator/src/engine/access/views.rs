@@ -51,7 +51,7 @@ impl Engine {
             if rights.is_unlimited() {
                 error
             } else {
-                error.context(format!("with the rights of the view's owner, {}", rights.shown()))
+                error.context(format!("with the privileges of the view's owner, {}", rights.shown()))
             }
         })?;
         // A statement that reads a stream consumes it, which the reader of a view could not know.

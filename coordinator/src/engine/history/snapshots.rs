@@ -29,7 +29,7 @@ pub(crate) fn pin_of(table: TableId, relation: &str) -> String {
 pub(crate) fn pinned_metadata(handle: &StatementHandle, table: &Table) -> Result<Option<String>> {
     let Some(pin) = handle.pin(&table.id.to_string()) else { return Ok(None) };
     if !is_metadata_beside(pin, &table.metadata_location) {
-        let message = format!("the ticket names a version that is not one of table '{}'", table.name);
+        let message = format!("the ticket refers to a version that does not belong to table '{}'", table.name);
         return Err(Error::denied(message).hint("run the statement again"));
     }
     Ok(Some(pin.clone()))
@@ -76,7 +76,7 @@ fn as_of(metadata: &TableMetadata, table: &str, at_us: i64) -> Result<i64> {
         metadata.history().iter().rev().find(|entry| entry.timestamp_ms.saturating_mul(1000) <= at_us);
     let Some(entry) = was_current else {
         return Err(about(Error::not_found(format!(
-            "table '{table}' has no snapshot as old as {}; its first is of {}",
+            "table '{table}' has no snapshot at or before {}; its oldest is from {}",
             shown(at_us),
             shown(first.timestamp_ms.saturating_mul(1000))
         )))
@@ -117,11 +117,11 @@ impl Engine {
             if let Some(times) = times.filter(|times| !times.is_empty()) {
                 return match times.is_valid(0) {
                     true => Ok(times.value(0)),
-                    false => Err(Error::invalid(format!("{what} is NULL; a time is expected"))),
+                    false => Err(Error::invalid(format!("{what} is NULL; expected a timestamp"))),
                 };
             }
         }
-        Err(Error::internal(format!("a worker gave no value for {what}")))
+        Err(Error::internal(format!("a worker returned no value for {what}")))
     }
 }
 

@@ -115,7 +115,7 @@ pub(crate) fn read_up_to(
 pub(crate) fn unreadable(stream: &str, why: &str) -> Error {
     Error::conflict(format!("stream '{stream}' cannot be read: {why}"))
         .about(stream.rsplit('.').next().unwrap_or(stream))
-        .hint(format!("CREATE OR REPLACE STREAM {stream} … makes it anew, from where you say"))
+        .hint(format!("CREATE OR REPLACE STREAM {stream} … recreates it from a point that you choose"))
 }
 
 /// A stream and what it has.
@@ -145,8 +145,8 @@ impl StreamStatus {
     }
 
     pub(crate) fn invalid_reason(&self) -> &str {
-        let soon = "it lags so far behind that its changes will soon not be kept any more: consume it, or raise \
-                    DATA_RETENTION_PERIOD_IN_HOURS and DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP of its table";
+        let soon = "it lags so far behind that its changes will soon expire: consume it, or raise \
+             DATA_RETENTION_PERIOD_IN_HOURS and DATA_RETENTION_NUM_SNAPSHOTS_TO_KEEP on its table";
         let readable = if self.is_nearly_lost { soon } else { "" };
         self.behind.as_ref().err().map_or(readable, String::as_str)
     }

@@ -29,7 +29,7 @@ impl Engine {
                 _ => None,
             };
             let (names, kinds) =
-                columns.ok_or_else(|| Error::internal("a worker lists its functions in other columns"))?;
+                columns.ok_or_else(|| Error::internal("a worker returned its function list with unexpected columns"))?;
             all.extend(names.iter().zip(kinds).filter_map(|(name, kind)| Some((name?.to_owned(), kind?))));
         }
         Ok(all.into_iter().map(|(name, is_aggregate)| vec![name.into(), is_aggregate.into()]).collect())

@@ -30,13 +30,13 @@ impl Engine {
                 let expired = history::expired(context, &table, moment).await?.len();
                 let mut reasons = Vec::new();
                 if due > 0 {
-                    reasons.push(format!("{due} small files can be written together"));
+                    reasons.push(format!("{due} small files can be compacted"));
                 }
                 if with_deletes > 0 {
-                    reasons.push(format!("{with_deletes} files can be written without their deleted rows"));
+                    reasons.push(format!("{with_deletes} files can be rewritten without their deleted rows"));
                 }
                 if expired > 0 {
-                    reasons.push(format!("{expired} snapshots are older than they are kept"));
+                    reasons.push(format!("{expired} snapshots are past their retention period"));
                 }
                 let replaced = |snapshot: &&iceberg::spec::SnapshotRef| {
                     snapshot.summary().operation == Operation::Replace

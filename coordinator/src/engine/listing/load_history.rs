@@ -60,7 +60,7 @@ fn told(file: HistoryFile) -> FileDetails {
                     "not loaded: it was loaded before, and has changed since".to_owned()
                 }
                 (SkipReason::Empty, _) => "not loaded: it is empty".to_owned(),
-                (SkipReason::OverMaxFiles, _) => "not loaded: MAX_FILES were taken already".to_owned(),
+                (SkipReason::OverMaxFiles, _) => "not loaded: MAX_FILES was reached".to_owned(),
                 (SkipReason::Rejected, _) => "not loaded: an earlier COPY rejected every row".to_owned(),
             }),
             first_error_line: None,

@@ -356,7 +356,7 @@ impl Engine {
                     )?;
                 }
             }
-            _ => return Err(Error::internal(format!("'{database}.{name}' has columns and no rows"))),
+            _ => return Err(Error::internal(format!("'{database}.{name}' has columns but no row source"))),
         }
         rows.finish()
     }

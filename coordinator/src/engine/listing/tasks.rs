@@ -55,7 +55,7 @@ pub(crate) fn task_row(task: &Task, awaited: &Awaited) -> Vec<Value> {
         task.last_committed_on_ms.into(),
         task.last_suspended_on_ms.into(),
         settings_text(&definition.settings).into(),
-        awaited.remark(&definition.warehouse).map(|remark| format!("{remark}: its runs wait")).into(),
+        awaited.remark(&definition.warehouse).map(|remark| format!("{remark}: its runs are waiting")).into(),
     ]
 }
 
@@ -63,7 +63,7 @@ fn run_row(run: &Run, not_loaded: Option<NotLoaded>, awaited: &Awaited) -> Vec<V
     let Run { definition, .. } = run;
     let waits_for = || {
         let remark = awaited.remark(&definition.warehouse).filter(|_| run.state == RunState::Scheduled);
-        remark.map(|remark| format!("it waits: {remark}"))
+        remark.map(|remark| format!("waiting: {remark}"))
     };
     let text = run.error.as_ref().map(ToString::to_string).or_else(|| run.remark.clone()).or_else(waits_for);
     vec![
@@ -129,8 +129,9 @@ impl HistoryFilter {
 }
 
 fn too_long() -> Error {
-    Error::exhausted("the history of tasks is longer than one statement may read")
-        .hint("read the newest runs of one task: task_history('name', 1000); task_history_days says how long runs are kept")
+    Error::exhausted("the task history has more rows than one statement may read")
+        .hint("read the newest runs of one task: task_history('name', 1000); task_history_days sets how long \
+             runs are kept")
 }
 
 /// The newest runs that are asked for, `limit` at most. What is longer than one statement may read is refused, and
@@ -192,8 +193,8 @@ fn time_of_text(handle: &StatementHandle, name: &str, text: &str) -> Result<Unix
         .and_then(|naive| zone.from_local_datetime(&naive).earliest())
         .map(|time| time.timestamp_millis())
         .ok_or_else(|| {
-            Error::invalid(format!("{name} of task_history is '{text}', which is not a time"))
-                .hint("write '2026-01-31 09:00:00' or '2026-01-31T09:00:00-07:00'")
+            Error::invalid(format!("{name} of task_history is '{text}', which is not a valid timestamp"))
+                .hint("use the form '2026-01-31 09:00:00' or '2026-01-31T09:00:00-07:00'")
         })
 }
 
@@ -254,7 +255,7 @@ impl Engine {
                 "error_only" => filter.errors = *value == FunctionArg::Bool(true),
                 "root_task_id" => {
                     filter.root = Some(text.parse().map_err(|_| {
-                        Error::invalid(format!("root_task_id of task_history is '{text}'; it is a number"))
+                        Error::invalid(format!("root_task_id of task_history is '{text}'; expected a number"))
                     })?);
                 }
                 _ => {}

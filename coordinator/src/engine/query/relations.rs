@@ -131,7 +131,7 @@ impl Engine {
         if is_virtual_database(&database) {
             columns_of(&database, &name)?;
             return Err(Error::not_supported(format!(
-                "AT (…) on '{database}.{name}': it is made when it is read, and has no snapshots"
+                "AT (…) on '{database}.{name}': it is generated when it is read, and has no snapshots"
             ))
             .about(name));
         }

@@ -68,13 +68,13 @@ impl Engine {
         let full_name = format!("{database}.{}", stream.name);
         let pinned = handle.pin(&pin_of(stream.id)).map(|pin| serde_json::from_str(pin)).transpose();
         let pinned: Option<(Option<i64>, Option<i64>)> =
-            pinned.map_err(|_| Error::invalid(format!("the pin of stream '{full_name}' is damaged")))?;
+            pinned.map_err(|_| Error::invalid(format!("the pinned version of stream '{full_name}' is corrupt")))?;
         let append_only = stream.append_only;
         let standing = self.status_of_stream(view, stream, handle.transaction_id()).await?;
         let (id, offset) = (standing.stream.id, standing.stream.offset);
         let behind = standing.behind.map_err(|why| unreadable(&full_name, &why))?;
         let Some(table) = standing.table else {
-            return Err(Error::internal(format!("the table of stream '{full_name}' is lost")));
+            return Err(Error::internal(format!("the table of stream '{full_name}' is missing")));
         };
         let location = pinned_metadata(handle, &table)?.unwrap_or(table.metadata_location);
         let (from, to) = match pinned {

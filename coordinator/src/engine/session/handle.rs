@@ -124,7 +124,7 @@ impl StatementHandle {
     /// Invalid input: the bytes are not a handle of ours.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes)
-            .map_err(|_| Error::invalid("this is not a statement handle of Stevedore"))
+            .map_err(|_| Error::invalid("not a valid Stevedore statement handle"))
     }
 
     /// The same statement with parameters.
@@ -142,7 +142,7 @@ impl StatementHandle {
         self.parameters
             .as_deref()
             .map(|text| {
-                BASE64.decode(text).map_err(|_| Error::invalid("the parameters of a handle are damaged"))
+                BASE64.decode(text).map_err(|_| Error::invalid("the parameters of a statement handle are corrupt"))
             })
             .transpose()
     }

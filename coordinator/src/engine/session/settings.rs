@@ -22,13 +22,13 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "numeric_cast_option",
         default: "rounding",
-        description: "how fractions become integers: rounding (half away from zero) or truncating",
+        description: "how fractional numbers are cast to integers: rounding (half away from zero) or truncating",
         check: |value| one_of(value, &["rounding", "truncating", "truncate"]),
     },
     Setting {
         name: "timezone",
         default: "UTC",
-        description: "the time zone that times without one are read in (an IANA name)",
+        description: "the time zone assumed for timestamps that have none (an IANA name)",
         check: |value| {
             value
                 .parse::<chrono_tz::Tz>()
@@ -39,13 +39,13 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: scan_optimizations::SETTING,
         default: "1",
-        description: "0 turns off pruning, pushdown, dynamic filters, answers from statistics and Parquet column copying",
+        description: "0 turns off pruning, pushdown, dynamic filters, results from statistics and Parquet column copying",
         check: |value| one_of(value, &scan_optimizations::VALUES),
     },
     Setting {
         name: statement_timeout::SETTING,
         default: "0",
-        description: "a query or a job is cancelled after so many seconds; 0: never",
+        description: "seconds after which a query or a job is cancelled; 0: never",
         check: |value| match value.parse::<u32>() {
             Ok(0..=statement_timeout::MAX_SECONDS) => Ok(()),
             _ => Err(format!("0 to {} seconds", statement_timeout::MAX_SECONDS)),
@@ -54,7 +54,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: TRANSACTION_IDLE_TIMEOUT,
         default: "600",
-        description: "a transaction is rolled back after so many seconds without a statement (1 to 86400)",
+        description: "seconds without a statement after which a transaction is rolled back (1 to 86400)",
         check: |value| match value.parse::<i64>() {
             Ok(1..=86_400) => Ok(()),
             _ => Err("1 to 86400 seconds".to_owned()),
@@ -63,7 +63,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: IDEMPOTENCY_KEY,
         default: "",
-        description: "names the next statement: sent again under the same key it runs once (at most 256 bytes)",
+        description: "identifies the next statement, which runs only once if it is resent with the same key (at most \
+             256 bytes)",
         check: |value| if value.len() <= 256 { Ok(()) } else { Err("at most 256 bytes".to_owned()) },
     },
     Setting {
@@ -78,7 +79,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: IDENTIFY_AS,
         default: "stevedore",
-        description: "whose forms version() and the name of the catalog have: stevedore or databend",
+        description: "the product that version() and the catalog name identify as: stevedore or databend",
         check: |value| one_of(value, &["stevedore", DATABEND]),
     },
 ];

@@ -165,8 +165,8 @@ pub(crate) fn note<'a>(names: impl IntoIterator<Item = &'a String>) -> Option<St
     let names: Vec<&str> = names.into_iter().map(String::as_str).filter(|name| only_tunes(name)).collect();
     let (what, does) = match names.len() {
         0 => return None,
-        1 => ("setting", "tunes Databend and has"),
-        _ => ("settings", "tune Databend and have"),
+        1 => ("setting", "is specific to Databend and has"),
+        _ => ("settings", "are specific to Databend and have"),
     };
     Some(format!("{what} {} {does} no effect here", names.join(", ")))
 }

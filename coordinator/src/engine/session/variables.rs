@@ -37,7 +37,7 @@ pub(crate) fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<Str
         (SqlType::Timestamp, _) => format!("to_timestamp({})", text_literal(&shown()?)),
         _ => {
             return Err(Error::not_supported(format!("a value of type {ty} in variable '{name}'"))
-                .hint("variables hold numbers, texts, booleans, dates, times and VARIANT values"));
+                .hint("variables can hold numbers, strings, booleans, dates, timestamps and VARIANT values"));
         }
     })
 }

@@ -26,7 +26,7 @@ fn privileges_on(kind: Kind, named: &[Privilege]) -> Result<BTreeSet<Privilege>>
     }
     let names: Vec<&str> = possible.iter().map(|privilege| privilege.as_str()).collect();
     let allowed = match names.is_empty() {
-        true => format!("everybody may use a {}; only OWNERSHIP can be granted", kind.as_str()),
+        true => format!("all users may use a {}; only OWNERSHIP can be granted", kind.as_str()),
         false => format!("allowed: {}", names.join(", ")),
     };
     match named.iter().find(|privilege| !possible.contains(privilege)) {
@@ -54,7 +54,7 @@ fn check_way_to_sign_in(rights: &Rights, identified: &Identified) -> Result<()> 
     if rights.is_unlimited() || (has_password && matches!(identified, Identified::By(_))) {
         return Ok(());
     }
-    Err(Error::denied("only an administrator changes whether a user signs in with a password or a token"))
+    Err(Error::denied("only an administrator can change whether a user signs in with a password or a token"))
 }
 
 impl Engine {
@@ -75,7 +75,7 @@ impl Engine {
         if let Some(before) = before
             && let Err(error) = self.delete_files_if_gone(&before).await
         {
-            tracing::warn!(user = name, %error, "files of a dropped user are left behind");
+            tracing::warn!(user = name, %error, "failed to delete the files of a dropped user");
         }
         Ok(result)
     }
@@ -116,7 +116,7 @@ impl Engine {
             None => match self.rights(&handle.who).await?.name() {
                 "" => {
                     return Err(
-                        Error::invalid("USER() is nobody: the cluster has no users").hint("name the user")
+                        Error::invalid("USER() is undefined: the cluster has no users").hint("specify the user name")
                     );
                 }
                 name => name.to_owned(),
@@ -204,7 +204,7 @@ impl Engine {
         let rights = self.rights(&handle.who).await?;
         // Roles that one does not have are as if they were not there.
         if !rights.has_role(&role) || !role_exists(&**rights.view(), &role)? {
-            return Err(missing_grantee(&Grantee::Role(role)).hint("SHOW ROLES lists those that you have"));
+            return Err(missing_grantee(&Grantee::Role(role)).hint("SHOW ROLES lists your roles"));
         }
         Ok(Execution::changing(SessionChange::Role(role)))
     }

@@ -150,7 +150,7 @@ impl Engine {
                 return Ok(Execution::nothing());
             }
             if !or_replace {
-                return Err(Error::already_exists(format!("table '{database}.{name}' exists already"))
+                return Err(Error::already_exists(format!("table '{database}.{name}' already exists"))
                     .about(&name)
                     .hint("use OR REPLACE or IF NOT EXISTS"));
             }
@@ -170,7 +170,7 @@ impl Engine {
         create: &CreateTable,
     ) -> Result<JobSpec> {
         let Some(query) = &create.as_query else {
-            return Err(Error::internal("CREATE TABLE without AS is no job"));
+            return Err(Error::internal("CREATE TABLE without AS does not run as a job"));
         };
         let view = self.replica.read().await?;
         let (database, name) = self.qualify(handle, &create.table);
@@ -216,7 +216,7 @@ pub(crate) fn columns_of_query(
     if !declared.is_empty() {
         if declared.len() != schema.fields().len() {
             return Err(Error::invalid(format!(
-                "{} columns are declared, the query gives {}",
+                "{} columns are declared, but the query returns {}",
                 declared.len(),
                 schema.fields().len()
             )));
@@ -226,8 +226,8 @@ pub(crate) fn columns_of_query(
     let mut columns: Vec<Column> = Vec::with_capacity(schema.fields().len());
     for field in schema.fields() {
         if columns.iter().any(|column| column.name.eq_ignore_ascii_case(field.name())) {
-            return Err(Error::invalid(format!("the query gives two columns named '{}'", field.name()))
-                .hint("name them apart with AS"));
+            return Err(Error::invalid(format!("the query returns two columns named '{}'", field.name()))
+                .hint("give them distinct names with AS"));
         }
         columns.push(Column {
             id: 0,

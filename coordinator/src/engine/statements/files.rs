@@ -86,8 +86,8 @@ impl Engine {
     /// # Errors
     /// Permission denied: the link is not ours, is for the other direction, or has ended.
     pub async fn follow_link(&self, token: &str, upload: bool) -> Result<(ResolvedSource, Entry)> {
-        let refused = |why: &str| Error::denied(format!("the link {why}")).hint("PRESIGN makes a new one");
-        let link = self.open_link(token).ok_or_else(|| refused("was not made by this cluster"))?;
+        let refused = |why: &str| Error::denied(format!("the link {why}")).hint("PRESIGN creates a new one");
+        let link = self.open_link(token).ok_or_else(|| refused("was not created by this cluster"))?;
         if link.upload != upload {
             return Err(refused(if upload { "is for a download" } else { "is for an upload" }));
         }
@@ -102,7 +102,7 @@ impl Engine {
             None => !accounts::has_users(&*view)?,
         };
         if !is_same_user {
-            return Err(refused("has ended, since the user who made it was changed"));
+            return Err(refused("is no longer valid, because the user who created it was changed"));
         }
         let source = self.stores.resolve(&*view, &link.plan)?;
         let mut entry = self.audit.begin(link.user.as_ref().map(|(name, _)| name.as_str()));

@@ -100,7 +100,7 @@ impl Drop for Abandoned {
     fn drop(&mut self) {
         let Some(job) = self.job.take() else { return };
         let replica = self.replica.clone();
-        let error = Error::cancelled("the client went away before it had sent all its rows")
+        let error = Error::cancelled("the client disconnected before it had sent all its rows")
             .hint("nothing was loaded; send them again");
         tokio::spawn(async move {
             let end = Command::EndJob { job, end: JobEnding::Aborted(error) };
@@ -246,7 +246,7 @@ impl Engine {
         let exists = catalog::table(&*view, &database, &name)?.is_some();
         let creates = match request.mode {
             IngestMode::Create if exists => {
-                return Err(Error::already_exists(format!("table '{database}.{name}' exists already"))
+                return Err(Error::already_exists(format!("table '{database}.{name}' already exists"))
                     .hint("append to it, or replace it"));
             }
             IngestMode::Append => false,
@@ -341,7 +341,7 @@ impl Engine {
                 return Ok((AttemptKey { slice: slice_key, attempt: slice.attempt }, worker));
             }
             if jobs::job(&*view, job)?.is_some_and(|job| job.phase.is_ended()) {
-                return Err(Error::cancelled(format!("job {job} was ended before its rows were sent")));
+                return Err(Error::cancelled(format!("job {job} ended before its rows were sent")));
             }
             if created.elapsed() > WAIT_FOR_WORKERS && self.workers.size(group).await?.0 == 0 {
                 return Err(no_worker(group));
@@ -361,14 +361,14 @@ impl Engine {
             let current = slice.attempt == attempt.attempt
                 && matches!(slice.state, SliceState::Leased { .. } | SliceState::Accepted);
             if !current || job.phase.is_ended() {
-                return worker_lost("another attempt is current");
+                return worker_lost("another attempt has taken over");
             }
         }
     }
 }
 
 fn worker_lost(how: &str) -> Error {
-    Error::unavailable(format!("the worker that took the rows was lost: {how}"))
+    Error::unavailable(format!("the worker that was receiving the rows was lost: {how}"))
         .hint("nothing was loaded; send them again")
 }
 

@@ -40,10 +40,10 @@ impl Engine {
         };
         if given != columns.len() {
             return Err(Error::invalid(format!(
-                "the rows have {given} values, the target has {} columns",
+                "the rows have {given} values, but the target has {} columns",
                 columns.len()
             ))
-            .hint(format!("name the target's columns: INSERT INTO {} (…) …", insert.table)));
+            .hint(format!("list the target columns: INSERT INTO {} (…) …", insert.table)));
         }
         let query = insert.source.query();
         let field_ids = columns.iter().map(|column| column.id).collect();

@@ -26,7 +26,7 @@ impl Engine {
             .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
             .ok_or_else(|| {
                 Error::invalid("the url of a webhook must be an http or https URL")
-                    .hint("as in https://hooks.example.com/services/…")
+                    .hint("for example, https://hooks.example.com/services/…")
             })?;
         self.stores.egress().check_url(&parsed)?;
         let port = parsed.port().map(|port| format!(":{port}")).unwrap_or_default();

@@ -59,7 +59,8 @@ impl Engine {
         }
         let rights = self.rights(&handle.who).await?;
         let Some(job) = seen_job(&rights, id)? else {
-            let hint = "SHOW PROCESSLIST lists the ids; a query is known only while it runs, and only to its coordinator";
+            let hint = "SHOW PROCESSLIST lists the ids; a query is visible only while it runs, and only on its \
+                 coordinator";
             return Err(Error::not_found(format!("no job or running query has the id {id}")).hint(hint));
         };
         let phase = job.phase.as_str();

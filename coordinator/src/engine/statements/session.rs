@@ -31,7 +31,7 @@ impl Engine {
         changes.retain(|(name, _)| settings::is_known(name));
         if let (true, Some((name, _))) = (global, changes.first()) {
             return Err(Error::not_supported_yet(format!("a global value of the setting {name}"))
-                .hint("SET without GLOBAL is for the session"));
+                .hint("SET without GLOBAL applies to the session"));
         }
         Ok(Execution::changing(SessionChange::Settings(changes)))
     }
@@ -50,13 +50,13 @@ impl Engine {
                 continue;
             }
             if values.is_some() || batch.num_rows() > 1 {
-                return Err(Error::invalid("the query of SET VARIABLE gives more than one row")
-                    .hint("add LIMIT 1, or a condition that one row meets"));
+                return Err(Error::invalid("the query of SET VARIABLE returned more than one row")
+                    .hint("add LIMIT 1, or a condition that matches one row"));
             }
             let given = batch.num_columns();
             if given != names.len() {
                 return Err(Error::invalid(format!(
-                    "{} variables are named, and the query gives {given} columns; they must be as many",
+                    "{} variables are listed, but the query returns {given} columns",
                     names.len()
                 )));
             }
@@ -67,7 +67,7 @@ impl Engine {
             values = Some(set);
         }
         let Some(set) = values else {
-            return Err(Error::invalid("the query of SET VARIABLE gives no row"));
+            return Err(Error::invalid("the query of SET VARIABLE returned no rows"));
         };
         let kept = handle.variables.iter().filter(|(name, _)| !names.contains(name));
         let kept: usize = kept.map(|(name, value)| name.len() + value.len()).sum();
@@ -78,7 +78,7 @@ impl Engine {
                 "the variables of the session would take {} bytes; at most {MAX_BYTES} are allowed",
                 kept + new
             ))
-            .hint("UNSET VARIABLE frees some; a table holds more"));
+            .hint("UNSET VARIABLE frees space; use a table for larger data"));
         }
         Ok(Execution::changing(SessionChange::Variables(set)))
     }

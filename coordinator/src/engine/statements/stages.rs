@@ -204,7 +204,7 @@ impl Engine {
         if let CommandResult::StageDropped { stage: Some(stage), internal: true } = result {
             // The stage is gone whatever becomes of its files; what is left of them nobody can reach.
             if let Err(error) = self.stores.delete_internal_stage(stage).await {
-                tracing::warn!(stage = stage.0, %error, "files of a dropped internal stage are left behind");
+                tracing::warn!(stage = stage.0, %error, "failed to delete the files of a dropped internal stage");
             }
         }
         Ok(Execution::nothing())

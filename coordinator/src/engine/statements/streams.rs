@@ -24,8 +24,8 @@ fn check_hides_nothing(schema: &TableSchema, database: &str, stream: &str, table
         return Ok(());
     };
     let error = Error::invalid(format!(
-        "stream '{database}.{stream}' cannot be on table '{table}': the table's column '{}' is named as one that \
-         every stream has",
+        "stream '{database}.{stream}' cannot be created on table '{table}': the table's column '{}' has a \
+         name that is reserved for stream columns",
         hidden.name
     ));
     Err(error.about(&hidden.name).hint(format!(
@@ -49,7 +49,7 @@ impl Engine {
             return Ok(());
         }
         Err(Error::invalid(format!("{AT_TIME} of CREATE STREAM is {}, which is in the future", shown(at_us)))
-            .hint("without AT a stream begins now"))
+            .hint("without AT, a stream starts at the current time"))
     }
 
     pub(crate) async fn create_stream(
@@ -76,17 +76,17 @@ impl Engine {
                 let (of, other) = self.require_stream(&*view, handle, other)?;
                 if other.table != table.id {
                     return Err(Error::invalid(format!(
-                        "stream '{of}.{}' is on another table than '{}'",
+                        "stream '{of}.{}' is not on table '{}'",
                         other.name, create.table
                     ))
-                    .hint("AT (STREAM => …) names a stream on the same table"));
+                    .hint("AT (STREAM => …) requires a stream on the same table"));
                 }
                 other.offset
             }
         };
         // A stream that could never be read is refused now rather than at its first use.
         between(&metadata, offset, table.snapshot_id).map_err(|why| {
-            Error::invalid(format!("stream '{database}.{name}' cannot begin there: {why}"))
+            Error::invalid(format!("stream '{database}.{name}' cannot start at that point: {why}"))
                 .about(name.clone())
         })?;
         let (if_not_exists, or_replace) = mode_flags(create.mode);

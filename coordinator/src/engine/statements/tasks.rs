@@ -56,8 +56,8 @@ fn check_no_secret(text: &str) -> Result<()> {
     if !stevedore_sql::has_secret(text) {
         return Ok(());
     }
-    Err(Error::invalid("the statements of a task hold a secret, and a task shows its statements")
-        .hint("CREATE CONNECTION, or a stage with it, and name that in the task"))
+    Err(Error::invalid("the statements of a task may not contain a secret, because they are visible to other users")
+        .hint("put the secret in a connection (CREATE CONNECTION) or a stage, and refer to that in the task"))
 }
 
 fn check_body(body: &str) -> Result<()> {
@@ -82,14 +82,14 @@ pub(crate) fn check_fits_task(statement: &Statement) -> Result<()> {
         }
         Statement::SetRole { .. } | Statement::SetSecondaryRoles { .. } => {
             return Err(Error::not_supported(format!("{} within a task", statement.name()))
-                .hint("a task may do what its owner may: GRANT OWNERSHIP ON TASK … TO ROLE …"));
+                .hint("a task runs with its owner's privileges: GRANT OWNERSHIP ON TASK … TO ROLE …"));
         }
         _ => false,
     };
     if !chooses {
         return Ok(());
     }
-    Err(Error::not_supported("changing the warehouse within a task: all of a run is on the task's own")
+    Err(Error::not_supported("changing the warehouse within a task: the whole run uses the task's warehouse")
         .hint("CREATE TASK … WAREHOUSE = 'name', or ALTER TASK … SET WAREHOUSE = 'name'"))
 }
 
@@ -99,7 +99,7 @@ fn tasks_named(view: &dyn ReadView, given: &[GivenName]) -> Result<Vec<String>> 
     for name in given {
         let name = name.resolve(|text| tasks::task(view, text).map(|task| task.is_some()))?;
         if names.contains(&name) {
-            return Err(Error::invalid(format!("task '{name}' stands twice")).about(name));
+            return Err(Error::invalid(format!("duplicate task '{name}'")).about(name));
         }
         names.push(name);
     }
@@ -233,7 +233,7 @@ impl Engine {
         let view = self.replica.read().await?;
         let is_new = require_worker_group(&*view, &group).is_err();
         let waits = is_new || self.awaited(&*view).await?.remark(&group).is_some();
-        let waits = waits.then(|| format!("{}: the runs of the task wait for one", awaits(&group)));
+        let waits = waits.then(|| format!("{}: the task's runs will wait for one", awaits(&group)));
         Ok(match (waits, tuned) {
             (Some(waits), Some(tuned)) => Some(format!("{waits}; {tuned}")),
             (waits, tuned) => waits.or(tuned),

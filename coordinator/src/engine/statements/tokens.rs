@@ -18,9 +18,9 @@ use crate::security::sign_in::access_tokens;
 const USUAL_LIFE: Duration = Duration::from_secs(90 * 24 * 3_600);
 
 fn already_shown(create: &CreateToken) -> Error {
-    Error::conflict(format!("token '{}' was made, and shown to an earlier call", create.name))
+    Error::conflict(format!("token '{}' was created, and its secret was returned to an earlier call", create.name))
         .about(&create.name)
-        .hint("if nobody has it, make another one: CREATE OR REPLACE TOKEN")
+        .hint("if the secret was lost, create another: CREATE OR REPLACE TOKEN")
 }
 
 /// What a retry of CREATE TOKEN returns. The secret is not stored, so it cannot be returned again.
@@ -37,7 +37,7 @@ impl Engine {
         let rights = self.rights(&handle.who).await?;
         if !rights.has_accounts() {
             return Err(Error::invalid("the cluster has no users, and tokens belong to users")
-                .hint("CREATE USER makes the first one"));
+                .hint("CREATE USER creates the first one"));
         }
         Ok(named.unwrap_or_else(|| rights.name().to_owned()))
     }

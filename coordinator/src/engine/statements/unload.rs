@@ -64,7 +64,7 @@ impl Engine {
         let place = self.stores.resolve(&*view, &target)?;
         if place.spec.root.storage_type().is_http() {
             return Err(Error::not_supported(format!(
-                "unloading to '{}': HTTP is read only",
+                "unloading to '{}': HTTP is read-only",
                 place.spec.root
             )));
         }
@@ -76,13 +76,13 @@ impl Engine {
         let (schema, relations, _) = self.query_schema(handle, &unload.query).await?;
         let columns = schema.fields().len() - usize::from(unload.partitioned);
         if columns == 0 {
-            return Err(Error::invalid("the query gives no column to unload"));
+            return Err(Error::invalid("the query returns no columns to unload"));
         }
         for (index, field) in schema.fields().iter().take(columns).enumerate() {
             let twin = schema.fields().iter().take(index).any(|other| other.name() == field.name());
             if twin && !format.kind.is_delimited() {
-                return Err(Error::invalid(format!("the query gives two columns named '{}'", field.name()))
-                    .hint("name them apart with AS"));
+                return Err(Error::invalid(format!("the query returns two columns named '{}'", field.name()))
+                    .hint("give them distinct names with AS"));
             }
         }
         let parts = match relations.as_slice() {
@@ -168,12 +168,13 @@ fn check_format(format: &FileFormat) -> Result<()> {
     }
     if format.kind.is_delimited() && !format.has_fields() {
         return Err(Error::not_supported("unloading with FIELD_DELIMITER = ''")
-            .hint("set a FIELD_DELIMITER that stands between the values of a row"));
+            .hint("set a FIELD_DELIMITER to separate the values of a row"));
     }
     let escapes = |c: char| "bfrnt0'\\".contains(c);
     if format.kind == FormatKind::Tsv && format.field_delimiter.chars().any(escapes) {
         return Err(Error::not_supported(format!(
-            "unloading TSV with FIELD_DELIMITER = '{}': one of its characters after a backslash means another",
+            "unloading TSV with FIELD_DELIMITER = '{}': one of its characters forms an escape sequence after \
+             a backslash",
             format.field_delimiter.escape_default()
         )));
     }
@@ -205,7 +206,7 @@ async fn check_free(unload: &Unload, place: &ResolvedSource) -> Result<()> {
         found
     };
     match taken {
-        Some(path) => Err(Error::already_exists(format!("file '{}' exists already", place.name_of(&path)))
+        Some(path) => Err(Error::already_exists(format!("file '{}' already exists", place.name_of(&path)))
             .hint("remove it, or add OVERWRITE = true")),
         None => Ok(()),
     }

@@ -51,7 +51,7 @@ impl Engine {
             return Err(Error::exhausted(format!(
                 "the query and the columns of view '{view}' take more than {MAX_BYTES} bytes"
             ))
-            .hint("make views of parts of the query"));
+            .hint("split the query into several views"));
         }
         self.change_view(handle, &view, ViewChange::Create { definition, if_not_exists, or_replace }).await
     }
@@ -66,7 +66,7 @@ impl Engine {
         if let Some(other) = to.database.filter(|other| *other != database) {
             return Err(Error::not_supported(format!("moving view '{database}.{name}' to another database"))
                 .about(other)
-                .hint("its names would mean other tables there: CREATE VIEW there, then DROP VIEW"));
+                .hint("its table names would resolve differently there: CREATE VIEW there, then DROP VIEW"));
         }
         self.change_view(handle, view, ViewChange::Rename { to: to.name }).await
     }
@@ -88,8 +88,8 @@ impl Engine {
 fn columns_of(schema: &Schema, names: Option<&[String]>) -> Result<Vec<ViewColumn>> {
     let given = schema.fields().len();
     if let Some(names) = names.filter(|names| names.len() != given) {
-        return Err(Error::invalid(format!("{} columns are named, the query gives {given}", names.len()))
-            .hint("name each, or none"));
+        return Err(Error::invalid(format!("{} columns are listed, but the query returns {given}", names.len()))
+            .hint("list all columns or none"));
     }
     let mut columns = Vec::with_capacity(given);
     for (index, field) in schema.fields().iter().enumerate() {
@@ -103,8 +103,8 @@ fn columns_of(schema: &Schema, names: Option<&[String]>) -> Result<Vec<ViewColum
         // So the worker names the second column of a name.
         let first = own.strip_suffix(":1").unwrap_or(&own);
         if columns.iter().any(|column| column.name.eq_ignore_ascii_case(first)) {
-            return Err(Error::invalid(format!("the query gives two columns named '{first}'"))
-                .hint("name them apart with AS"));
+            return Err(Error::invalid(format!("the query returns two columns named '{first}'"))
+                .hint("give them distinct names with AS"));
         }
         columns.push(ViewColumn { name: own, source: None, ty });
     }

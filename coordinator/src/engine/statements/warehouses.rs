@@ -34,7 +34,7 @@ impl Engine {
             && let Some(worker) = self.workers.listed().await?.into_iter().find(is_connected)
         {
             return Err(Error::conflict(format!(
-                "warehouse '{group}' is in use: worker '{}' is in it",
+                "warehouse '{group}' is in use by worker '{}'",
                 worker.worker_id
             ))
             .about(name)

@@ -78,8 +78,8 @@ impl Engine {
         if options.purge() {
             let root = self.stores.resolve(&*view, &source)?.spec.root;
             if root.storage_type().traits().is_read_only {
-                return Err(Error::not_supported(format!("PURGE in '{root}', where nothing can be deleted"))
-                    .hint("leave PURGE out: a table loads each file once"));
+                return Err(Error::not_supported(format!("PURGE in '{root}', where files cannot be deleted"))
+                    .hint("omit PURGE: a table loads each file only once"));
             }
         }
         self.require_known_options(&options)?;
@@ -97,10 +97,10 @@ impl Engine {
                     && count != columns.len()
                 {
                     return Err(Error::invalid(format!(
-                        "the transform has {count} expressions, the target has {} columns",
+                        "the transform has {count} expressions, but the target has {} columns",
                         columns.len()
                     ))
-                    .hint(format!("name the target's columns: COPY INTO {} (…) FROM (…)", copy.table)));
+                    .hint(format!("list the target columns: COPY INTO {} (…) FROM (…)", copy.table)));
                 }
                 Some(TransformPlan { sql: transform.sql.clone(), relation: transform.relation.clone() })
             }
@@ -111,7 +111,7 @@ impl Engine {
             let mut needs = Needs::default();
             needs.relation(Privilege::Alter, &copy.table);
             self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
-                error.context("the table takes the columns that its files have and it lacks")
+                error.context("schema evolution adds new columns from the files to the table")
             })?;
         }
         let plan = CopyPlan { evolution, ..copy_plan(handle, source, format, transform, &columns, &options) };

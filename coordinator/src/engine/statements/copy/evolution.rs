@@ -20,21 +20,21 @@ pub(crate) fn evolution_plan(
 ) -> Result<Option<EvolutionPlan>> {
     let by_place = format.kind.is_delimited() && !format.parse_header;
     let obstacle = if matches!(copy.source, CopySource::Transform(_)) {
-        Some(("a transform says itself which columns it loads".to_owned(), "load the files without a SELECT"))
+        Some(("a transform already determines which columns are loaded".to_owned(), "load the files without a SELECT"))
     } else if copy.columns.is_some() {
         Some((
-            "the statement names the columns that it loads".to_owned(),
-            "leave the list of columns out to load all of them",
+            "the statement has a column list".to_owned(),
+            "omit the column list to load all columns",
         ))
     } else if by_place {
         Some((
             format!("the columns of {} files have no names", format.kind),
-            "PARSE_HEADER = TRUE in the file format takes them from the first line",
+            "PARSE_HEADER = TRUE in the file format reads them from the first line",
         ))
     } else if !takes_new_columns(&table.options) {
         Some((
-            format!("table '{}' takes no new columns", table.name),
-            "ALTER TABLE … SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = true) lets it",
+            format!("schema evolution is not enabled for table '{}'", table.name),
+            "ALTER TABLE … SET OPTIONS (ENABLE_SCHEMA_EVOLUTION = true) enables it",
         ))
     } else {
         None
@@ -42,17 +42,17 @@ pub(crate) fn evolution_plan(
     let is_said = copy.options.schema_evolution.is_some();
     if let Some((obstacle, hint)) = obstacle {
         return match is_said {
-            true => Err(Error::invalid(format!("the option SCHEMA_EVOLUTION does not go here: {obstacle}"))
+            true => Err(Error::invalid(format!("the option SCHEMA_EVOLUTION is not allowed here: {obstacle}"))
                 .hint(hint)),
             false => Ok(None),
         };
     }
     if is_said && !format.kind.is_json() {
         return Err(Error::invalid(format!(
-            "the option SCHEMA_EVOLUTION says how much of NDJSON and JSON files is looked at; all {} files are",
+            "the option SCHEMA_EVOLUTION controls the sampling of NDJSON and JSON files; all {} files are examined",
             format.kind
         ))
-        .hint("leave the option out"));
+        .hint("omit the option"));
     }
     let sample = options.schema_evolution();
     Ok(Some(EvolutionPlan {

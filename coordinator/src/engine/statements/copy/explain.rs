@@ -50,11 +50,11 @@ const MAX_EVOLUTION_FILES: usize = 10_000;
 /// The statuses of files, in the order in which they are shown.
 const STATUSES: &[(&str, &str)] = &[
     ("new", "would be loaded"),
-    ("already_loaded", "loaded before: left alone"),
-    ("changed", "loaded before, with other content: left alone"),
-    ("claimed", "another job is loading it: left to that job"),
-    ("empty", "holds nothing: left alone"),
-    ("over_max_files", "MAX_FILES are taken: left to the next COPY"),
+    ("already_loaded", "already loaded: skipped"),
+    ("changed", "already loaded, with different content: skipped"),
+    ("claimed", "another job is loading it: skipped"),
+    ("empty", "empty: skipped"),
+    ("over_max_files", "MAX_FILES was reached: left for the next COPY"),
     ("rejected", "an earlier COPY rejected every row, and nothing has changed since: skipped"),
 ];
 
@@ -150,7 +150,7 @@ impl Engine {
             report.fact(
                 "lossless",
                 None,
-                Some("a value that its column would change rejects its row".into()),
+                Some("a row is rejected if its column type would change a value".into()),
             );
         }
 
@@ -194,7 +194,7 @@ impl Engine {
             listed += 1;
             if listed > MAX_LISTED {
                 return Err(Error::exhausted(format!("more than {MAX_LISTED} files match"))
-                    .hint("EXPLAIN looks at no more; narrow the path, or add PATTERN or FILES"));
+                    .hint("EXPLAIN examines no more than that; narrow the path, or add PATTERN or FILES"));
             }
             let Screened { outcome, skip, .. } = screening.screen(&file, taken).await?;
             let (status, is_new) = (skip.map_or("new", SkipReason::as_str), skip.is_none());
@@ -243,7 +243,7 @@ impl Engine {
         };
         let fleet = for_load(WorkerCapacity { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots });
         let slices = pack(&found.packed, pack_rule(&self.scheduling, fleet)).len();
-        report.fact("slices", Some(slices as u64), Some("units of work that a worker takes".to_owned()));
+        report.fact("slices", Some(slices as u64), Some("units of work for the workers".to_owned()));
         let of_group = if group.is_default() { String::new() } else { format!(", warehouse {group}") };
         report.fact("workers", Some(workers as u64), Some(format!("{slots} slices at a time{of_group}")));
         for note in &found.notes {
@@ -359,7 +359,7 @@ fn checked_columns<'a>(report: &mut Report, schema: &'a TableSchema, copy: &Copy
                 let found = target_columns(schema, Some(std::slice::from_ref(name)), &copy.table);
                 for column in report.check("columns", found).into_iter().flatten() {
                     if columns.iter().any(|other| other.id == column.id) {
-                        report.problem("columns", &Error::invalid(format!("column '{name}' is named twice")));
+                        report.problem("columns", &Error::invalid(format!("duplicate column '{name}'")));
                     } else {
                         columns.push(column);
                     }
@@ -387,7 +387,7 @@ fn checked_columns<'a>(report: &mut Report, schema: &'a TableSchema, copy: &Copy
             && copy.columns.is_none()
         {
             let error = Error::invalid(format!(
-                "the transform has {count} expressions, the target has {} columns",
+                "the transform has {count} expressions, but the target has {} columns",
                 columns.len()
             ));
             report.problem("transform", &error);

@@ -35,7 +35,7 @@ impl Engine {
         }
         if job.files == 0 && job.skipped.is_empty() {
             return Err(Error::not_found(format!(
-                "INSERT INTO {} finds no file at '{}'",
+                "INSERT INTO {} found no file at '{}'",
                 copy.table,
                 copy.location()
             ))
@@ -46,7 +46,7 @@ impl Engine {
 
     pub(crate) async fn bind_copy(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<JobSpec> {
         if copy.validation.is_some() {
-            return Err(Error::invalid("COPY INTO with VALIDATION_MODE loads nothing, so it is no job")
+            return Err(Error::invalid("COPY INTO with VALIDATION_MODE loads nothing, so it does not run as a job")
                 .hint("run it through Flight SQL"));
         }
         let BoundCopy { table_name, table, options, plan } = self.bind_copy_plan(handle, copy).await?;

@@ -21,7 +21,7 @@ impl Engine {
     /// on as they are read.
     pub(crate) async fn copy_result(&self, job: &Job) -> Result<Execution> {
         let spec = jobs::job_spec(&*self.replica.local(), job.id)?
-            .ok_or_else(|| Error::not_found(format!("job {} is not remembered", job.id)))?;
+            .ok_or_else(|| Error::not_found(format!("job {} is no longer in the job history", job.id)))?;
         let plan = JobPlan::load(&spec.plan, self.stores.warehouse().store()).await?;
         let told = ReportedFiles {
             failed_only: matches!(&plan, JobPlan::Copy(plan) if plan.return_failed_only),
@@ -85,7 +85,7 @@ fn pages_of_files(replica: Replica, job: Job) -> BoxStream<'static, Result<Vec<F
             match page.last() {
                 Some(last) => Ok(Some(((Some(last.file), seen + page.len() as u32), page))),
                 None if left > 0 => Err(Error::not_found(format!(
-                    "{left} files of job {} are not remembered any more",
+                    "{left} files of job {} are no longer in the job history",
                     job.id
                 ))),
                 None => Ok(None),

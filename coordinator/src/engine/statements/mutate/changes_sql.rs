@@ -152,12 +152,12 @@ impl Merge<'_> {
                 let columns = target_columns(self.schema, columns.as_deref(), self.table)?;
                 if columns.len() != values.len() {
                     return Err(Error::invalid(format!(
-                        "INSERT of MERGE INTO has {} values, table '{}' has {} columns",
+                        "the INSERT clause of MERGE INTO has {} values, but table '{}' has {} columns",
                         values.len(),
                         self.table,
                         columns.len()
                     ))
-                    .hint("name the columns: INSERT (a, b) VALUES (…)"));
+                    .hint("list the columns: INSERT (a, b) VALUES (…)"));
                 }
                 let given = columns.iter().zip(values).find(|(known, _)| known.id == column.id);
                 value_of(column, given.and_then(|(_, value)| value.as_deref()))

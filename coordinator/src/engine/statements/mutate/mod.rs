@@ -60,10 +60,10 @@ fn not_in_source(error: Error, change: &Change, schema: &TableSchema) -> Error {
     }
     let has = |kind: fn(&MergeAction) -> bool| clauses.iter().any(|clause| kind(&clause.action));
     let hint = if has(|action| matches!(action, MergeAction::UpdateAll | MergeAction::InsertAll)) {
-        "UPDATE * and INSERT * take every column of the target from the source's column of the same name; \
-         name the columns that it has: INSERT (a, b) VALUES (s.a, s.b)"
+        "UPDATE * and INSERT * fill every target column from the source column of the same name; list the \
+         columns that the source has: INSERT (a, b) VALUES (s.a, s.b)"
     } else if has(MergeAction::inserts) {
-        "WHEN NOT MATCHED sees the source alone: there is no row of the target"
+        "WHEN NOT MATCHED can refer only to the source, because there is no target row"
     } else {
         return error;
     };
@@ -116,7 +116,7 @@ impl Engine {
             match self.job_result(id).await {
                 // Of two who consume a stream one is told so, and may try again.
                 Err(error) if error.is_lost_race() && run + 1 < MAX_RUNS && !self.has_lost_stream(id)? => {
-                    tracing::info!(job = %id, %error, "run again on the rows as they are now");
+                    tracing::info!(job = %id, %error, "retrying the statement on the current rows");
                     run += 1;
                 }
                 job => break job?,
@@ -154,7 +154,7 @@ impl Engine {
             }
             _ => None,
         });
-        let location = location.ok_or_else(|| Error::internal("the target of the statement is lost"))?;
+        let location = location.ok_or_else(|| Error::internal("the target of the statement is missing"))?;
         let metadata = self.committer.load(location).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
         let sql = changes_sql(mutation, &schema, SourceRows::All)?;
