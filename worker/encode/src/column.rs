@@ -155,7 +155,7 @@ impl ColumnWriter {
         let (values, column) = (array.data_type(), self.field.data_type());
         let written = match &mut self.leaves {
             Leaves::Flat(_) if values != column && !is_text_in_dictionary(values, column) => {
-                Err(ParquetError::General(format!("its values came as {}", array.data_type())))
+                Err(ParquetError::General(format!("unexpected array type {}", array.data_type())))
             }
             Leaves::Flat(flat) => flat.write(array.as_ref()),
             Leaves::Library(writers) => compute_leaves(&self.field, array).and_then(|leaves| {

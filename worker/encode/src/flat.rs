@@ -113,7 +113,7 @@ impl FlatWriter {
 
     pub(crate) fn write(&mut self, array: &dyn Array) -> Result<()> {
         if self.column.max_def_level() == 0 && array.null_count() > 0 {
-            return Err(ParquetError::General("it is required, and a row has NULL".into()));
+            return Err(ParquetError::General("a required column contains NULL".into()));
         }
         self.facts.add_nulls(array.null_count());
         let mut row = 0;

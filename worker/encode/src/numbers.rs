@@ -15,7 +15,7 @@ use crate::delta::write_deltas;
 use crate::flat::{DICTIONARY_BYTES, Values, each_valid};
 use crate::sample::LeafEncoding;
 
-const _: () = assert!(cfg!(target_endian = "little"), "plain pages are the values as they lie in memory");
+const _: () = assert!(cfg!(target_endian = "little"), "plain encoding requires a little-endian target");
 
 pub(crate) trait Number: ArrowNativeType {
     /// Tells NaNs apart, and the two zeros.

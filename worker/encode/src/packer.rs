@@ -51,7 +51,7 @@ impl Packer {
     pub fn unpack(&self, mut packed: &[u8]) -> Result<RecordBatch> {
         let (parser, mut rows) = (self.converter.parser(), Vec::new());
         while let Some((length, rest)) = packed.split_first_chunk::<LENGTH_BYTES>() {
-            let cut_off = || Error::internal("a packed row is cut off");
+            let cut_off = || Error::internal("a packed row is truncated");
             let (row, rest) =
                 rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(cut_off)?;
             rows.push(parser.parse(row));
@@ -67,7 +67,7 @@ impl Packer {
 }
 
 fn append(row: &[u8], packed: &mut Vec<u8>) -> Result<()> {
-    let length = u32::try_from(row.len()).map_err(|_| Error::exhausted("a row has 4 GiB"))?;
+    let length = u32::try_from(row.len()).map_err(|_| Error::exhausted("a row exceeds the limit of 4 GiB"))?;
     packed.extend_from_slice(&length.to_le_bytes());
     packed.extend_from_slice(row);
     Ok(())

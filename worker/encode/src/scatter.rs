@@ -97,7 +97,7 @@ impl Partitioner<'_> {
                 .for_each(|(part, length)| sizes[*part as usize] += length);
         }
         let room = |(bytes, rows): (&usize, &usize)| {
-            i32::try_from(*bytes).map_err(|_| Error::exhausted("a batch has 2 GiB of text in one column"))?;
+            i32::try_from(*bytes).map_err(|_| Error::exhausted("a batch exceeds the limit of 2 GiB of string data in one column"))?;
             let mut offsets = Vec::with_capacity(rows + 1);
             offsets.push(0);
             Ok((Vec::with_capacity(*bytes), offsets))

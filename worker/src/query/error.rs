@@ -67,7 +67,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
         DataFusionError::Shared(inner) => from_datafusion(inner),
         DataFusionError::Collection(errors) => match errors.first() {
             Some(first) => from_datafusion(first),
-            None => Error::internal("the query failed without saying why"),
+            None => Error::internal("the query failed with an unknown error"),
         },
         other => Error::internal(other.to_string()),
     }
@@ -132,10 +132,10 @@ fn from_object_store(error: &object_store::Error) -> Error {
     match error {
         E::NotFound { path, .. } => Error::not_found(format!("object '{path}' does not exist")),
         E::PermissionDenied { path, .. } | E::Unauthenticated { path, .. } => {
-            Error::denied(format!("the object store refused access to '{path}'"))
+            Error::denied(format!("the object store denied access to '{path}'"))
                 .hint("check the credentials of the connection")
         }
-        E::Precondition { path, .. } => Error::conflict(format!("object '{path}' changed while it was read")),
+        E::Precondition { path, .. } => Error::conflict(format!("object '{path}' changed while it was being read")),
         other => Error::storage(other.to_string()).retryable(true),
     }
 }
@@ -147,7 +147,7 @@ fn from_schema(error: &SchemaError) -> Error {
                 && digits.parse().is_ok_and(|number: u64| number > MAX_POSITION as u64)
             {
                 let text = format!(
-                    "column '{}' is beyond the limit of {MAX_POSITION} columns of a file",
+                    "column '{}' exceeds the limit of {MAX_POSITION} columns per file",
                     field.name
                 );
                 return Error::invalid(text).about(&field.name);
@@ -162,7 +162,7 @@ fn from_schema(error: &SchemaError) -> Error {
             let error = Error::new(ErrorKind::NotFound, format!("column '{}' does not exist", field.name))
                 .about(&field.name);
             if names.is_empty() {
-                return error.hint("the query has no columns here; those of CSV and TSV files are $1, $2, …");
+                return error.hint("no columns are available here; the columns of CSV and TSV files are $1, $2, …");
             }
             let more = if names.len() > 30 { ", …" } else { "" };
             names.truncate(30);
@@ -171,13 +171,13 @@ fn from_schema(error: &SchemaError) -> Error {
         SchemaError::AmbiguousReference { field } => {
             Error::invalid(format!("column '{}' is ambiguous", field.name))
                 .about(&field.name)
-                .hint("put the name of its table before it")
+                .hint("qualify it with its table name")
         }
         SchemaError::DuplicateQualifiedField { name, .. }
         | SchemaError::DuplicateUnqualifiedField { name } => {
-            Error::invalid(format!("column '{name}' stands twice"))
+            Error::invalid(format!("duplicate column '{name}'"))
                 .about(name)
-                .hint("give one of them another name")
+                .hint("give one of them a different name")
         }
     }
 }
@@ -187,13 +187,13 @@ fn signature(text: &str) -> Option<Error> {
     const BEGIN: &str = "No function matches the given name and argument types '";
     let call = text.split_once(BEGIN)?.1.split('\'').next()?;
     Some(
-        Error::invalid(format!("no function takes these types: {call}"))
+        Error::invalid(format!("no function matches these argument types: {call}"))
             .hint("cast the arguments, as in f(x::DOUBLE)"),
     )
 }
 
 pub(crate) fn division_by_zero() -> Error {
-    Error::invalid("division by zero").hint("nullif(divisor, 0) gives NULL instead")
+    Error::invalid("division by zero").hint("use nullif(divisor, 0) to return NULL instead")
 }
 
 /// A failure over values.
@@ -232,13 +232,13 @@ fn misplaced(text: &str) -> Option<Error> {
     let kind = match expression.split(['(', ' ', '{']).next()? {
         "WindowFunction" => "window functions",
         "AggregateFunction" => "aggregate functions",
-        "Unnest" => "functions that give several rows",
+        "Unnest" => "set-returning functions",
         "ScalarSubquery" | "InSubquery" | "Exists" | "SetComparison" => return Some(unsupported_subquery()),
         "OuterReferenceColumn" => {
-            let error = Error::not_supported("a column of another table or an outer query in this place");
+            let error = Error::not_supported("a reference to a column of another table or an outer query in this position");
             return Some(error.hint("write UNNEST in the SELECT list: SELECT id, unnest(items) FROM t"));
         }
-        _ => return Some(Error::not_supported("this expression, where it stands")),
+        _ => return Some(Error::not_supported("this expression in this position")),
     };
     Some(
         Error::invalid(format!("{kind} are not allowed here")).hint("compute them in a subquery: (SELECT …)"),
@@ -246,8 +246,8 @@ fn misplaced(text: &str) -> Option<Error> {
 }
 
 fn unsupported_subquery() -> Error {
-    Error::not_supported("this subquery, here or with what it takes from the query around it")
-        .hint("compare by = in its WHERE, aggregate it (max(x)), or write a join or UPDATE … FROM")
+    Error::not_supported("a subquery in this position, or with these references to the outer query")
+        .hint("correlate it with = in its WHERE clause, aggregate it (max(x)), or use a join or UPDATE … FROM")
 }
 
 /// What DataFusion's checks say of subqueries.
@@ -267,7 +267,7 @@ fn subquery(text: &str) -> Option<Error> {
     ];
     let is = |begins: &[&str]| begins.iter().any(|begin| text.starts_with(begin));
     if is(COLUMNS) {
-        let what = "a subquery that stands for a value, or for a list of them, must have one column";
+        let what = "a scalar or IN subquery must return exactly one column";
         return Some(Error::invalid(what));
     }
     is(PLACES).then(unsupported_subquery)
@@ -276,12 +276,12 @@ fn subquery(text: &str) -> Option<Error> {
 /// A condition of another type than BOOLEAN.
 fn condition(text: &str) -> Option<Error> {
     if let Some(ty) = text.strip_prefix("Join condition must be boolean type, but got ") {
-        let what = format!("the condition of the join must be BOOLEAN, and is {}", sql_type(ty));
+        let what = format!("the join condition must be BOOLEAN, not {}", sql_type(ty));
         return Some(Error::invalid(what));
     }
     let rest = text.strip_prefix("Cannot create filter with non-boolean predicate '")?;
     let (condition, ty) = rest.rsplit_once("' returning ")?;
-    Some(Error::invalid(format!("the condition must be BOOLEAN, '{condition}' is {}", sql_type(ty))))
+    Some(Error::invalid(format!("the condition must be BOOLEAN, but '{condition}' is {}", sql_type(ty))))
 }
 
 /// The name in SQL of a type of Arrow's.
@@ -322,7 +322,7 @@ fn in_our_words(text: &str) -> Option<String> {
         text.strip_prefix("Cannot cast string '").and_then(|rest| rest.rsplit_once("' to value of "))
     {
         let ty = of_type(ty.strip_suffix(" type")?)?;
-        return Some(format!("invalid value '{}' for {ty}: it is no {ty}", cut(value)));
+        return Some(format!("invalid value '{}' for {ty}: not a valid {ty}", cut(value)));
     }
     if let Some((value, ty)) =
         text.strip_prefix("Can't cast value ").and_then(|rest| rest.rsplit_once(" to type "))
@@ -334,7 +334,7 @@ fn in_our_words(text: &str) -> Option<String> {
     }
     for encoding in ["hex", "base64"] {
         if let Some(reason) = text.strip_prefix(&format!("Failed to decode from {encoding}: ")) {
-            return Some(format!("invalid text of {encoding}: {}", lower_first(reason)));
+            return Some(format!("invalid {encoding} string: {}", lower_first(reason)));
         }
     }
     None

@@ -378,7 +378,7 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
     let ours: Vec<Arc<ScalarUDF>> = functions::all(&options).into_iter().map(Arc::new).collect();
     let is_utc = Zone::parse(&options.timezone).is_ok_and(|zone| zone == Zone::Utc);
     let coercion = VariantCoercion::new(&ours, is_utc)
-        .ok_or_else(|| Error::internal("the functions of VARIANT are not registered"))?;
+        .ok_or_else(|| Error::internal("the VARIANT functions are not registered"))?;
     let coercion = Arc::new(coercion);
     let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::clone(&coercion) as _];
     rules.extend(Analyzer::new().rules);

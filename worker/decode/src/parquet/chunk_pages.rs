@@ -81,7 +81,7 @@ impl ZstdPages {
         }
         if page.len() != size {
             return Err(ParquetError::General(format!(
-                "a page becomes {} bytes and claims {size}",
+                "a page decompresses to {} bytes, but its header claims {size}",
                 page.len()
             )));
         }

@@ -132,7 +132,7 @@ impl GroupBytes {
     /// What is there from a position on: at least so many bytes.
     fn from(&self, start: u64, least: usize) -> Result<Bytes> {
         let outside = || {
-            ParquetError::EOF(format!("{least} bytes from byte {start} on lie outside of the column's range"))
+            ParquetError::EOF(format!("{least} bytes at offset {start} are outside the column's byte range"))
         };
         let chunks = match &self.place {
             ChunkLocation::Memory(chunks) => chunks,

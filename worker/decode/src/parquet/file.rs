@@ -61,7 +61,7 @@ impl RowGroupTask {
         for (range, bytes) in self.byte_ranges.iter().zip(&fetched) {
             if bytes.len() as u64 != range.end - range.start {
                 return Err(Error::bad_data(format!(
-                    "the file is cut off: of the bytes {} to {} only {} are there",
+                    "the file is truncated: requested bytes {} to {}, but got only {}",
                     range.start,
                     range.end,
                     bytes.len()

@@ -344,7 +344,7 @@ impl ParquetFile {
         columns: &[usize],
         filter: &dyn RowFilter,
     ) -> Result<RecordBatch> {
-        let lost = || Error::internal("a filter looks at a column that is not read");
+        let lost = || Error::internal("a filter references a column that is not read");
         let mut fields = Vec::with_capacity(filter.columns().len());
         let mut arrays = Vec::with_capacity(filter.columns().len());
         for index in filter.columns() {
@@ -354,7 +354,7 @@ impl ParquetFile {
                     let position = columns.binary_search(&column).map_err(|_| lost())?;
                     let array = batch.columns().get(position).ok_or_else(lost)?;
                     let values = self.columns.good_values(array, column, *index)?;
-                    values.ok_or_else(|| Error::internal("a row was rejected where none can be"))?
+                    values.ok_or_else(|| Error::internal("a row was unexpectedly rejected"))?
                 }
                 _ => new_null_array(&output.ty.to_arrow(), batch.num_rows()),
             });
@@ -362,7 +362,7 @@ impl ParquetFile {
         }
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
         RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), arrays, &options)
-            .map_err(|error| Error::internal(format!("columns do not fit their schema: {error}")))
+            .map_err(|error| Error::internal(format!("columns do not match their schema: {error}")))
     }
 
     /// As [`ParquetFile::decode_row_group`], only the rows that were selected, or else those that may pass. `parts`
@@ -376,7 +376,7 @@ impl ParquetFile {
         pages: Option<&PrunedPages>,
         selected: Option<SelectedRows>,
     ) -> Result<RowGroupDecoder> {
-        let Some((task, _)) = parts.first() else { return Err(Error::internal("a row group without parts")) };
+        let Some((task, _)) = parts.first() else { return Err(Error::internal("a row group has no parts")) };
         let ranges = parts.iter().flat_map(|(part, _)| part.byte_ranges.clone());
         let task = RowGroupTask { byte_ranges: ranges.collect(), ..task.clone() };
         let bytes = task.fetched(parts.into_iter().flat_map(|(_, fetched)| fetched).collect())?;

@@ -38,7 +38,7 @@ pub enum Footer {
 pub fn read_footer(file_size: u64, tail: &Bytes) -> Result<Footer> {
     let not_parquet = |why: String| Error::bad_data(format!("not a Parquet file: {why}"));
     if file_size < 12 {
-        return Err(not_parquet(format!("it has {file_size} bytes, the smallest has 12")));
+        return Err(not_parquet(format!("it has {file_size} bytes, but the minimum is 12")));
     }
     let Some((head, end)) = tail.split_last_chunk::<END_BYTES>() else {
         return Ok(Footer::Need(TAIL_BYTES.min(file_size)));
@@ -48,7 +48,7 @@ pub fn read_footer(file_size: u64, tail: &Bytes) -> Result<Footer> {
         return Err(Error::not_supported("encrypted Parquet files"));
     }
     if magic != b"PAR1" {
-        return Err(not_parquet("it does not end with PAR1; it is of another format, or cut off".into()));
+        return Err(not_parquet("it does not end with PAR1; it is truncated or in another format".into()));
     }
     let length = u64::from(u32::from_le_bytes([*a, *b, *c, *d]));
     // The file starts with a magic too.
@@ -59,7 +59,7 @@ pub fn read_footer(file_size: u64, tail: &Bytes) -> Result<Footer> {
     }
     if length > MAX_FOOTER_BYTES {
         return Err(Error::exhausted(format!(
-            "the footer of the Parquet file has {length} bytes; at most {MAX_FOOTER_BYTES} are read"
+            "the footer of the Parquet file has {length} bytes; the limit is {MAX_FOOTER_BYTES}"
         )));
     }
     let Some(start) = head.len().checked_sub(length as usize) else {
@@ -111,7 +111,7 @@ fn check(metadata: &ParquetMetaData, file_size: u64, footer: u64) -> Result<()> 
             // Every row has a value or a NULL, also in lists.
             if column.num_values() < group.num_rows() {
                 return Err(damaged(format!(
-                    "it claims {} rows, its column {} {} values",
+                    "it claims {} rows, but its column {} has {} values",
                     group.num_rows(),
                     name(),
                     column.num_values()
@@ -123,14 +123,14 @@ fn check(metadata: &ParquetMetaData, file_size: u64, footer: u64) -> Result<()> 
                 |most: u64| end.is_some_and(|end| start >= 0 && end >= start && end.unsigned_abs() <= most);
             if let Some(other) = column.file_path().filter(|path| !path.is_empty() && !ends_by(footer)) {
                 return Err(Error::bad_data(format!(
-                    "the Parquet file holds no rows, only the footers of others, such as '{}'",
+                    "the Parquet file contains no rows, only the metadata of other files, such as '{}'",
                     cut(other)
                 ))
-                .hint("load these others"));
+                .hint("load those files instead"));
             }
             if !ends_by(file_size) {
                 return Err(damaged(format!(
-                    "column {} lies outside of the file's {file_size} bytes; the file may be cut off",
+                    "column {} extends beyond the file's {file_size} bytes; the file may be truncated",
                     name()
                 )));
             }

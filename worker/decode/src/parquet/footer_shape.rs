@@ -215,7 +215,7 @@ struct Edit {
 
 pub(super) type Walked<T> = Result<T, &'static str>;
 
-const CUT_OFF: &str = "it is cut off";
+const CUT_OFF: &str = "it is truncated";
 
 /// Reads the compact protocol.
 pub(super) struct Walk<'a> {
@@ -282,7 +282,7 @@ impl<'a> Walk<'a> {
                 return Ok(value);
             }
         }
-        Err("a number does not end")
+        Err("a varint is too long")
     }
 
     pub(super) fn zigzag(&mut self) -> Walked<i64> {
@@ -297,8 +297,8 @@ impl<'a> Walk<'a> {
             return Ok(None);
         }
         let id = match head >> 4 {
-            0 => i16::try_from(self.zigzag()?).map_err(|_| "a field has no number")?,
-            step => last.checked_add(i16::from(step)).ok_or("a field has no number")?,
+            0 => i16::try_from(self.zigzag()?).map_err(|_| "a field id is out of range")?,
+            step => last.checked_add(i16::from(step)).ok_or("a field id is out of range")?,
         };
         Ok(Some((id, head & 0x0f)))
     }
@@ -383,7 +383,7 @@ impl<'a> Walk<'a> {
     /// A value that nobody knows.
     fn unknown(&mut self, kind: u8, depth: usize) -> Walked<()> {
         if depth > MAX_NESTING {
-            return Err("it nests too deep");
+            return Err("it is nested too deeply");
         }
         match kind {
             kind::TRUE | kind::FALSE | kind::BYTE => self.byte().map(drop),
@@ -435,7 +435,7 @@ impl<'a> Walk<'a> {
         while self.open.last().is_some_and(|left| *left <= 0) {
             self.open.pop();
         }
-        if self.open.len() > MAX_DEPTH { Err("its schema nests too deep") } else { Ok(()) }
+        if self.open.len() > MAX_DEPTH { Err("its schema is nested too deeply") } else { Ok(()) }
     }
 }
 

@@ -176,7 +176,7 @@ impl PageHeader {
         let Self { uncompressed, compressed, values, .. } = self;
         if usize::try_from(*uncompressed).is_ok_and(|bytes| bytes > largest) {
             return Err(format!(
-                "a page becomes {uncompressed} bytes, at most {largest} are read (limit max_block_bytes)"
+                "a page decompresses to {uncompressed} bytes; the limit is {largest} (max_block_bytes)"
             ));
         }
         let is_full = |bytes: i64| bytes > *uncompressed;
@@ -185,7 +185,7 @@ impl PageHeader {
         }
         match most(codec) {
             Some(most) if *uncompressed > SMALL && uncompressed / most > *compressed => {
-                Err(format!("a page of {compressed} bytes claims to become {uncompressed}"))
+                Err(format!("a page of {compressed} bytes claims an uncompressed size of {uncompressed}"))
             }
             _ => Ok(()),
         }

@@ -103,24 +103,24 @@ impl LeafPages {
         rows: Option<&RowSelection>,
         largest: usize,
     ) -> Result<(), String> {
-        let lies = |at: u64, what: &str| format!("its page index is wrong: at byte {at} {what}");
+        let lies = |at: u64, what: &str| format!("its page index is wrong: at byte {at}, {what}");
         let limits = PageLimits::of(chunk, largest, false);
         let header = |range: &Range<u64>| {
             let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
             let page = bytes.get_bytes(range.start, length).map_err(|error| error.to_string())?;
-            let header = PageHeader::read(&page).ok_or_else(|| lies(range.start, "is no page"))?;
+            let header = PageHeader::read(&page).ok_or_else(|| lies(range.start, "there is no page"))?;
             header.check(limits)?;
             let body = i64::try_from(length - header.length).unwrap_or(i64::MAX);
             if header.compressed == body {
                 Ok(header)
             } else {
-                Err(lies(range.start, "a page has another size"))
+                Err(lies(range.start, "the page has a different size"))
             }
         };
         if let Some(dictionary) = self.dictionary(chunk)
             && header(&dictionary)?.kind != PageKind::Dictionary
         {
-            return Err(lies(dictionary.start, "is no dictionary"));
+            return Err(lies(dictionary.start, "there is no dictionary page"));
         }
         let whole = |location: &PageLocation| {
             let start = location.offset.unsigned_abs();
@@ -136,11 +136,11 @@ impl LeafPages {
                 self.locations.partition_point(|location| location.offset.unsigned_abs() < range.start);
             let header = header(&range)?;
             if !matches!(header.kind, PageKind::Data | PageKind::DataV2) {
-                return Err(lies(range.start, "is no data page"));
+                return Err(lies(range.start, "there is no data page"));
             }
             // Those of lists are counted when they are read.
             if is_flat && u64::try_from(header.values).ok() != self.rows(page) {
-                return Err(lies(range.start, "a page has another number of rows"));
+                return Err(lies(range.start, "the page has a different number of rows"));
             }
         }
         Ok(())
@@ -178,7 +178,7 @@ fn read_location(walk: &mut Walk<'_>) -> Walked<PageLocation> {
                     i32::try_from(walk.zigzag()?).map_err(|_| "a size is too large")?;
             }
             (3, kind::I64) => location.first_row_index = walk.zigzag()?,
-            (1..=3, _) => return Err("a field is not of its type"),
+            (1..=3, _) => return Err("a field has the wrong type"),
             _ => walk.skip_field(kind)?,
         }
     }
@@ -188,13 +188,13 @@ fn read_location(walk: &mut Walk<'_>) -> Walked<PageLocation> {
 /// The size of a list whose items have to be of a type.
 fn list_of(walk: &mut Walk<'_>, kind: u8, item: u8) -> Walked<usize> {
     if kind != kind::LIST {
-        return Err("a field is not of its type");
+        return Err("a field has the wrong type");
     }
     let (of, size) = walk.list()?;
     // Writers call booleans by either of their values.
     let same = of == item || (item == kind::TRUE && of == kind::FALSE);
     if size > 0 && !same {
-        return Err("a list is of another type");
+        return Err("a list has the wrong element type");
     }
     usize::try_from(size).map_err(|_| "a list is too long")
 }

@@ -231,7 +231,7 @@ impl CheckedPages {
             None => Some(*left).filter(|left| *left == 0),
         };
         *left =
-            rest.ok_or_else(|| ParquetError::General("a column has other rows than its row group".into()))?;
+            rest.ok_or_else(|| ParquetError::General("a column's row count does not match its row group".into()))?;
         Ok(())
     }
 
@@ -241,7 +241,7 @@ impl CheckedPages {
         let lies = |what: String| Err(ParquetError::General(format!("its page index is wrong: {what}")));
         let is_dictionary = page.is_dictionary_page();
         if is_dictionary != located.dictionary {
-            return lies("a dictionary stands in another place".into());
+            return lies("the dictionary page is at a different position".into());
         }
         if is_dictionary {
             located.dictionary = false;

@@ -43,7 +43,7 @@ impl Wanted {
     fn of(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
         let end = self.read + batch.num_rows();
         if end > self.rows.len() {
-            return Err(Error::internal(format!("{end} rows were decoded of {}", self.rows.len())));
+            return Err(Error::internal(format!("decoded {end} rows, expected at most {}", self.rows.len())));
         }
         let mask = self.rows.slice(self.read, batch.num_rows());
         self.read = end;

@@ -85,7 +85,7 @@ impl MemoryGuard {
             return false;
         };
         let message =
-            format!("the query was cancelled because {cause}; with {} MiB it was the largest", bytes >> 20);
+            format!("the query was cancelled because {cause}; it was the largest, at {} MiB", bytes >> 20);
         tracing::warn!(resident_mib = resident >> 20, "{message}");
         largest.stop(
             Error::exhausted(message)

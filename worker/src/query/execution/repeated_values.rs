@@ -127,7 +127,7 @@ fn parts_to_unnest(batch: &RecordBatch, lists: &[usize], limit: usize) -> DfResu
                 bytes >> 20
             ));
             return Err(to_datafusion(
-                error.hint("leave large columns out, or give the worker a larger memory budget"),
+                error.hint("omit large columns, or give the worker a larger memory budget"),
             ));
         }
         total += bytes;

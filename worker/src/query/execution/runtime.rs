@@ -69,7 +69,7 @@ impl CpuRuntime {
             .global_queue_interval(2)
             .enable_all()
             .build()
-            .map_err(|e| Error::internal(format!("cannot start the threads for queries: {e}")))?;
+            .map_err(|e| Error::internal(format!("cannot start the query threads: {e}")))?;
         let handle = runtime.handle().clone();
         Ok(Arc::new(Self { runtime: Some(runtime), handle }))
     }

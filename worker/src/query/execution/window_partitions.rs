@@ -91,7 +91,7 @@ impl Windows {
             return Ok(());
         }
         let error = Error::exhausted(format!(
-            "a partition of a window function needs more memory than the {} MiB that queries have",
+            "a partition of a window function needs more memory than the {} MiB available to queries",
             self.limit >> 20
         ));
         Err(to_datafusion(error.hint(

@@ -49,7 +49,7 @@ struct Division {
 impl Division {
     fn divide(&self, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
         if [left, right].iter().any(|side| *side.data_type() == DataType::Utf8) {
-            return Err(Error::internal("a text that is divided was not read as a number"));
+            return Err(Error::internal("a string operand of a division was not cast to a number"));
         }
         if self.whole && left.data_type().is_integer() && right.data_type().is_integer() {
             let (left, right) = (cast(left, &DataType::Int64)?, cast(right, &DataType::Int64)?);
@@ -89,7 +89,7 @@ impl ScalarUDFImpl for Division {
         let is_known = |ty: &DataType| ty.is_numeric() || ty.is_null() || *ty == DataType::Utf8;
         if types.len() != 2 || !types.iter().all(is_known) {
             let types: Vec<String> = types.iter().map(ToString::to_string).collect();
-            return plan_err!("DIV divides numbers, not {}", types.join(" by "));
+            return plan_err!("DIV requires numbers, cannot divide {}", types.join(" by "));
         }
         Ok(types.to_vec())
     }
@@ -107,7 +107,7 @@ impl ScalarUDFImpl for Division {
         let scalar = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
         let operands = ColumnarValue::values_to_arrays(&args.args)?;
         let [left, right] = operands.as_slice() else {
-            return datafusion::common::internal_err!("a division has two operands");
+            return datafusion::common::internal_err!("a division must have two operands");
         };
         let quotient = self.divide(left, right).map_err(to_datafusion)?;
         if scalar && quotient.len() == 1 {

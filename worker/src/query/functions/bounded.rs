@@ -356,7 +356,7 @@ impl ScalarUDFImpl for Bounded {
                 self.name(),
                 RESULT_BYTES >> 20
             );
-            return Err(to_datafusion(Error::invalid(error).hint("ask for less")));
+            return Err(to_datafusion(Error::invalid(error).hint("request a smaller result")));
         }
         self.function.invoke_with_args(args)
     }

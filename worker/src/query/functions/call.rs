@@ -62,7 +62,7 @@ impl Argument {
     /// The argument as numbers.
     pub(super) fn column<P: ArrowPrimitiveType>(&self) -> Result<Column<'_, PrimitiveArray<P>>> {
         let array = self.array.as_primitive_opt::<P>();
-        let array = array.ok_or_else(|| Error::internal("an argument was cast to something else"))?;
+        let array = array.ok_or_else(|| Error::internal("an argument was cast to an unexpected type"))?;
         Ok(Column { array, constant: self.constant })
     }
 }
@@ -168,7 +168,7 @@ impl Call<'_> {
         let argument = self.argument(index)?;
         let array = find(&argument.array).ok_or_else(|| {
             let found = argument.array.data_type();
-            Error::internal(format!("argument {} of {} came as {found}", index + 1, self.name))
+            Error::internal(format!("argument {} of {} has unexpected type {found}", index + 1, self.name))
         })?;
         Ok(Column { array, constant: argument.constant })
     }

@@ -162,7 +162,7 @@ impl ScalarUDFImpl for CastFunction {
     }
 
     fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
-        internal_err!("{} has its type from its arguments", self.name)
+        internal_err!("the return type of {} depends on its arguments", self.name)
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {

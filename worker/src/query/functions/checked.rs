@@ -201,7 +201,7 @@ impl Checked {
             .collect::<DfResult<Vec<_>>>()?;
         let values = self.evaluate(&operands, ty).map_err(to_datafusion)?;
         if values.data_type() != ty {
-            return internal_err!("{} gave {}, not {ty}", self.name(), values.data_type());
+            return internal_err!("{} returned {}, expected {ty}", self.name(), values.data_type());
         }
         if constant && values.len() == 1 {
             return Ok(ColumnarValue::Scalar(scalar_of(&values)?));
@@ -223,7 +223,7 @@ impl Checked {
                 return Err(self.out_of_range(&sides, ty));
             }
         }
-        Err(Error::internal(format!("{} failed on no row: {error}", self.operation.name())))
+        Err(Error::internal(format!("{} failed, but not on any single row: {error}", self.operation.name())))
     }
 
     fn out_of_range(&self, sides: &[Operand], ty: &DataType) -> Error {
@@ -234,7 +234,7 @@ impl Checked {
         };
         let name = SqlType::from_arrow(ty).map_or_else(|_| ty.to_string(), |ty| ty.to_string());
         let wider = if is_decimal(ty) { "DOUBLE" } else { "DECIMAL(38, 0)" };
-        Error::invalid(format!("{operation} is out of the range of {name}"))
+        Error::invalid(format!("{operation} is out of range for {name}"))
             .hint(format!("cast an operand to {wider}"))
     }
 
@@ -244,7 +244,7 @@ impl Checked {
             [operand] => self.negate(operand, ty),
             [left, right] if ty.is_integer() => self.integers(left, right, ty),
             [left, right] => self.decimals(left, right, ty),
-            _ => Err(ArrowError::InvalidArgumentError("an operation has one or two operands".to_owned())),
+            _ => Err(ArrowError::InvalidArgumentError("an operation must have one or two operands".to_owned())),
         }
     }
 
@@ -399,7 +399,7 @@ impl ScalarUDFImpl for Checked {
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
         match self.operation.result(types) {
             Some(ty) => Ok(ty),
-            None => plan_err!("no arithmetic with {} of these types: {types:?}", self.operation.symbol()),
+            None => plan_err!("operator {} cannot be applied to these types: {types:?}", self.operation.symbol()),
         }
     }
 

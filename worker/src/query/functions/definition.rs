@@ -209,7 +209,7 @@ impl Inputs<'_> {
         let literal = self.literals.get(index).copied().flatten();
         literal
             .and_then(|value| value.try_as_str().flatten())
-            .ok_or_else(|| Error::invalid(format!("the {what} of {} must be a text literal", self.name)))
+            .ok_or_else(|| Error::invalid(format!("the {what} of {} must be a string literal", self.name)))
     }
 }
 
@@ -285,7 +285,7 @@ impl Function {
         let values = (self.definition.body)(&call)?;
         if values.data_type() != args.return_field.data_type() {
             let (found, wanted) = (values.data_type(), args.return_field.data_type());
-            return Err(Error::internal(format!("{} gave {found}, not {wanted}", self.definition.name)));
+            return Err(Error::internal(format!("{} returned {found}, expected {wanted}", self.definition.name)));
         }
         Ok((values, constant))
     }
@@ -332,7 +332,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
-        internal_err!("{} has its type from its arguments", self.definition.name)
+        internal_err!("the return type of {} depends on its arguments", self.definition.name)
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {

@@ -40,10 +40,10 @@ fn common(a: SqlType, b: SqlType) -> SqlType {
 fn map(call: &Call<'_>) -> Result<ArrayRef> {
     let (SqlType::Map(key, value), DataType::Map(entries, sorted)) = (call.returns, call.returns.to_arrow())
     else {
-        return Err(Error::internal("a map has another type"));
+        return Err(Error::internal("a map has an unexpected type"));
     };
     let DataType::Struct(fields) = entries.data_type() else {
-        return Err(Error::internal("the entries of a map have another type"));
+        return Err(Error::internal("the entries of a map have an unexpected type"));
     };
     let (pairs, rows) = (call.count() / 2, call.rows());
     // One after the other: the first key of all rows, the second, …; then row by row.
@@ -63,7 +63,7 @@ fn map(call: &Call<'_>) -> Result<ArrayRef> {
     };
     let (keys, values) = (column(0, key)?, column(1, value)?);
     if keys.null_count() > 0 {
-        return Err(Error::invalid("a key of a map is NULL"));
+        return Err(Error::invalid("a map key cannot be NULL"));
     }
     let entry = StructArray::try_new(fields.clone(), vec![keys, values], None)?;
     let offsets = OffsetBuffer::from_lengths(std::iter::repeat_n(pairs, rows));

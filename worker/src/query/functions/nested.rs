@@ -51,7 +51,7 @@ pub(super) fn get(array: &ArrayRef, field: &Field, path: &[Step]) -> Result<Arra
         (DataType::Struct(fields), step) => {
             let source = array.as_struct();
             let index = child_index(fields, step)
-                .ok_or_else(|| Error::internal(format!("the field {} has gone", step_text(step))))?;
+                .ok_or_else(|| Error::internal(format!("the field {} is missing", step_text(step))))?;
             let child = source.column(index);
             let nulls = NullBuffer::union(source.nulls(), child.nulls());
             let masked = make_array(child.to_data().into_builder().nulls(nulls).build()?);

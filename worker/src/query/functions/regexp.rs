@@ -113,10 +113,10 @@ fn compile(call: &Call<'_>, pattern: &str, flags: &str) -> Result<Regex> {
             'n' => builder.dot_matches_new_line(true),
             'u' => &mut builder,
             other => {
-                return Err(Error::invalid(format!("'{other}' is no match type of {}", call.name))
-                    .hint("match types are c, i, m, n, u"));
+                return Err(Error::invalid(format!("'{other}' is not a valid match type for {}", call.name))
+                    .hint("valid match types are c, i, m, n, u"));
             }
         };
     }
-    builder.build().map_err(|_| call.wrong(pattern, "no regular expression"))
+    builder.build().map_err(|_| call.wrong(pattern, "invalid regular expression"))
 }

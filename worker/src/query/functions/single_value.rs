@@ -55,7 +55,7 @@ impl AggregateUDFImpl for SingleValue {
 
     /// A field of the struct keeps what makes a VARIANT of text.
     fn return_field(&self, arguments: &[FieldRef]) -> DfResult<FieldRef> {
-        let [argument] = arguments else { return internal_err!("a single value has one argument") };
+        let [argument] = arguments else { return internal_err!("the single-value aggregate takes one argument") };
         let value = argument.as_ref().clone().with_name("value").with_nullable(true);
         let fields = Fields::from(vec![value, Field::new("more", DataType::Boolean, false)]);
         Ok(Arc::new(Field::new(self.name(), DataType::Struct(fields), true)))
@@ -89,7 +89,7 @@ impl AggregateUDFImpl for SingleValue {
 fn fields_of(field: &Field) -> DfResult<Fields> {
     match field.data_type() {
         DataType::Struct(fields) if fields.len() == 2 => Ok(fields.clone()),
-        other => internal_err!("a single value is no {other}"),
+        other => internal_err!("unexpected type {other} for the single-value aggregate"),
     }
 }
 

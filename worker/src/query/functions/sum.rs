@@ -106,8 +106,8 @@ fn out_of_range(ty: &DataType) -> datafusion::error::DataFusionError {
         DataType::Decimal128(..) => ("its type".to_owned(), "DOUBLE"),
         _ => (SqlType::from_arrow(ty).map_or_else(|_| ty.to_string(), |ty| ty.to_string()), "DECIMAL(38, 0)"),
     };
-    let error = Error::invalid(format!("the sum is out of the range of {name}"));
-    to_datafusion(error.hint(format!("cast what is summed to {wider}")))
+    let error = Error::invalid(format!("the sum is out of range for {name}"));
+    to_datafusion(error.hint(format!("cast the argument to {wider}")))
 }
 
 /// The sum of one group, or of a window, from which rows go as others come.

@@ -74,7 +74,7 @@ pub(super) fn definitions() -> Vec<Definition> {
                     out.extend(std::iter::repeat_n(' ', count as usize));
                     Ok(true)
                 }
-                count => Err(call.wrong(count, format_args!("the length is not in 0 to {MAX_SPACE}"))),
+                count => Err(call.wrong(count, format_args!("the length must be between 0 and {MAX_SPACE}"))),
             })
         }),
         Definition::new("char", &[Int], text, |call| {
@@ -83,7 +83,7 @@ pub(super) fn definitions() -> Vec<Definition> {
                 for code in &codes {
                     let code = code.at(row);
                     let c = u32::try_from(code).ok().and_then(char::from_u32);
-                    out.push(c.ok_or_else(|| call.wrong(code, "no character has this code"))?);
+                    out.push(c.ok_or_else(|| call.wrong(code, "not a valid character code"))?);
                 }
                 Ok(true)
             })
@@ -116,7 +116,7 @@ pub(super) fn definitions() -> Vec<Definition> {
                     let (value, text) = (source.at(row), patterns.at(row));
                     let compile = |text: &str| {
                         Pattern::new(text)
-                            .map_err(|e| call.wrong(text, format_args!("no pattern: {}", e.msg)))
+                            .map_err(|e| call.wrong(text, format_args!("invalid pattern: {}", e.msg)))
                     };
                     Ok(Some(cached(&mut known, text, compile)?.matches(value)))
                 })
@@ -135,7 +135,7 @@ pub(super) fn cached<'k, T>(
     if stale {
         *known = Some((text.to_owned(), make(text)?));
     }
-    known.as_ref().map(|(_, made)| made).ok_or_else(|| Error::internal("what was made has gone"))
+    known.as_ref().map(|(_, made)| made).ok_or_else(|| Error::internal("the cached value is missing"))
 }
 
 fn concat(call: &Call<'_>) -> Result<ArrayRef> {

@@ -121,7 +121,7 @@ fn array_sum(call: &Call<'_>) -> Result<ArrayRef> {
             let mut sum: Option<i64> = None;
             for value in lists.value(row).as_primitive::<Int64Type>().iter().flatten() {
                 let total = sum.unwrap_or(0).checked_add(value);
-                sum = Some(total.ok_or_else(|| Error::invalid("array_sum: out of range of BIGINT"))?);
+                sum = Some(total.ok_or_else(|| Error::invalid("array_sum: out of range for BIGINT"))?);
             }
             Ok(sum)
         });

@@ -91,7 +91,7 @@ pub(super) fn get_path(json: &StringArray, path: &[Step]) -> StringArray {
 
 /// Reads `["a", 0, {"field": 1}]`.
 fn parse_path(text: &str) -> Result<Vec<Step>> {
-    let broken = || Error::internal(format!("'{text}' is no path into a VARIANT"));
+    let broken = || Error::internal(format!("'{text}' is not a valid VARIANT path"));
     let number = |value: Option<&serde_json::Value>| usize::try_from(value?.as_u64()?).ok();
     let steps: Vec<serde_json::Value> = serde_json::from_str(text).map_err(|_| broken())?;
     steps

@@ -64,7 +64,7 @@ fn vectors(value: &ColumnarValue) -> Result<ArrayRef> {
     let dimension = u16::try_from(dimension)
         .ok()
         .filter(|n| *n <= MAX_VECTOR_DIMENSION)
-        .ok_or_else(|| Error::invalid(format!("a vector has at most {MAX_VECTOR_DIMENSION} dimensions")))?;
+        .ok_or_else(|| Error::invalid(format!("a vector can have at most {MAX_VECTOR_DIMENSION} dimensions")))?;
     let field = Field::new("value", DataType::Utf8, true);
     let cast = kernel::cast(&text, &field, &SqlType::Vector(dimension), &CastOptions::default())?;
     match cast.rejects.first() {

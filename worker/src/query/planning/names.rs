@@ -270,7 +270,7 @@ impl Resolver<'_> {
                 };
                 if let Some(reason) = columns.star_refused {
                     return Err(Error::invalid(format!("SELECT * is not possible here: {reason}"))
-                        .hint("name the columns: SELECT $1, $2, …"));
+                        .hint("list the columns: SELECT $1, $2, …"));
                 }
                 hidden.extend(columns.hidden.iter().cloned());
             }

@@ -37,7 +37,7 @@ pub(crate) fn natural_batch(batch: &RecordBatch, schema: &SchemaRef) -> Result<R
         .collect::<Result<Vec<_>>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)
-        .map_err(|e| Error::internal(format!("a result does not have its own schema: {e}")))
+        .map_err(|e| Error::internal(format!("a result does not match its schema: {e}")))
 }
 
 pub(crate) fn natural_array(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {

@@ -34,7 +34,7 @@ pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan>
     }
     let wanted = types(&plan)?.len();
     if wanted > rows.num_columns() {
-        return plan_err!("{} values are bound, the statement has {wanted} parameters", rows.num_columns());
+        return plan_err!("{} values are bound, but the statement has {wanted} parameters", rows.num_columns());
     }
     let fields = rows.schema_ref().fields().iter().zip(1..);
     let fields: Vec<Field> =
@@ -58,7 +58,7 @@ pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan>
                     LogicalPlanBuilder::from(rows.clone()).project(named.collect::<Result<Vec<_>>>()?)
                 };
                 let mut parts = values.into_iter().map(of_row);
-                let Some(first) = parts.next() else { return plan_err!("VALUES without a row") };
+                let Some(first) = parts.next() else { return plan_err!("VALUES has no rows") };
                 parts.try_fold(first?, |all, part| all.union(part?.build()?))?.build()?
             }
             other => {
@@ -69,7 +69,7 @@ pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan>
         Ok(Transformed::yes(node))
     })?;
     if places != 1 {
-        return plan_err!("several rows of parameters are for INSERT of VALUES");
+        return plan_err!("multiple rows of parameters are allowed only for INSERT … VALUES");
     }
     Ok(plan.data)
 }

@@ -193,12 +193,12 @@ impl ScalarUDFImpl for OfSingleRow {
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
         match args.arg_fields.first().map(|field| field.data_type()) {
             Some(DataType::Struct(fields)) if fields.len() == 2 => Ok(Arc::clone(&fields[0])),
-            other => internal_err!("a single value is no {other:?}"),
+            other => internal_err!("unexpected type {other:?} for the result of a scalar subquery"),
         }
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let [found] = args.args.as_slice() else { return internal_err!("a single value has one argument") };
+        let [found] = args.args.as_slice() else { return internal_err!("the single-value function takes one argument") };
         match found {
             ColumnarValue::Array(found) => Ok(ColumnarValue::Array(values(found.as_struct())?)),
             ColumnarValue::Scalar(found) => {
@@ -220,7 +220,7 @@ fn only_single(found: &StructArray) -> Result<()> {
     let more = found.column(single_value::MORE).as_boolean();
     if more.values().set_indices().any(|row| found.is_valid(row) && more.is_valid(row)) {
         return Err(Error::invalid("a scalar subquery returned more than one row")
-            .hint("make it one row, as max(x) or LIMIT 1 do, or write IN (SELECT …)"));
+            .hint("reduce it to one row with max(x) or LIMIT 1, or use IN (SELECT …)"));
     }
     Ok(())
 }

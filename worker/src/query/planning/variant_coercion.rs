@@ -247,7 +247,7 @@ impl VariantCoercion {
                     && is_local_part(&args, schema) =>
             {
                 let (Some(local_time), Some(moment)) = (&self.local_time, args.pop()) else {
-                    return internal_err!("date_part without an argument, or in UTC");
+                    return internal_err!("date_part has no argument, or the session time zone is UTC");
                 };
                 args.push(local_time.call(vec![moment]));
                 Transformed::yes(Expr::ScalarFunction(ScalarFunction { func, args }))
@@ -297,7 +297,7 @@ impl ExprPlanner for VariantCoercion {
             _ => {
                 let ty = ty.as_ref().map_or_else(|_| field.data_type().to_string(), ToString::to_string);
                 let error = Error::invalid(format!("a value of type {ty} has no elements"))
-                    .hint("substr(text, 1, 1) gives the first character of a text");
+                    .hint("use substr(text, 1, 1) to get the first character of a string");
                 return Err(to_datafusion(error));
             }
         };
@@ -308,7 +308,7 @@ impl ExprPlanner for VariantCoercion {
         match path {
             Some(path) => Ok(PlannerResult::Planned(self.get.call(vec![value, path]))),
             None => Err(to_datafusion(
-                Error::not_supported("elements of a VARIANT or TUPLE by anything but their place")
+                Error::not_supported("subscripting a VARIANT or TUPLE with anything but a literal position or name")
                     .hint("write value[0] or value['name']; get(value, index) takes an expression"),
             )),
         }

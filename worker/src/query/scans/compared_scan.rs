@@ -177,7 +177,7 @@ impl ExecutionPlan for ComparedScanExec {
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         match children.is_empty() {
             true => Ok(self),
-            false => Err(DataFusionError::Internal("ComparedScanExec has no input".into())),
+            false => Err(DataFusionError::Internal("ComparedScanExec takes no input".into())),
         }
     }
 
@@ -227,7 +227,7 @@ impl RowsByOrigin {
         context: Arc<TaskContext>,
     ) -> DfResult<Arc<Self>> {
         let memory =
-            MemoryConsumer::new("rows of a stream that are compared").register(context.memory_pool());
+            MemoryConsumer::new("stream rows held for comparison").register(context.memory_pool());
         let standing = Arc::new(Mutex::new(Self { origins: HashMap::new(), bytes: 0, memory }));
         let mut readers = JoinSet::new();
         for partition in 0..files.properties().output_partitioning().partition_count() {

@@ -61,7 +61,7 @@ fn check_format(delete: &TableFile) -> Result<()> {
         return Ok(());
     }
     Err(Error::not_supported(format!(
-        "the delete file '{}' of format {}",
+        "the delete file '{}' in format {}",
         file.file_path(),
         file.file_format()
     )))
@@ -116,7 +116,7 @@ async fn read_columns(
     let bad = |e: parquet::errors::ParquetError| Error::bad_data(e.to_string());
     let builder = ParquetRecordBatchStreamBuilder::new(reader).await.map_err(bad)?;
     let Some(columns) = columns(builder.schema()) else {
-        return Err(Error::bad_data("it lacks columns that it should have"));
+        return Err(Error::bad_data("required columns are missing"));
     };
     let mask = ProjectionMask::roots(builder.parquet_schema(), columns);
     builder.with_projection(mask).build().map_err(bad)?.try_collect().await.map_err(bad)
@@ -200,13 +200,13 @@ pub(crate) async fn key_sets(
         let path = delete.entry.data_file().file_path().to_owned();
         let ids = delete.entry.data_file().equality_ids().unwrap_or_default();
         if ids.is_empty() {
-            return Err(Error::bad_data(format!("the delete file '{path}' names no columns")));
+            return Err(Error::bad_data(format!("the delete file '{path}' lists no equality columns")));
         }
         let mut names = Vec::new();
         let mut types = Vec::new();
         for id in &ids {
             let (name, ty) = columns.get(id).ok_or_else(|| {
-                Error::not_supported(format!("the delete file '{path}': its column of id {id} was dropped"))
+                Error::not_supported(format!("the delete file '{path}': its column with id {id} was dropped"))
             })?;
             names.push(name.clone());
             types.push(ty.clone());
@@ -228,7 +228,7 @@ pub(crate) async fn key_sets(
                 .zip(&types)
                 .map(|(id, ty)| {
                     let index = super::field_ids::field_of_id(&batch.schema(), *id).ok_or_else(|| {
-                        Error::bad_data(format!("the delete file '{path}' lacks the column of id {id}"))
+                        Error::bad_data(format!("the delete file '{path}' lacks the column with id {id}"))
                     })?;
                     convert(batch.column(index), ty)
                 })
@@ -299,7 +299,7 @@ impl ExecutionPlan for EqualityDeleteExec {
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         match (children.pop(), children.is_empty()) {
             (Some(input), true) => Ok(Arc::new(Self::try_new(input, Arc::clone(&self.sets), self.width)?)),
-            _ => Err(DataFusionError::Internal("EqualityDeleteExec has one input".into())),
+            _ => Err(DataFusionError::Internal("EqualityDeleteExec takes one input".into())),
         }
     }
 

@@ -62,7 +62,7 @@ impl PhysicalExprAdapterFactory for FieldIdAdapterFactory {
             let column = self
                 .columns
                 .get(field.name())
-                .ok_or_else(|| Error::internal(format!("column '{}' is read and not known", field.name())))?;
+                .ok_or_else(|| Error::internal(format!("cannot read unknown column '{}'", field.name())))?;
             let place = match is_reserved(column.id) {
                 true => field_of_id(&physical_file_schema, column.id),
                 false => place_of(column, physical_file_schema.fields(), &self.names)?,
@@ -203,7 +203,7 @@ impl PhysicalExpr for StorageCast {
             Some(input) => {
                 Ok(Arc::new(Self { input, parts: self.parts.clone(), field: Arc::clone(&self.field) }))
             }
-            None => Err(DataFusionError::Internal("a stored column has one input".into())),
+            None => Err(DataFusionError::Internal("a stored column takes one input".into())),
         }
     }
 

@@ -100,7 +100,7 @@ impl HivePartitionColumn {
         if let Some((_, message)) = rejects.into_iter().next() {
             let value = said.value.as_deref().unwrap_or_default();
             return Ok(HivePartitionValues::Unfit(format!(
-                "{message}, in the folder '{}={value}'",
+                "{message}, in the directory '{}={value}'",
                 said.name
             )));
         }

@@ -39,7 +39,7 @@ impl MetadataReader {
         match self.0.table(file_io, location, history).await {
             Ok(metadata) => Ok(metadata),
             Err(_) if file_io.exists(location).await.is_ok_and(|exists| !exists) => Err(Error::conflict(
-                format!("the version of the table that the query was planned on is gone ('{location}')"),
+                format!("the table version that the query was planned on no longer exists ('{location}')"),
             )
             .hint("run the query again")
             .retryable(true)),

@@ -269,7 +269,7 @@ impl ExecutionPlan for NumberedScanExec {
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         match children.is_empty() {
             true => Ok(self),
-            false => Err(DataFusionError::Internal("NumberedScanExec has no input".into())),
+            false => Err(DataFusionError::Internal("NumberedScanExec takes no input".into())),
         }
     }
 
@@ -351,7 +351,7 @@ impl Numbering {
             Some(first) => Some(self.lineage(batch, first, file, &positions)?),
             None => None,
         };
-        let missing = || DataFusionError::Internal("the lineage of rows was not read".into());
+        let missing = || DataFusionError::Internal("the row lineage columns were not read".into());
         let column = |output: &Output| -> DfResult<ArrayRef> {
             let number = match output {
                 Output::Read(index) => return Ok(Arc::clone(batch.column(*index))),

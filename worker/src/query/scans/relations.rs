@@ -132,7 +132,7 @@ impl Sources {
     }
 
     fn file_io(&self, access: Option<&StorageAccess>) -> Result<FileIO> {
-        let access = access.ok_or_else(|| Error::internal("a table scan names no warehouse"))?;
+        let access = access.ok_or_else(|| Error::internal("a table scan does not specify a warehouse"))?;
         Ok(file_io(&self.stores.get(&storage_spec(access)?)?))
     }
 

@@ -90,14 +90,14 @@ impl RowFilter for Condition {
     fn passes(&self, batch: &RecordBatch) -> Result<BooleanArray> {
         let mask = self.condition.evaluate(batch).and_then(|value| value.into_array(batch.num_rows()));
         let mask = mask.map_err(|e| from_datafusion(&e))?;
-        mask.as_boolean_opt().cloned().ok_or_else(|| Error::internal("a filter gave no truth values"))
+        mask.as_boolean_opt().cloned().ok_or_else(|| Error::internal("a filter did not return booleans"))
     }
 
     fn may_pass(&self, bounds: &dyn PartBounds) -> Vec<bool> {
         let all = || vec![true; bounds.len()];
         let Some(pruning) = &self.pruning else { return all() };
         pruning.prune(&Bounds { condition: self, bounds }).unwrap_or_else(|error| {
-            tracing::debug!(%error, "a filter does not prune row groups");
+            tracing::debug!(%error, "cannot prune row groups with this filter");
             all()
         })
     }

@@ -82,11 +82,11 @@ pub(crate) fn provider(
         SchemaQuestion::InspectParquet => Arc::clone(&FACTS),
         SchemaQuestion::InferFormat => Arc::clone(&FORMATS),
         SchemaQuestion::Unspecified => {
-            return Err(Error::internal("a relation asks something unknown about files"));
+            return Err(Error::internal("unknown kind of file inspection request"));
         }
     };
     let max_records = usize::try_from(scan.max_records_per_file).unwrap_or(usize::MAX).max(1);
-    let files = scan.scan.ok_or_else(|| Error::internal("a question about files came without the files"))?;
+    let files = scan.scan.ok_or_else(|| Error::internal("a file inspection request has no files"))?;
     let answer =
         LazyRows { files: Arc::new(files), question, max_records, schema: Arc::clone(&schema), reader, io };
     let table = StreamingTable::try_new(schema, vec![Arc::new(answer)]).map_err(|e| from_datafusion(&e))?;
@@ -130,7 +130,7 @@ impl PartitionStream for LazyRows {
         let batch = async move {
             let batch = match task.await {
                 Ok(batch) => batch,
-                Err(e) => Err(Error::internal(format!("looking at files failed: {e}"))),
+                Err(e) => Err(Error::internal(format!("inspecting files failed: {e}"))),
             };
             batch.map_err(to_datafusion)
         };

@@ -272,11 +272,11 @@ impl StageTable {
                 if mentions.star && found.len() > MAX_DISPLAYED {
                     let files: Vec<&str> = scan.files.iter().take(1).map(|file| file.name.as_str()).collect();
                     return Err(Error::exhausted(format!(
-                        "file '{}' has {} columns; * shows {MAX_DISPLAYED} at most",
+                        "file '{}' has {} columns; * can expand to at most {MAX_DISPLAYED}",
                         files.concat(),
                         found.len()
                     ))
-                    .hint("name the columns, or take $1, the whole row"));
+                    .hint("list the columns, or select $1 for the whole row"));
                 }
                 // Where columns are not merged, those of the first file hold for all.
                 let first = scan.files.iter().find(|file| file.size > 0);
@@ -664,7 +664,7 @@ fn assemble(
                 }
             }
             StageColumnSource::Decoded(_) => {
-                let column = decoded.next().ok_or_else(|| Error::internal("a decoder left a column out"))?;
+                let column = decoded.next().ok_or_else(|| Error::internal("a decoder omitted a column"))?;
                 if column.data_type() == field.data_type() || *field.data_type() == DataType::Null {
                     return Ok(Arc::clone(column));
                 }
@@ -674,7 +674,7 @@ fn assemble(
         .collect::<Result<Vec<ArrayRef>>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(batch.rows.row_numbers.len()));
     RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)
-        .map_err(|e| Error::internal(format!("a stage file's batch does not fit its schema: {e}")))
+        .map_err(|e| Error::internal(format!("a stage file's batch does not match its schema: {e}")))
 }
 
 #[cfg(test)]

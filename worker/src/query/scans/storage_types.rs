@@ -187,7 +187,7 @@ fn uuid_text(array: &ArrayRef) -> Result<ArrayRef> {
             }
             uuid::Uuid::from_slice(source.value(row))
                 .map(|id| Some(id.to_string()))
-                .map_err(|e| Error::bad_data(format!("a stored uuid is not one: {e}")))
+                .map_err(|e| Error::bad_data(format!("a stored UUID is invalid: {e}")))
         })
         .collect::<Result<_>>()?;
     Ok(Arc::new(texts))

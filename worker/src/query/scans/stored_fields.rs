@@ -140,7 +140,7 @@ fn element_type(list: &DataType) -> Option<&DataType> {
 /// # Errors
 /// Internal, for parts of another type.
 pub(crate) fn arranged(array: &ArrayRef, parts: &Parts, sql: &DataType) -> Result<ArrayRef> {
-    let other = || Error::internal(format!("a stored {} has no such parts", array.data_type()));
+    let other = || Error::internal(format!("a stored {} does not have the expected nested fields", array.data_type()));
     match (parts, sql) {
         (Parts::None, _) => Ok(Arc::clone(array)),
         (Parts::Fields(parts), DataType::Struct(fields)) => {

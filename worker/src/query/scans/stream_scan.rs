@@ -57,8 +57,8 @@ pub(crate) async fn provider(
     let location = &scan.metadata_location;
     let metadata = cache.table(&file_io, location, History::Whole).await?;
     row_lineage::explain(&metadata, scan.from_snapshot, scan.to_snapshot).map_err(|unexplained| {
-        Error::invalid(format!("the changes of the table cannot be told: {unexplained}"))
-            .hint("create the stream again: CREATE OR REPLACE STREAM …")
+        Error::invalid(format!("cannot determine the changes to the table: {unexplained}"))
+            .hint("recreate the stream: CREATE OR REPLACE STREAM …")
     })?;
     let from = metadata.snapshot_by_id(scan.from_snapshot).filter(|_| scan.from_snapshot != 0);
     let something = scan.to_snapshot != 0 && scan.to_snapshot != scan.from_snapshot;
@@ -66,7 +66,7 @@ pub(crate) async fn provider(
         Some(to) => cache
             .changed_files(&file_io, &metadata, from, to)
             .await
-            .context(|| "reading what changed in a table".to_owned())?,
+            .context(|| "reading the changes to a table".to_owned())?,
         None => ChangedFiles::default(),
     };
     let table = IcebergTable::open(file_io, location, 0, Arc::clone(cache), io.clone()).await?;

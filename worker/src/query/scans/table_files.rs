@@ -225,7 +225,7 @@ impl ParquetFileReaderFactory for ReaderFactory {
         let place = file.path().as_ref().parse::<usize>().ok();
         let location = place
             .and_then(|place| self.locations.get(place))
-            .ok_or_else(|| DataFusionError::Internal(format!("'{}' is no file of this scan", file.path())))?;
+            .ok_or_else(|| DataFusionError::Internal(format!("no file '{}' in this scan", file.path())))?;
         let mut reader = self.files.open(location, file.object_meta.size).map_err(to_datafusion)?;
         reader.place = place.filter(|_| self.names_files);
         let part = file.range.map(|part| part.start.unsigned_abs()..part.end.unsigned_abs());

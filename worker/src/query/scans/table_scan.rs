@@ -227,7 +227,7 @@ impl IcebergTable {
         match predicate.and_then(|predicate| predicate.prune(&Bounds { table: self, files })) {
             Ok(keep) => keep,
             Err(error) => {
-                tracing::debug!(%error, "filters do not prune files");
+                tracing::debug!(%error, "cannot prune files with these filters");
                 all()
             }
         }
@@ -631,7 +631,7 @@ fn check_format(file: &TableFile) -> Result<()> {
         return Ok(());
     }
     let (path, format) = (data_file.file_path(), data_file.file_format());
-    Err(Error::not_supported(format!("the data file '{path}' of format {format}")))
+    Err(Error::not_supported(format!("the data file '{path}' in format {format}")))
 }
 
 /// Spreads files over at most `partitions` groups of similar size; one alone has them in the order given. Large files

@@ -78,7 +78,7 @@ impl ColumnStats {
             DataType::Utf8 => self.bytes(bytes_range(array.as_string::<i32>())),
             DataType::Binary => self.bytes(bytes_range(array.as_binary::<i32>())),
             DataType::LargeBinary => self.bytes(bytes_range(array.as_binary::<i64>())),
-            other => return Err(Error::internal(format!("{other} is not stored as it is"))),
+            other => return Err(Error::internal(format!("unexpected storage type {other}"))),
         }
         Ok(())
     }

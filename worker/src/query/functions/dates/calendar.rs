@@ -46,8 +46,8 @@ impl Unit {
             "minute" => Self::Minute,
             "second" => Self::Second,
             _ => {
-                return Err(Error::invalid(format!("'{text}' is no unit of {function}"))
-                    .hint("units are year, quarter, month, week, day, hour, minute, second"));
+                return Err(Error::invalid(format!("'{text}' is not a valid unit for {function}"))
+                    .hint("valid units are year, quarter, month, week, day, hour, minute, second"));
             }
         })
     }

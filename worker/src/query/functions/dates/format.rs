@@ -41,10 +41,10 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
         &[Kind::Key, Kind::Key],
         |inputs| match (inputs.ty(0).is_integer(), inputs.ty(1).is_integer()) {
             (true, false) if !inputs.is_null(1) => {
-                Err(Error::invalid(format!("the scale of {} is 0, 3 or 6", inputs.name())))
+                Err(Error::invalid(format!("the scale of {} must be 0, 3 or 6", inputs.name())))
             }
             (false, true) if !inputs.is_null(0) => {
-                Err(Error::invalid(format!("the format of {} is text", inputs.name())))
+                Err(Error::invalid(format!("the format of {} must be a string", inputs.name())))
             }
             _ => Ok(SqlType::Timestamp),
         },
@@ -54,8 +54,8 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
         "to_string",
         &[Kind::Moment, Kind::Text],
         |inputs| match inputs.ty(0) {
-            ty if ty.is_numeric() => Err(Error::not_supported_yet("a number by a format")
-                .hint("to_string(n) gives its digits, round(n, d) rounds it")),
+            ty if ty.is_numeric() => Err(Error::not_supported_yet("formatting a number with a format string")
+                .hint("use to_string(n) to convert it, and round(n, d) to round it")),
             _ => Ok(SqlType::String),
         },
         write_texts,
@@ -135,7 +135,7 @@ impl ScalarUDFImpl for OneOrTwo {
     }
 
     fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
-        internal_err!("{} has its type from its arguments", self.name())
+        internal_err!("the return type of {} depends on its arguments", self.name())
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> DfResult<FieldRef> {
@@ -163,7 +163,7 @@ impl Formats {
         if self.text.as_deref() != Some(format) {
             self.items = StrftimeItems::new(format)
                 .parse_to_owned()
-                .map_err(|_| Error::invalid(format!("'{format}' is no format of {}", call.name)))?;
+                .map_err(|_| Error::invalid(format!("'{format}' is not a valid format for {}", call.name)))?;
             self.text = Some(format.to_owned());
         }
         Ok(&self.items)
@@ -177,7 +177,7 @@ fn read(
     items: &[Item<'_>],
     format: &str,
 ) -> Result<(NaiveDateTime, Option<i32>)> {
-    let fail = |_| call.wrong(text, format_args!("not as '{format}' says"));
+    let fail = |_| call.wrong(text, format_args!("does not match the format '{format}'"));
     let mut parsed = Parsed::new();
     parse(&mut parsed, text.trim(), items.iter()).map_err(fail)?;
     if parsed.timestamp().is_some() {
@@ -251,7 +251,7 @@ fn write_texts(call: &Call<'_>) -> Result<ArrayRef> {
         let offset = offset.ok_or_else(|| source.out_of_range(row))?;
         let time = DateTime::<FixedOffset>::from_naive_utc_and_offset(local - offset, offset);
         write!(out, "{}", time.format_with_items(items.iter()))
-            .map_err(|_| call.wrong(source.text(row), format_args!("'{format}' cannot be written")))?;
+            .map_err(|_| call.wrong(source.text(row), format_args!("cannot be formatted as '{format}'")))?;
         Ok(true)
     })
 }

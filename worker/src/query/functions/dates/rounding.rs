@@ -118,13 +118,13 @@ pub(super) fn definitions() -> Vec<Definition> {
 fn calendar_unit(text: &str) -> Result<Unit> {
     match Unit::parse("last_day", text)? {
         unit @ (Unit::Year | Unit::Quarter | Unit::Month | Unit::Week) => Ok(unit),
-        _ => Err(Error::invalid(format!("'{text}' is no unit of last_day"))
-            .hint("units are year, quarter, month, week")),
+        _ => Err(Error::invalid(format!("'{text}' is not a valid unit for last_day"))
+            .hint("valid units are year, quarter, month, week")),
     }
 }
 
 fn weekday(call: &Call<'_>, text: &str) -> Result<Weekday> {
-    text.trim().parse().map_err(|_| call.wrong(text, "no day of the week"))
+    text.trim().parse().map_err(|_| call.wrong(text, "not a valid day of the week"))
 }
 
 fn dates(

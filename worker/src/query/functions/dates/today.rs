@@ -58,7 +58,7 @@ impl ScalarUDFImpl for Today {
     }
 
     fn invoke_with_args(&self, _: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        internal_err!("{} is known when a statement is planned", self.name)
+        internal_err!("{} should have been evaluated during planning", self.name)
     }
 
     fn simplify(&self, _: Vec<Expr>, info: &SimplifyContext) -> DfResult<ExprSimplifyResult> {

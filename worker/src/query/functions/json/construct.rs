@@ -95,7 +95,7 @@ pub(super) fn object(call: &Call<'_>, keeps_nulls: bool) -> Result<ArrayRef> {
         let inner = |range: &Range<usize>| &names[range.start + 1..range.end - 1];
         members.sort_by(|(a, _), (b, _)| inner(a).cmp(inner(b)));
         if let Some(twice) = members.windows(2).find(|pair| inner(&pair[0].0) == inner(&pair[1].0)) {
-            return Err(call.wrong(inner(&twice[0].0), "the key stands twice"));
+            return Err(call.wrong(inner(&twice[0].0), "duplicate key"));
         }
         out.push('{');
         for (n, (name, index)) in members.iter().enumerate() {

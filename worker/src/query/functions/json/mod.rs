@@ -287,5 +287,5 @@ fn only_variant(call: &Call<'_>, body: impl FnOnce() -> Result<ArrayRef>) -> Res
 
 /// The error of arguments that are no pairs.
 fn unpaired(name: &str, count: usize) -> Error {
-    Error::invalid(format!("{name} takes pairs of a key and a value, not {count} of them"))
+    Error::invalid(format!("{name} takes key-value pairs, but got an odd number of arguments ({count})"))
 }

@@ -31,7 +31,7 @@ impl<'a> Paths<'a> {
 
 fn parse(name: &str, text: &str) -> Result<Vec<PathStep>> {
     let wrong = || {
-        Error::invalid(format!("{name}: '{text}' is no path"))
+        Error::invalid(format!("{name}: '{text}' is not a valid path"))
             .hint("a path looks like a.b[0], [\"a\"][\"b\"] or $.a[0]")
     };
     let trimmed = text.trim();
