@@ -1,4 +1,4 @@
-//! Proposals to a single node on disk: commands that are in flight together share one sync.
+//! Benchmarks proposals to a single on-disk node. Concurrent commands share one sync.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! Node configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,33 +6,32 @@ use std::time::Duration;
 use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, Result};
 
-/// How to treat the data folder. None of them ever replaces a store that is there.
+/// How to treat the data directory at startup. No mode ever replaces an existing store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// The store must be there already: the normal restart. A voter that lost its disk stops here.
+    /// The normal restart: the store must already exist, so a voter that lost its disk fails to start.
     Open,
-    /// Makes the store of a founding member; refused if there is one. Done once in a cluster's life,
-    /// on every founding member, with the same voters.
+    /// Creates the store of an initial member, and fails if a store exists. Used once in a cluster's life, on every initial
+    /// member, with the same voters.
     Bootstrap,
-    /// Opens the store if there is one, otherwise bootstraps, and only into an empty folder. For
-    /// single nodes and tests: a voter of a larger cluster that lost its disk must not vote again.
+    /// Opens the store if it exists. Otherwise bootstraps, but only into an empty directory. For single nodes and tests only: a
+    /// voter of a larger cluster that lost its disk must not vote again.
     OpenOrBootstrap,
-    /// Makes an empty store for a member that others add later; refused if there is one.
+    /// Creates an empty store for a member that the cluster adds later. Fails if a store exists.
     Join,
 }
 
 /// The configuration of one node. Start from [`NodeConfig::new`].
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// The number of this node, from 1.
+    /// Must be at least 1.
     pub id: NodeId,
-    /// The cluster it belongs to.
     pub cluster_id: String,
-    /// The founding voters (with [`Start::Bootstrap`] and [`Start::OpenOrBootstrap`]).
+    /// The initial voters, used with [`Start::Bootstrap`] and [`Start::OpenOrBootstrap`].
     pub voters: Vec<NodeId>,
-    /// The name of the disk, where the store is made; `None`: a random one. Never one that was used before.
+    /// Identifies the disk when a new store is created; `None` picks a random value. Must never be reused.
     pub incarnation: Option<String>,
-    /// Where log, state and snapshots lie; `None` keeps everything in memory.
+    /// Where the log, state and snapshots are stored; `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
     /// The length of a tick.
     pub tick: Duration,
@@ -40,34 +39,34 @@ pub struct NodeConfig {
     pub election_ticks: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,
-    /// After a stall at most this many ticks are made up for, so that it does not look like an
-    /// election timeout.
+    /// The maximum number of missed ticks to catch up on after a stall, so that the stall does not look like an election
+    /// timeout.
     pub max_ticks_at_once: u32,
     /// How many inputs share one write to disk.
     pub max_inputs_per_cycle: usize,
-    /// Entries behind the applied index that stay in the log for slow followers.
+    /// How many entries before the applied index stay in the log for slow followers.
     pub log_tail_entries: u64,
-    /// The log is cut off when it has this many entries before the tail …
+    /// The log is compacted when it has this many entries before the tail.
     pub compact_after_entries: u64,
-    /// … or when this many bytes have been added since.
+    /// The log is also compacted when this many bytes have been appended since the last compaction.
     pub compact_after_bytes: u64,
-    /// Bytes of proposals that may wait for their commit; further callers wait.
+    /// The maximum total size of uncommitted proposals. Further callers wait.
     pub max_bytes_in_flight: usize,
-    /// Ticks after which a linearizable read gives up.
+    /// Ticks after which a linearizable read times out.
     pub read_timeout_ticks: u64,
-    /// sled's cache for the log. Its newest entries are kept apart from it.
+    /// The size of sled's cache for the log. The newest entries are cached separately.
     pub log_cache_bytes: u64,
-    /// sled's cache for the state, as its pages lie on disk: in memory they take up to four times that.
+    /// The size of sled's cache for the state, measured by on-disk page size. In memory the pages take up to four times as much.
     pub state_cache_bytes: u64,
-    /// Events that a slow subscriber may lag behind before it has to read the state again.
+    /// How many events a subscriber may lag behind before it has to read the state again.
     pub event_buffer: usize,
-    /// Makes elections and proposal contexts repeatable. For simulations only, and another one for
-    /// every start: entries of an earlier run must not pass for this run's.
+    /// Makes elections and proposal contexts deterministic. For simulations only. Use a different seed for every start, so that
+    /// entries of an earlier run are not mistaken for this run's.
     pub seed: Option<u64>,
 }
 
 impl NodeConfig {
-    /// The defaults, in memory.
+    /// Returns the default configuration, with in-memory storage.
     pub fn new(id: NodeId, cluster_id: impl Into<String>, voters: Vec<NodeId>) -> Self {
         Self {
             id,
@@ -99,7 +98,7 @@ impl NodeConfig {
         self.tick = tick;
     }
 
-    /// Checks what can be checked without the disk.
+    /// Runs the checks that need no disk access.
     ///
     /// # Errors
     /// Invalid input, naming the option.
@@ -127,7 +126,7 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// The founding voters, sorted, after checking them.
+    /// Validates the initial voters and returns them sorted.
     pub(crate) fn founding_voters(&self) -> Result<Vec<u64>> {
         let mut voters: Vec<u64> = self.voters.iter().map(|v| v.0).collect();
         voters.sort_unstable();

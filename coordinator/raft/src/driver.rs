@@ -1,5 +1,5 @@
-//! The thread that owns the node: takes inputs, up to a limit per cycle so that they share one write to
-//! disk, keeps the clock, and ends at the first error or panic, never going on after either.
+//! The thread that owns the node. It batches inputs, up to a limit per cycle, so that they share one disk write, and it drives
+//! the clock. It always stops at the first error or panic.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
@@ -31,11 +31,11 @@ pub(crate) enum Input {
 
 /// What the driver shares with the handles besides the node's own channels.
 pub(crate) struct DriverLinks {
-    /// Messages that wait in the queue, so that handles can drop more of them.
+    /// The number of queued messages. Handles drop new messages when it is too high.
     pub(crate) queued_messages: std::sync::Arc<std::sync::atomic::AtomicUsize>,
-    /// Called with peers whose admission must be forgotten.
+    /// Called for each peer whose cached admission must be invalidated.
     pub(crate) forget_peer: Box<dyn Fn(u64) + Send>,
-    /// For jobs that report back.
+    /// Lets background jobs send their results back.
     pub(crate) inputs: Sender<Input>,
 }
 
@@ -45,12 +45,12 @@ struct Driver<M> {
     tick: Duration,
     max_ticks_at_once: u32,
     max_inputs: usize,
-    /// Ticks left until a graceful shutdown no longer waits for its successor.
+    /// Ticks left until a graceful shutdown stops waiting for a new leader.
     leaving: Option<u32>,
     stop: bool,
 }
 
-/// Runs the node until it ends.
+/// Runs the node until it stops.
 pub(crate) fn run<M: StateMachine>(
     node: NodeCore<M>,
     inputs: Receiver<Input>,
@@ -61,7 +61,7 @@ pub(crate) fn run<M: StateMachine>(
 ) {
     let status = node.status_sender();
     let mut driver = Driver { node, links, tick, max_ticks_at_once, max_inputs, leaving: None, stop: false };
-    // raft-rs panics where it cannot go on (an error from the storage, a broken invariant).
+    // raft-rs panics when it cannot continue (a storage error or a broken invariant).
     let outcome = catch_unwind(AssertUnwindSafe(|| driver.run(&inputs))).unwrap_or_else(|panic| {
         Err(Error::internal(format!("the raft node panicked: {}", panic_text(&*panic))))
     });
@@ -81,7 +81,7 @@ pub(crate) fn run<M: StateMachine>(
         tracing::warn!("closing the state store failed; the state can be recovered from the log");
     }
     drop(driver);
-    // Whoever comes from now on finds nobody, and so knows that nothing was proposed.
+    // From now on sending an input fails, so callers know that nothing was proposed.
     drop(inputs);
     status.send_modify(|status| {
         status.role = crate::status::Role::Follower;
@@ -93,7 +93,7 @@ pub(crate) fn run<M: StateMachine>(
 
 fn refuse_the_rest(inputs: &Receiver<Input>) {
     while let Ok(input) = inputs.try_recv() {
-        // Whoever waited may have gone. Dropping a reply says the same to the others.
+        // The caller may be gone. For the other inputs, dropping the reply channel signals that the node has stopped.
         match input {
             Input::Propose(proposal) => drop(proposal.reply.send(Err(ProposeError::Stopped))),
             Input::ChangeMembership(_, reply) => drop(reply.send(Err(ProposeError::Stopped))),
@@ -158,7 +158,7 @@ impl<M: StateMachine> Driver<M> {
             let inputs = self.links.inputs.clone();
             std::thread::Builder::new()
                 .name("raft-snapshot".to_owned())
-                // If the node has ended meanwhile, nobody needs the snapshot.
+                // If the node has stopped in the meantime, the snapshot is no longer needed.
                 .spawn(move || drop(inputs.send(Input::SnapshotMade(job.run()))))?;
         }
         Ok(())
@@ -176,7 +176,7 @@ impl<M: StateMachine> Driver<M> {
             }
             Input::StepSnapshot(message) => self.node.step_snapshot(message),
             Input::ChangeMembership(change, reply) => self.node.change_membership(change, reply),
-            // In what follows, whoever waited may have gone.
+            // Send errors are ignored below because the caller may be gone.
             Input::Transfer(to, reply) => drop(reply.send(self.node.transfer_leadership(to))),
             Input::AdmitPeer { cluster_id, peer, incarnation, reply } => {
                 drop(reply.send(self.node.admit_peer(&cluster_id, peer, &incarnation)));

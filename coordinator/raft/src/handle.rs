@@ -1,4 +1,4 @@
-//! The async face of a node: every method hands an input to its thread and waits for the answer.
+//! The async interface of a node. Methods send an input to the node's thread and wait for the reply.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::state_store::{StateStore, StateView};
 use crate::status::{Event, Events, Status};
 use crate::transport::Transport;
 
-/// Messages that may wait for the node; Raft sends again what is dropped beyond.
+/// The maximum number of messages queued for the node. Further messages are dropped, and Raft resends them.
 const MAX_QUEUED_MESSAGES: usize = 8_192;
 
 /// Starts nodes.
@@ -35,7 +35,7 @@ const MAX_QUEUED_MESSAGES: usize = 8_192;
 pub struct RaftNode;
 
 impl RaftNode {
-    /// Opens the stores of the configuration and starts the node's thread. Blocks while opening.
+    /// Opens the configured stores and starts the node's thread. Blocks while opening.
     ///
     /// # Errors
     /// As [`Stores::open`] and [`NodeCore::open`].
@@ -50,7 +50,7 @@ impl RaftNode {
         Self::start_over(config, start, stores, machine, transport)
     }
 
-    /// The same over given stores.
+    /// Starts a node on the given stores.
     ///
     /// # Errors
     /// As [`NodeCore::open`].
@@ -114,9 +114,8 @@ struct Shared {
     pulse: Arc<Liveness>,
 }
 
-/// A running node. The node runs until [`RaftHandle::shutdown`] or a fatal error, which
-/// [`RaftHandle::ended`] tells. The store's folder is free again once the node has ended and every
-/// handle and view is gone.
+/// A handle to a running node. The node runs until [`RaftHandle::shutdown`] or a fatal error, which [`RaftHandle::ended`]
+/// reports. The store's directory is released once the node has stopped and every handle and view has been dropped.
 #[derive(Clone)]
 pub struct RaftHandle {
     shared: Arc<Shared>,
@@ -133,23 +132,22 @@ fn stopped() -> Error {
 }
 
 impl RaftHandle {
-    /// This node.
     pub fn id(&self) -> NodeId {
         self.shared.id
     }
 
-    /// Who this member is: what peers are told in Hello.
+    /// This member's identity, which is sent to peers in Hello.
     pub fn identity(&self) -> &Identity {
         &self.shared.identity
     }
 
-    /// The random name of this member's disk.
+    /// The random identifier of this member's disk.
     pub fn incarnation(&self) -> &str {
         &self.shared.identity.incarnation
     }
 
-    /// Proposes a command and waits until it is applied on this node. Waits for room first, while too
-    /// many bytes are in flight. Dropping the future does not take the proposal back.
+    /// Proposes a command and waits until it is applied on this node. If too many bytes are in flight, first waits for
+    /// capacity. Dropping the future does not cancel the proposal.
     ///
     /// # Errors
     /// See [`ProposeError`]; only `OutcomeUnknown` may have had an effect.
@@ -160,7 +158,7 @@ impl RaftHandle {
         }
         let weight = u32::try_from(bytes + 64).unwrap_or(u32::MAX);
         let budget = Arc::clone(&self.shared.budget);
-        // A task that tokio makes yield here would let its next proposal overtake this one.
+        // If tokio forced the task to yield here, the task's next proposal could overtake this one.
         let permit = tokio::task::coop::unconstrained(budget.acquire_many_owned(weight)).await;
         let permit = permit.map_err(|_| ProposeError::Stopped)?;
         let (reply, answer) = oneshot::channel();
@@ -169,7 +167,7 @@ impl RaftHandle {
         answer.await.unwrap_or_else(|_| Err(ProposeError::unknown("the node stopped")))
     }
 
-    /// Changes who takes part, and waits until that is applied.
+    /// Proposes a membership change and waits until it is applied.
     ///
     /// # Errors
     /// See [`ProposeError`].
@@ -179,41 +177,40 @@ impl RaftHandle {
         answer.await.unwrap_or_else(|_| Err(ProposeError::unknown("the node stopped")))
     }
 
-    /// Waits until this node has applied everything that was committed when this was called, anywhere
-    /// in the cluster. What [`RaftHandle::view`] shows then is linearizable. Followers may be asked.
+    /// Waits until this node has applied everything that was committed anywhere in the cluster at the time of the call. Reads
+    /// from [`RaftHandle::view`] are then linearizable. Works on followers too.
     ///
     /// # Errors
-    /// Unavailable, if no leader confirms it in time.
+    /// Unavailable, if no leader confirms the read in time.
     pub async fn read_index(&self) -> Result<u64> {
         let (reply, answer) = oneshot::channel();
         self.shared.inputs.send(Input::ReadIndex(reply)).map_err(|_| stopped())?;
         answer.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// The state that this node has applied, as of one index. Reading blocks briefly on the store.
+    /// Returns a view of this node's applied state at a single index. Reads block briefly on the store.
     pub fn view(&self) -> Arc<dyn ReadView> {
         Arc::new(self.state_view())
     }
 
-    /// The same, with the index that it shows.
+    /// Like [`RaftHandle::view`], but also exposes the view's applied index.
     pub fn state_view(&self) -> StateView {
         self.shared.state.view()
     }
 
-    /// A linearizable view: [`RaftHandle::read_index`], then a view.
+    /// Returns a linearizable view by calling [`RaftHandle::read_index`] first.
     ///
     /// # Errors
-    /// Unavailable, if no leader confirms it in time.
+    /// Unavailable, if no leader confirms the read in time.
     pub async fn linearizable_view(&self) -> Result<StateView> {
         self.read_index().await?;
         Ok(self.shared.state.view())
     }
 
-    /// Waits until this node has applied a log entry: after a proposal that another node ran, what it
-    /// did is visible here then.
+    /// Waits until this node has applied a log entry. Use it to make the effects of another node's proposal visible here.
     ///
     /// # Errors
-    /// What the node ended with, or unavailable, if it was shut down first.
+    /// The error that stopped the node, or unavailable if it was shut down first.
     pub async fn wait_applied(&self, index: u64) -> Result<()> {
         let mut status = self.shared.status.clone();
         match status.wait_for(|status| status.applied >= index || status.ended.is_some()).await {
@@ -223,52 +220,52 @@ impl RaftHandle {
         }
     }
 
-    /// What the node says about itself.
+    /// Subscribes to the node's status.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.shared.status.clone()
     }
 
-    /// Whether the node's thread has ticked within this time, or is busy with a snapshot: else it is stuck.
+    /// Whether the node's thread has ticked within this time or is installing a snapshot. If not, it is stuck.
     pub fn has_ticked_within(&self, patience: Duration) -> bool {
         self.shared.pulse.was_felt_within(patience)
     }
 
-    /// Subscribes to events from now on. To miss nothing: subscribe first, then read the state.
+    /// Subscribes to future events. To avoid missing any, subscribe first and then read the state.
     pub fn events(&self) -> Events {
         let receiver = match self.shared.events.upgrade() {
             Some(sender) => sender.subscribe(),
-            // Ended: a channel whose sender is gone says so.
+            // The node has stopped, so return a closed channel.
             None => broadcast::channel(1).1,
         };
         Events { receiver }
     }
 
-    /// Hands leadership to a voter, or to the one that is furthest. Answers when that has begun; watch
-    /// the status for the outcome.
+    /// Transfers leadership to the given voter, or to the most up-to-date one. Returns once the transfer has started; watch the
+    /// status for the outcome.
     ///
     /// # Errors
-    /// Invalid input, if the node is no other voter; unavailable, if this node does not lead.
+    /// Invalid input, if the target is not another voter; unavailable, if this node is not the leader.
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<()> {
         let (reply, answer) = oneshot::channel();
         self.shared.inputs.send(Input::Transfer(to, reply)).map_err(|_| stopped())?;
         answer.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Ends the node; gracefully, a leader hands its leadership over first (for at most an election
-    /// timeout). Answers when the node has ended.
+    /// Stops the node and waits until it has stopped. In a graceful shutdown, a leader first transfers leadership, waiting at
+    /// most one election timeout.
     ///
     /// # Errors
-    /// What the node ended with, if that was not this.
+    /// The error that stopped the node, if it failed instead.
     pub async fn shutdown(&self, graceful: bool) -> Result<()> {
-        // If it has ended already, `ended` says how.
+        // If the node has already stopped, `ended` returns the outcome.
         drop(self.shared.inputs.send(Input::Shutdown { graceful }));
         self.ended().await
     }
 
-    /// Waits until the node has ended. A process whose node ends with an error must end too.
+    /// Waits until the node has stopped. A process whose node fails must exit too.
     ///
     /// # Errors
-    /// What the node ended with, unless it was shut down.
+    /// The error that stopped the node, unless it was shut down.
     pub async fn ended(&self) -> Result<()> {
         let mut status = self.shared.status.clone();
         match status.wait_for(|status| status.ended.is_some()).await {
@@ -277,10 +274,10 @@ impl RaftHandle {
         }
     }
 
-    /// Messages from a peer that was admitted. When the node cannot keep up, they are dropped.
+    /// Delivers messages from an admitted peer. They are dropped if the node cannot keep up.
     ///
     /// # Errors
-    /// Invalid input, if one cannot be read or is not for this node; unavailable, if the node has ended.
+    /// Invalid input, if a message cannot be parsed or is not for this node; unavailable, if the node has stopped.
     pub fn step(&self, messages: &[Bytes]) -> Result<()> {
         let decoded = crate::wire::decode(messages, self.shared.id.0)?;
         let queued = self.shared.queued_messages.fetch_add(decoded.len(), Ordering::Relaxed);
@@ -292,11 +289,11 @@ impl RaftHandle {
         self.shared.inputs.send(Input::Step(decoded)).map_err(|_| stopped())
     }
 
-    /// Checks that a peer is the member that it says it is, before its first message is stepped and
-    /// before the first is sent to it. Cheap when it was admitted before.
+    /// Verifies a peer's identity. Call it before stepping the first message from the peer and before sending the first message
+    /// to it. Cheap if the peer was admitted before.
     ///
     /// # Errors
-    /// Conflict, if it is another cluster's, or has come back with another disk.
+    /// Conflict, if the peer belongs to another cluster or has come back with a different disk.
     pub async fn admit_peer(&self, cluster_id: &str, peer: NodeId, incarnation: &str) -> Result<()> {
         let known = self.shared.admitted.lock().get(&peer.0).is_some_and(|known| known == incarnation);
         if known && cluster_id == self.shared.identity.cluster_id {
@@ -315,22 +312,22 @@ impl RaftHandle {
         Ok(())
     }
 
-    /// The transport could not reach a peer.
+    /// Reports that the transport could not reach a peer.
     pub fn report_unreachable(&self, peer: NodeId) {
-        // A node that has ended does not care.
+        // The report is irrelevant if the node has stopped.
         drop(self.shared.inputs.send(Input::Unreachable(peer)));
     }
 
-    /// The transport has delivered a snapshot to a peer, or has given up.
+    /// Reports whether the transport delivered a snapshot to a peer or gave up.
     pub fn report_snapshot(&self, peer: NodeId, delivered: bool) {
-        // A node that has ended does not care.
+        // The report is irrelevant if the node has stopped.
         drop(self.shared.inputs.send(Input::SnapshotDelivery(peer, delivered)));
     }
 
-    /// Begins to receive a snapshot. Blocks, as do the methods of what it answers: use a blocking task.
+    /// Starts receiving a snapshot. This call and the receiver's methods block, so use a blocking task.
     ///
     /// # Errors
-    /// Invalid input, if the message is no snapshot for this node; storage, if the file cannot be made.
+    /// Invalid input, if the message is not a snapshot for this node; storage, if the file cannot be created.
     pub fn begin_snapshot(&self, message: &Bytes) -> Result<SnapshotReceiver> {
         let decoded = crate::wire::decode(std::slice::from_ref(message), self.shared.id.0)?;
         let (_, partial) = self.shared.snapshots.receive(message)?;
@@ -339,7 +336,7 @@ impl RaftHandle {
     }
 }
 
-/// A snapshot on its way in. Dropped unfinished, nothing remains of it. Its methods block.
+/// An incoming snapshot. Dropping it unfinished discards the received data. Its methods block.
 pub struct SnapshotReceiver {
     partial: PartialSnapshot,
     message: Message,
@@ -347,11 +344,10 @@ pub struct SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    /// The next piece.
+    /// Writes the next chunk.
     ///
     /// # Errors
-    /// Bad data, if it does not match its checksum; invalid input, if it is not the next one; storage,
-    /// if writing fails.
+    /// Bad data, if the chunk does not match its checksum; invalid input, if it is out of order; storage, if writing fails.
     pub fn write(&mut self, offset: u64, data: &[u8], crc32: u32) -> Result<()> {
         if crc32fast::hash(data) != crc32 {
             return Err(Error::bad_data(format!(
@@ -361,10 +357,10 @@ impl SnapshotReceiver {
         self.partial.write(offset, data)
     }
 
-    /// Checks the whole, makes it durable, and hands it to the node.
+    /// Verifies the complete snapshot, makes it durable, and passes it to the node.
     ///
     /// # Errors
-    /// Bad data, if it is not what was announced; storage, if writing fails.
+    /// Bad data, if it does not match its manifest; storage, if writing fails.
     pub fn finish(self) -> Result<()> {
         self.partial.finish()?;
         self.inputs.send(Input::StepSnapshot(self.message)).map_err(|_| stopped())

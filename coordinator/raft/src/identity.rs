@@ -1,6 +1,6 @@
-//! Who a member is: its node id, and a random incarnation made with its disk.
+//! The identity of a member: its node id and a random incarnation that is generated with its store.
 //!
-//! A wiped disk gets a new incarnation and so can never pass for the member that voted before it.
+//! A wiped disk gets a new incarnation, so it can never be mistaken for the member that voted before the wipe.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::{Error, Result};
@@ -9,18 +9,16 @@ use uuid::Uuid;
 /// Written once, when a store is bootstrapped; never changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The cluster that this member belongs to.
     pub cluster_id: String,
-    /// Its number within the cluster.
     pub node_id: u64,
-    /// Made with the disk.
+    /// Generated when the store is created.
     pub incarnation: String,
     /// The voters that the cluster was bootstrapped with; empty for a member that joined later.
     pub bootstrap_voters: Vec<u64>,
 }
 
 impl Identity {
-    /// A new identity with a new incarnation.
+    /// Creates an identity with a new incarnation.
     pub fn generate(cluster_id: &str, node_id: u64, bootstrap_voters: Vec<u64>) -> Self {
         Self {
             cluster_id: cluster_id.to_owned(),

@@ -1,17 +1,16 @@
-//! The replicated log: raft-rs driven in the right order, over sled, for an opaque state machine.
+//! The replicated log: drives raft-rs on top of sled for an opaque state machine.
 //!
-//! A node is one OS thread that owns everything ([`RaftNode::start`]); a [`RaftHandle`] hands inputs to
-//! it and waits for answers. A command goes in as bytes ([`RaftHandle::propose`]), becomes a log entry
-//! on a majority of disks, and is applied on every member by the [`StateMachine`], whose effects are
-//! written together with the applied index ([`StateStore`]). What comes out are results for proposers,
-//! [`Events`] for subscribers, and views of the state at exactly one applied index.
+//! A node is one OS thread that owns all of its data ([`RaftNode::start`]). A [`RaftHandle`] sends it inputs and waits for
+//! replies. A command is proposed as bytes ([`RaftHandle::propose`]), becomes a log entry on a majority of disks, and is
+//! applied on every member by the [`StateMachine`]. Its effects are written together with the applied index ([`StateStore`]).
+//! The node produces results for proposers, [`Events`] for subscribers, and views of the state at exactly one applied index.
 //!
-//! The log is durable before anything is said about it; the state may lag behind on disk and catches up
-//! from the log. A failure of a store, a panic, or a broken invariant ends the node
-//! ([`RaftHandle::ended`]); it is opened again from its stores, which are never repaired.
+//! Log writes are durable before they are acknowledged. The state on disk may lag behind, and catches up from the log. A store
+//! failure, a panic or a broken invariant stops the node ([`RaftHandle::ended`]). It must then be reopened from its stores,
+//! which are never repaired.
 //!
-//! What the network does is up to a [`Transport`]. This crate knows no command, no gRPC, no clock but
-//! its ticks.
+//! Networking is left to a [`Transport`]. This crate knows nothing about specific commands or gRPC, and its only clock is its
+//! ticks.
 
 pub mod config;
 mod driver;
@@ -47,8 +46,8 @@ pub use state_store::{Membership, StateMeta, StateStore, StateView};
 pub use status::{Event, Events, Role, Status};
 pub use transport::{NoTransport, Transport};
 
-/// What a store takes as one value: larger ones would leave its pages for files that are never synced.
+/// The maximum size of one stored value. sled would move larger values out of its pages into files that are never synced.
 pub(crate) const MAX_VALUE_BYTES: usize = 64 * 1024;
 
-/// The largest command: what is left of a log entry of 64 KiB.
+/// The maximum command size: a 64 KiB log entry minus overhead.
 pub const MAX_COMMAND_BYTES: usize = MAX_VALUE_BYTES - 512;

@@ -1,4 +1,4 @@
-//! When the node's thread last ticked: by that others tell whether it is stuck.
+//! Records when the node's thread last ticked, so that other threads can detect that it is stuck.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub(crate) struct Liveness {
     last: Mutex<Instant>,
-    /// No tick comes while a snapshot is installed, which may take long and is no fault.
+    /// The thread does not tick while it installs a snapshot. That may take a long time and is not a fault.
     is_installing: AtomicBool,
 }
 

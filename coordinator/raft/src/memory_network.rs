@@ -1,7 +1,6 @@
-//! A network within the process, for tests: nodes reach each other through it until links are cut.
+//! An in-process network for tests, with links that can be cut.
 //!
-//! Messages are delivered in order by a thread per receiver; snapshots travel in pieces as on a real
-//! network.
+//! One thread per receiver delivers messages in order. Snapshots are sent in chunks, as on a real network.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -30,14 +29,13 @@ struct Links {
     snapshots_delivered: usize,
 }
 
-/// See the module. A clone is the same network.
+/// Clones share the same network.
 #[derive(Clone, Default)]
 pub struct MemoryNetwork {
     links: Arc<Mutex<Links>>,
 }
 
 impl MemoryNetwork {
-    /// A network without members.
     pub fn new() -> Self {
         Self::default()
     }
@@ -47,10 +45,10 @@ impl MemoryNetwork {
         Arc::new(MemoryTransport { from, network: self.clone() })
     }
 
-    /// Connects a started node (again).
+    /// Connects or reconnects a started node.
     ///
     /// # Errors
-    /// Storage, if no thread can be started for it.
+    /// Storage, if its delivery thread cannot be started.
     pub fn connect(&self, handle: &RaftHandle) -> Result<()> {
         let (sender, receiver) = channel();
         let node = handle.clone();
@@ -58,7 +56,7 @@ impl MemoryNetwork {
         std::thread::Builder::new().name(format!("network-{}", handle.id())).spawn(move || {
             for parcel in receiver {
                 match parcel {
-                    // A node that has ended takes no more messages.
+                    // A stopped node rejects messages.
                     Parcel::Messages(messages) => drop(node.step(&messages)),
                     Parcel::Snapshot { from, message, file } => {
                         let delivered = deliver(&node, &message, &file).is_ok();
@@ -95,7 +93,7 @@ impl MemoryNetwork {
         }
     }
 
-    /// Mends every link.
+    /// Restores all links.
     pub fn heal(&self) {
         self.links.lock().cut.clear();
     }

@@ -1,4 +1,4 @@
-//! Proposals in flight: who waits for which entry, and what a proposer can be told.
+//! Tracks in-flight proposals and defines their possible outcomes.
 
 use std::collections::HashMap;
 
@@ -7,43 +7,38 @@ use stevedore_types::ids::NodeId;
 use stevedore_types::{Error, ErrorKind};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-/// What a committed and applied proposal gave.
+/// The result of a committed and applied proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposed {
     /// The log index that it was applied at.
     pub index: u64,
-    /// What the state machine answered.
+    /// The value that the state machine returned.
     pub result: Bytes,
 }
 
 /// Why a proposal has no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Not proposed: this node does not lead. Certainly without effect.
+    /// Not proposed because this node is not the leader. Guaranteed to have no effect.
     #[error("this node is not the leader{}", match leader { Some(id) => format!("; the leader is node {id}"), None => "; no leader is known".to_owned() })]
     NotLeader {
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// Not proposed, for the reason given. Certainly without effect; trying again may help.
+    /// Not proposed, for the given reason. Guaranteed to have no effect; a retry may succeed.
     #[error("the proposal was dropped: {reason}")]
     Dropped {
-        /// Why.
         reason: String,
     },
-    /// Proposed, and then leadership was lost or the node stopped: it may or may not take effect. Ask
-    /// the state.
+    /// Proposed, but then leadership was lost or the node stopped. It may or may not take effect; read the state to find out.
     #[error("the outcome of the proposal is unknown: {reason}")]
     OutcomeUnknown {
-        /// Why.
         reason: String,
     },
-    /// Not proposed: the command is empty or larger than a log entry may be.
+    /// Not proposed because the command is empty or too large for a log entry.
     #[error("a command of {bytes} bytes cannot be proposed: it must have 1 to {limit} bytes")]
     WrongSize {
-        /// Its size.
         bytes: usize,
-        /// The largest size.
         limit: usize,
     },
     /// Not proposed: the node has stopped.
@@ -60,7 +55,7 @@ impl ProposeError {
         Self::OutcomeUnknown { reason: reason.into() }
     }
 
-    /// Whether the proposal certainly has had and will have no effect.
+    /// Whether the proposal is guaranteed to have no effect, now or later.
     pub fn is_certainly_without_effect(&self) -> bool {
         !matches!(self, Self::OutcomeUnknown { .. })
     }
@@ -81,7 +76,7 @@ impl From<ProposeError> for Error {
 
 pub(crate) type ProposeReply = oneshot::Sender<Result<Proposed, ProposeError>>;
 
-/// A proposal on its way into the log.
+/// A proposal that has not been appended to the log yet.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) command: Bytes,
@@ -95,8 +90,8 @@ struct Pending {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Proposals of this run of this node, by the context of their entries: a random number of the run and
-/// a sequence, so that entries of others and of earlier runs never match.
+/// The proposals of the current run of this node, keyed by entry context. A context is a random run id plus a sequence number,
+/// so entries from other nodes or earlier runs never match.
 pub(crate) struct Proposals {
     run: [u8; 16],
     next: u64,
@@ -108,7 +103,7 @@ impl Proposals {
         Self { run, next: 0, pending: HashMap::new() }
     }
 
-    /// A context for the next entry; follow up with `insert` once the entry is in the log.
+    /// Returns a context for the next entry. Call `insert` once the entry is in the log.
     pub(crate) fn next_context(&mut self) -> (u64, Vec<u8>) {
         self.next += 1;
         (self.next, [self.run.as_slice(), &self.next.to_be_bytes()].concat())
@@ -124,7 +119,7 @@ impl Proposals {
         self.pending.insert(sequence, Pending { term, reply, _permit: permit });
     }
 
-    /// The sequence of a context, if the entry was proposed here and someone still waits.
+    /// Returns the sequence number of a context, if the entry was proposed here and is still pending.
     pub(crate) fn waiting(&self, context: &[u8]) -> Option<u64> {
         let sequence = context.strip_prefix(self.run.as_slice())?.try_into().ok().map(u64::from_be_bytes)?;
         self.pending.contains_key(&sequence).then_some(sequence)
@@ -132,12 +127,12 @@ impl Proposals {
 
     pub(crate) fn resolve(&mut self, sequence: u64, outcome: Result<Proposed, ProposeError>) {
         if let Some(pending) = self.pending.remove(&sequence) {
-            // Whoever waited may have gone.
+            // The caller may be gone.
             let _ = pending.reply.send(outcome);
         }
     }
 
-    /// Answers «unknown» to everything that was not proposed in the leadership of `term`.
+    /// Fails every proposal with an unknown outcome, except those made in the term `still_leading_in`.
     pub(crate) fn give_up(&mut self, still_leading_in: Option<u64>, reason: &str) {
         let lost: Vec<u64> = self
             .pending

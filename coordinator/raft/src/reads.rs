@@ -1,15 +1,14 @@
-//! Linearizable reads: the way from «read now» to an applied index that it is safe to read at.
+//! Linearizable reads: finds an applied index at which it is safe to read.
 //!
-//! Reads that arrive while a question is on its way to the leader share the next one. raft-rs forgets questions silently
-//! (no leader, no commit in the term yet, lost messages), so they are asked again under a new context
-//! until their time is up.
+//! Reads that arrive while a read-index request is in flight share the next request. raft-rs silently drops requests (no
+//! leader, no commit in the term yet, lost messages), so they are retried with a new context until they time out.
 
 use std::collections::{BTreeMap, HashMap};
 
 use stevedore_types::{Error, Result};
 use tokio::sync::oneshot;
 
-/// Ticks after which a question is asked again.
+/// Ticks after which a request is retried.
 const ASK_AGAIN_AFTER: u64 = 3;
 
 pub(crate) type ReadReply = oneshot::Sender<Result<u64>>;
@@ -51,9 +50,9 @@ impl Reads {
         self.fresh.push(Waiting { reply, deadline: self.tick + self.timeout });
     }
 
-    /// The context of the question to ask now, if there is one.
+    /// Returns the context of the read-index request to send now, if any.
     pub(crate) fn question(&mut self) -> Option<Vec<u8>> {
-        // Not beyond a tick: the question before may have been lost.
+        // Wait for an earlier request only within the same tick, because it may have been lost.
         if self.fresh.is_empty() || self.asked.values().any(|asked| asked.at == self.tick) {
             return None;
         }
@@ -73,11 +72,11 @@ impl Reads {
         }
     }
 
-    /// Lets go those whose index has been applied.
+    /// Completes the reads whose index has been applied.
     pub(crate) fn applied(&mut self, applied: u64) {
         while let Some(entry) = self.answered.first_entry().filter(|entry| *entry.key() <= applied) {
             for waiting in entry.remove() {
-                // Whoever waited may have gone.
+                // The caller may be gone.
                 let _ = waiting.reply.send(Ok(applied));
             }
         }

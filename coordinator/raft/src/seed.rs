@@ -1,7 +1,7 @@
-//! The first store of a cluster that begins with the state of another one.
+//! Creates the first store of a new cluster from the state of another cluster.
 //!
-//! It is made beside the place where it belongs and moved there once it is whole, so that an attempt that was cut short
-//! leaves nothing that could be taken for a member.
+//! The store is built next to its destination and moved there once it is complete, so an interrupted attempt leaves nothing
+//! that could be mistaken for a member.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::state_store::{Membership, StateMeta, StateStore, StateView};
 /// Enough for a store that is written once.
 const CACHE_BYTES: u64 = 64 << 20;
 
-/// A store in the making.
+/// A store under construction.
 #[derive(Debug)]
 pub struct Seed {
     place: PathBuf,
@@ -29,10 +29,10 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// Begins the store that is to be at `place`, with what [`crate::write_snapshot`] wrote.
+    /// Starts building the store for the path `place` from the output of [`crate::write_snapshot`].
     ///
     /// # Errors
-    /// Already exists, if there is a store; bad data, for a damaged snapshot; storage.
+    /// Already exists, if there is a store; bad data, if the snapshot is damaged; storage otherwise.
     pub fn plant(place: &Path, snapshot: &mut impl Read) -> Result<Self> {
         if place.exists() {
             return Err(Error::already_exists(format!("'{}' already contains a store", place.display()))
@@ -49,7 +49,7 @@ impl Seed {
         Ok(Self { place: place.to_owned(), folder, state })
     }
 
-    /// The state as it is now.
+    /// Returns a view of the current state.
     pub fn view(&self) -> StateView {
         self.state.view()
     }
@@ -59,11 +59,11 @@ impl Seed {
         self.state.write(batch, StateMeta { applied: meta.applied + 1, ..meta })
     }
 
-    /// Makes it the store of the only member of a cluster, and moves it to its place.
+    /// Turns this into the store of a cluster's only member and moves it to its destination.
     pub fn finish(self, cluster_id: &str, id: NodeId) -> Result<Identity> {
         let identity = Identity::generate(cluster_id, id.0, vec![id.0]);
         let before = (*self.state.meta()).clone();
-        // A term of its own: nobody else has ever led in it.
+        // Use a new term, in which no other node has been leader.
         let (index, term) = (before.applied + 1, before.applied_term + 1);
         let meta = StateMeta {
             incarnation: identity.incarnation.clone(),

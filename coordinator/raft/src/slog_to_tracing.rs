@@ -1,4 +1,4 @@
-//! Forwards what raft-rs logs (by slog) to `tracing`.
+//! Forwards the slog output of raft-rs to `tracing`.
 
 use std::fmt::Write as _;
 
@@ -22,7 +22,7 @@ impl Drain for Forward {
         let enabled = match record.level() {
             Level::Critical | Level::Error => tracing::enabled!(target: "raft", tracing::Level::ERROR),
             Level::Warning => tracing::enabled!(target: "raft", tracing::Level::WARN),
-            // raft-rs is talkative: what it calls info is our debug.
+            // raft-rs is verbose, so map its info level to debug.
             Level::Info => tracing::enabled!(target: "raft", tracing::Level::DEBUG),
             Level::Debug | Level::Trace => tracing::enabled!(target: "raft", tracing::Level::TRACE),
         };
@@ -30,7 +30,7 @@ impl Drain for Forward {
             return Ok(());
         }
         let mut fields = Fields(record.msg().to_string());
-        // A field that cannot be rendered is left out.
+        // Fields that cannot be rendered are skipped.
         let _ = record.kv().serialize(record, &mut fields);
         let _ = values.serialize(record, &mut fields);
         let text = fields.0;
@@ -44,7 +44,7 @@ impl Drain for Forward {
     }
 }
 
-/// The logger that raft-rs gets.
+/// Returns the logger to pass to raft-rs.
 pub(crate) fn logger() -> slog::Logger {
     slog::Logger::root(Forward, slog::o!())
 }

@@ -1,9 +1,9 @@
-//! Snapshots as plain files: written from a view of one applied index, sent in pieces, received,
-//! checked, and read into the state store.
+//! Snapshots as plain files. They are written from a view at one applied index, sent in chunks, verified on receipt, and read
+//! into the state store.
 //!
-//! A file is written under a temporary name, synced, renamed, and its folder synced; its name and its
-//! manifest carry its checksum. It opens with a magic line and the meta record, then pairs, each with
-//! its lengths, then their number. All of this blocks: never on a thread of the async runtime.
+//! A file is written under a temporary name, synced and renamed, and then its directory is synced. Its name and its manifest
+//! contain its checksum. The format is a magic line, the meta record, length-prefixed key-value pairs, and the number of pairs.
+//! All operations block, so never call them on an async runtime thread.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
@@ -24,15 +24,15 @@ use crate::state_store::{Installation, StateMeta, StateStore, StateView};
 const MAGIC: &[u8] = b"stevedore snapshot 1\n";
 const PAGE: usize = 1_000;
 const END: u32 = u32::MAX;
-/// No key or value comes near; a larger length is damage.
+/// Far larger than any key or value. A greater length indicates corruption.
 const MAX_LENGTH: u32 = 1 << 30;
-/// How much of a file one message carries.
+/// The size of the chunk that one message carries.
 pub const SNAPSHOT_PIECE_BYTES: usize = 1024 * 1024;
 
-/// Travels in the snapshot message in place of the data, and names the file.
+/// Identifies a snapshot file. It is sent in the snapshot message instead of the data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotManifest {
-    /// The applied index that the snapshot is of.
+    /// The applied index of the snapshot.
     pub index: u64,
     pub term: u64,
     /// The size of the file.
@@ -66,21 +66,21 @@ struct FolderInner {
 impl Drop for FolderInner {
     fn drop(&mut self) {
         if self.temporary {
-            // It lies below the system's folder for temporary files: what stays there is not lost.
+            // Errors are ignored because leftovers in the system's temporary directory are harmless.
             let _ = std::fs::remove_dir_all(&self.path);
         }
     }
 }
 
-/// Where snapshots lie. Its files belong to it: they are removed when it is opened, since every one of
-/// them can be made or sent again.
+/// The snapshot directory. It owns its files and removes them when it is opened, since every snapshot can be recreated or
+/// resent.
 #[derive(Debug, Clone)]
 pub struct SnapshotFolder {
     inner: Arc<FolderInner>,
 }
 
 impl SnapshotFolder {
-    /// Opens or creates the folder and empties it.
+    /// Opens or creates the directory and empties it.
     ///
     /// # Errors
     /// Storage, if it cannot be written.
@@ -88,10 +88,10 @@ impl SnapshotFolder {
         Self::prepare(path, false)
     }
 
-    /// A folder that goes with the process.
+    /// Creates a temporary directory that is removed on drop.
     ///
     /// # Errors
-    /// Storage, if it cannot be made.
+    /// Storage, if it cannot be created.
     pub fn temporary() -> Result<Self> {
         let name = format!("stevedore-raft-{}", Uuid::new_v4().simple());
         Self::prepare(&std::env::temp_dir().join(name), true)
@@ -114,7 +114,7 @@ impl SnapshotFolder {
         Ok(Self { inner: Arc::new(FolderInner { path: path.to_owned(), temporary }) })
     }
 
-    /// Where the file of a manifest lies.
+    /// Returns the path of a manifest's file.
     pub fn path_of(&self, manifest: &SnapshotManifest) -> PathBuf {
         self.inner.path.join(manifest.file_name())
     }
@@ -151,7 +151,7 @@ impl SnapshotFolder {
         let partial = self.partial();
         let written = self.write_partial(view, &partial);
         if written.is_err() {
-            // The next opening of the folder removes what stays.
+            // Any leftover file is removed the next time the directory is opened.
             let _ = std::fs::remove_file(&partial);
         }
         written.context(|| format!("writing the snapshot of log entry {}", view.applied()))
@@ -176,8 +176,7 @@ impl SnapshotFolder {
     /// Reads a snapshot into the store and makes it the current state, keeping the store's incarnation.
     ///
     /// # Errors
-    /// Bad data, if the file is not what its manifest says; storage otherwise. The state is unchanged
-    /// then.
+    /// Bad data, if the file does not match its manifest; storage otherwise. The state is unchanged after an error.
     pub fn install(&self, manifest: &SnapshotManifest, store: &StateStore) -> Result<StateMeta> {
         let path = self.path_of(manifest);
         self.install_file(&path, manifest, store)
@@ -207,10 +206,10 @@ impl SnapshotFolder {
         Ok((*store.meta()).clone())
     }
 
-    /// Begins to receive the snapshot that a message announces.
+    /// Starts receiving the snapshot that a message announces.
     ///
     /// # Errors
-    /// Invalid input, if the message is not a snapshot; storage, if the file cannot be made.
+    /// Invalid input, if the message is not a snapshot; storage, if the file cannot be created.
     pub(crate) fn receive(&self, message: &Bytes) -> Result<(SnapshotManifest, PartialSnapshot)> {
         let message = crate::wire::parse(message)?;
         if message.msg_type != MessageType::MsgSnapshot {
@@ -239,7 +238,7 @@ impl SnapshotFolder {
 /// Storage, if reading the state or writing fails.
 pub fn write_snapshot(view: &StateView, out: &mut impl Write) -> Result<()> {
     out.write_all(MAGIC)?;
-    // What belongs to this member stays out: the same state gives the same file anywhere.
+    // Omit member-specific fields, so that the same state produces the same file on every member.
     let shared = StateMeta { generation: 0, incarnation: String::new(), installed: 0, ..view.meta().clone() };
     let meta = serde_json::to_vec(&shared)
         .map_err(|e| Error::internal(format!("encoding a snapshot's meta record failed: {e}")))?;
@@ -266,7 +265,7 @@ pub fn write_snapshot(view: &StateView, out: &mut impl Write) -> Result<()> {
     Ok(())
 }
 
-/// Reads what [`write_snapshot`] wrote into a store, beside its state: finishing the installation is the caller's.
+/// Reads the output of [`write_snapshot`] into a store, alongside its current state. The caller must finish the installation.
 pub(crate) fn read_snapshot(input: &mut impl Read, store: &StateStore) -> Result<(StateMeta, Installation)> {
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;
@@ -308,7 +307,7 @@ fn take_exactly(input: &mut impl Read, length: u32) -> Result<Vec<u8>> {
         return Err(Error::bad_data("it contains an invalid length"));
     }
     let mut bytes = Vec::new();
-    // Grows with what is really there, so that a wrong length does not allocate.
+    // Grow the buffer as data is read, so that a corrupt length cannot cause a huge allocation.
     input.take(u64::from(length)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 == u64::from(length) {
         Ok(bytes)
@@ -327,7 +326,7 @@ fn length(bytes: &[u8]) -> Result<u32> {
     }
 }
 
-/// Counts and checksums what passes.
+/// Counts and checksums the bytes that pass through.
 struct Checksummed<T> {
     inner: T,
     hasher: crc32fast::Hasher,
@@ -362,7 +361,7 @@ impl<T: Read> Read for Checksummed<T> {
     }
 }
 
-/// A snapshot on its way in. Dropped unfinished, its file is removed.
+/// An incoming snapshot. Dropping it unfinished removes its file.
 #[derive(Debug)]
 pub(crate) struct PartialSnapshot {
     folder: SnapshotFolder,
@@ -412,25 +411,24 @@ impl PartialSnapshot {
 
 impl Drop for PartialSnapshot {
     fn drop(&mut self) {
-        // Renamed away if it was finished; whatever else stays goes with the next opening.
+        // A finished file has already been renamed. Any leftover is removed the next time the directory is opened.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// One piece of a snapshot file, for sending.
+/// One chunk of a snapshot file, for sending.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotPiece {
-    /// Where it starts.
+    /// The byte offset in the file.
     pub offset: u64,
-    /// Its bytes.
     pub data: Bytes,
-    /// Their checksum.
+    /// The checksum of `data`.
     pub crc32: u32,
-    /// Whether it is the last one.
+    /// Whether this is the last chunk.
     pub last: bool,
 }
 
-/// Reads a snapshot file piece by piece. Blocks.
+/// Reads a snapshot file in chunks. Blocks.
 #[derive(Debug)]
 pub struct SnapshotPieces {
     file: File,
@@ -439,7 +437,7 @@ pub struct SnapshotPieces {
 }
 
 impl SnapshotPieces {
-    /// Opens the file that `Transport::send_snapshot` names.
+    /// Opens the file that was passed to `Transport::send_snapshot`.
     ///
     /// # Errors
     /// Not found, if a newer snapshot has replaced it; storage otherwise.

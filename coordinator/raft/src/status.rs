@@ -1,4 +1,4 @@
-//! What a node says about itself, and the events it hands to subscribers.
+//! The status of a node and the events that it sends to subscribers.
 
 use bytes::Bytes;
 use stevedore_types::Error;
@@ -7,17 +7,15 @@ use tokio::sync::broadcast;
 
 use crate::state_store::Membership;
 
-/// What a node currently is.
+/// The Raft role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Role {
     /// Follows a leader, or waits for one.
     #[default]
     Follower,
-    /// Asks whether an election would succeed.
+    /// Runs a pre-vote to check whether an election would succeed.
     PreCandidate,
-    /// Stands for election.
     Candidate,
-    /// Leads.
     Leader,
 }
 
@@ -33,60 +31,56 @@ impl Role {
     }
 }
 
-/// A node as of its last cycle; every field can serve as a metric.
+/// The status of a node after its last cycle. Every field can serve as a metric.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Status {
-    /// This node.
     pub id: u64,
-    /// What it is.
     pub role: Role,
-    /// Who leads, if known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
     pub term: u64,
-    /// Leads, and has applied an entry of its own term: its state holds everything that any leader
-    /// before it has committed. Only then may it decide on anything.
+    /// Whether the node is the leader and has applied an entry of its own term, so that its state contains everything that
+    /// earlier leaders committed. Only then may it make decisions.
     pub leads_with_current_state: bool,
     /// The last index known to be committed.
     pub commit: u64,
     /// The last index applied.
     pub applied: u64,
-    /// The first entry that the log still has.
+    /// The first entry that is still in the log.
     pub first_index: u64,
     /// The last entry of the log.
     pub last_index: u64,
-    /// Proposals that wait for their outcome.
+    /// The number of proposals that are waiting for their outcome.
     pub pending_proposals: usize,
-    /// The index of the newest snapshot that was made or installed (0: none).
+    /// The index of the newest snapshot that was created or installed, or 0 if there is none.
     pub snapshot_index: u64,
-    /// Who takes part.
     pub membership: Membership,
-    /// Set once the node has ended: `Ok` after a shutdown.
+    /// Set once the node has stopped; `Ok` after a shutdown.
     pub ended: Option<Result<(), Error>>,
 }
 
-/// What a subscriber learns.
+/// An event for subscribers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// The state machine said this when the entry was applied. The state that a view shows is at this
-    /// index or later.
+    /// The state machine emitted this event when it applied the entry. A view opened now is at this index or later.
     Applied {
         /// The log index.
         index: u64,
-        /// What it said.
+        /// The payload from the state machine.
         event: Bytes,
     },
-    /// Events were missed (a slow subscriber, or a snapshot replaced the state): read the state again.
+    /// Events were missed because the subscriber was slow or a snapshot replaced the state. Read the state again.
     ReadStateAgain,
 }
 
-/// A subscription to events, from the moment it was made.
+/// A subscription to the events that occur after it is created.
 #[derive(Debug)]
 pub struct Events {
     pub(crate) receiver: broadcast::Receiver<Event>,
 }
 
 impl Events {
-    /// The next event; `None` once the node has ended.
+    /// Returns the next event, or `None` once the node has stopped.
     pub async fn next(&mut self) -> Option<Event> {
         match self.receiver.recv().await {
             Ok(event) => Some(event),

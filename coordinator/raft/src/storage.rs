@@ -1,6 +1,6 @@
-//! What raft-rs reads: the log through a cache of its newest entries, and the newest snapshot.
+//! The storage that raft-rs reads: the log, with a cache of its newest entries, and the newest snapshot.
 //!
-//! raft-rs treats most errors from here as fatal and panics; the driver catches that and ends the node.
+//! raft-rs treats most storage errors as fatal and panics. The driver catches the panic and stops the node.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,7 +15,7 @@ use crate::state_store::Membership;
 
 const CACHE_BYTES: usize = 16 * 1024 * 1024;
 
-/// A snapshot that followers can be sent.
+/// A snapshot that is ready to send to followers.
 #[derive(Debug, Clone)]
 pub(crate) struct AvailableSnapshot {
     pub(crate) manifest: SnapshotManifest,
@@ -25,7 +25,7 @@ pub(crate) struct AvailableSnapshot {
 pub(crate) struct RaftStorage {
     log: Box<dyn LogStore>,
     first_conf_state: ConfState,
-    /// The newest entries without a gap, ending at the last index.
+    /// The newest entries. They are contiguous and end at the last index.
     recent: VecDeque<Entry>,
     recent_bytes: usize,
     pub(crate) bytes_since_compaction: u64,
@@ -54,7 +54,7 @@ impl RaftStorage {
         &mut *self.log
     }
 
-    /// Whether a follower asked for a snapshot that was not there, since the last call.
+    /// Whether a follower has needed an unavailable snapshot since the last call.
     pub(crate) fn take_wanted(&self) -> bool {
         self.wanted.take()
     }
@@ -167,11 +167,11 @@ impl Storage for RaftStorage {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        // A follower can go on from a snapshot only if the log still has what comes after it.
+        // A follower can continue from a snapshot only if the log still has the entries after it.
         let needed = request_index.max(self.log.start().index);
         let available = self.available.borrow();
         match &*available {
-            // A member passes over a snapshot from before it was added.
+            // A member ignores a snapshot that was taken before it was added.
             Some(found) if found.manifest.index >= needed && found.membership.has(to) => {
                 found.to_raft().map_err(failed)
             }

@@ -1,27 +1,26 @@
-//! How messages leave a node. The network itself lives with whoever implements this.
+//! The interface for outgoing messages. Implementations provide the network.
 
 use std::path::PathBuf;
 
 use bytes::Bytes;
 use stevedore_types::ids::NodeId;
 
-/// Sends to peers. Nothing here may block: queue (bounded) or drop, since Raft repeats what matters.
+/// Sends messages to peers. Methods must not block: use a bounded queue or drop the message, since Raft retries.
 ///
-/// What a transport owes the node: `RaftHandle::report_unreachable` when a peer cannot be reached, and
-/// `RaftHandle::report_snapshot` once for every `send_snapshot`, delivered or not (until then the
-/// leader sends that peer nothing else).
+/// A transport must call `RaftHandle::report_unreachable` when a peer cannot be reached. It must call
+/// `RaftHandle::report_snapshot` once for every `send_snapshot`, whether or not delivery succeeded; until then the leader sends
+/// that peer nothing else.
 pub trait Transport: Send + Sync + 'static {
-    /// Messages for one peer, in order. A message may name another origin than this node: questions for
-    /// the leader are handed on as they are. So admit the connection, not the message.
+    /// Sends messages to one peer, in order. A message's origin may differ from this node, because read requests are forwarded
+    /// to the leader unchanged. Admission must therefore check the connection, not the message.
     fn send(&self, to: NodeId, messages: Vec<Bytes>);
 
-    /// A snapshot for one peer: the file in pieces first, the message with it; the receiver hands both
-    /// to `RaftHandle::begin_snapshot`. Open the file at once: it may be removed after a newer one is
-    /// made.
+    /// Sends a snapshot to one peer: the file in chunks, together with the message. The receiver passes both to
+    /// `RaftHandle::begin_snapshot`. Open the file immediately, because it may be removed once a newer snapshot exists.
     fn send_snapshot(&self, to: NodeId, message: Bytes, file: PathBuf);
 }
 
-/// Drops everything: for a single node.
+/// Drops all messages. For single-node clusters.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoTransport;
 

@@ -1,8 +1,7 @@
-//! The options of connections, checked against what their storage type takes.
+//! Validates connection options against their storage type.
 //!
-//! Comes in: key and value pairs of a statement. Goes out: [`ConnectionOptions`] with canonical keys
-//! in lower case, secrets apart. Must never print a value of a secret key. Fails by naming the key
-//! and listing what the type allows.
+//! Takes the key-value pairs of a statement and returns [`ConnectionOptions`], with canonical lower-case keys and with secrets
+//! stored separately. Never prints the value of a secret key. Errors name the key and list what the type allows.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +19,7 @@ fn allowed_keys(storage_type: StorageType) -> String {
     if names.is_empty() { "this type takes no options".to_owned() } else { format!("allowed: {}", names.join(", ")) }
 }
 
-/// Whether an option's name is, or looks like, that of a secret: what masking hides, whatever the
-/// statement around it.
+/// Whether an option name is, or looks like, the name of a secret. Masking hides such options in any statement.
 pub fn is_secret_option(name: &str) -> bool {
     let upper = name.to_ascii_uppercase();
     StorageType::of_connections()
@@ -33,23 +31,22 @@ pub fn is_secret_option(name: &str) -> bool {
         || ["ACCOUNT_KEY", "MASTER_KEY", "SAS_KEY", "PRIVATE_KEY"].contains(&upper.as_str())
 }
 
-/// A connection's type and keys, checked.
+/// A connection's storage type and validated options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectionOptions {
-    /// STORAGE_TYPE.
     pub storage_type: StorageType,
-    /// What may be shown, by canonical key in lower case.
+    /// Options that may be displayed, by canonical lower-case key.
     pub params: BTreeMap<String, String>,
-    /// What must not, by canonical key in lower case.
+    /// Options that must not be displayed, by canonical lower-case key.
     pub secrets: BTreeMap<String, Secret<String>>,
 }
 
 impl ConnectionOptions {
-    /// Checks keys, in any case and with their aliases, against a storage type.
+    /// Validates options against a storage type. Keys are case-insensitive and may be aliases.
     ///
     /// # Errors
-    /// Invalid input that names the key, for one that the type does not have, that is given twice
-    /// (under an alias too), or whose value is not allowed.
+    /// Invalid input that names the key, if it is unknown for the type, is given twice (also under an alias), or has an invalid
+    /// value.
     pub fn from_pairs(
         storage_type: StorageType,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
@@ -59,7 +56,7 @@ impl ConnectionOptions {
         Ok(options)
     }
 
-    /// Each key by itself; not yet what they need of each other.
+    /// Validates each key separately, without checking dependencies between keys.
     pub(crate) fn of_keys(
         storage_type: StorageType,
         pairs: impl IntoIterator<Item = (String, Secret<String>)>,
@@ -120,7 +117,7 @@ impl ConnectionOptions {
                             "option {upper} is '{text}'; expected a URL that begins with https:// or http://"
                         )));
                     }
-                    // A bare host means HTTPS, as in the reference.
+                    // A bare host means HTTPS, as in the reference dialect.
                     if lower.contains("://") { text.clone() } else { format!("https://{text}") }
                 }
             };
@@ -165,23 +162,23 @@ impl ConnectionOptions {
         }
     }
 
-    /// Whether there is nothing but the type.
+    /// Whether there are no options besides the type.
     pub fn is_empty(&self) -> bool {
         self.params.is_empty() && self.secrets.is_empty()
     }
 
-    /// All keys in order as `key = 'value'`, secrets masked: the `storage_params` of SHOW and DESC.
+    /// Formats all options in order as `key = 'value'`, with secrets masked. This is `storage_params` in SHOW and DESC.
     pub fn masked(&self) -> String {
         masked_params(&self.params, self.secrets.keys())
     }
 }
 
-/// Whether the value of an option is an endpoint with `user:password@`. No store accepts one, and endpoints are not sealed.
+/// Whether an option's value is an endpoint with `user:password@`. No store accepts one, and endpoints are not encrypted.
 fn has_user_part(key: &str, value: &str) -> bool {
     (key.contains("endpoint") || key == "custom_domain") && value.contains('@')
 }
 
-/// The value of an option that is not a secret, as listings show it. Earlier versions stored endpoints with a password.
+/// Formats the value of a non-secret option for listings. An endpoint stored by an earlier version may contain a password.
 pub fn display_value(key: &str, value: &str) -> String {
     match value.rsplit_once('@').filter(|_| has_user_part(key, value)) {
         Some((_, host)) => format!("{}{MASK}@{host}", value.find("://").map_or("", |end| &value[..end + 3])),
@@ -189,7 +186,7 @@ pub fn display_value(key: &str, value: &str) -> String {
     }
 }
 
-/// `key = 'value'` of all parameters in order of the keys, with masks for the secret ones.
+/// Formats all parameters as `key = 'value'` in key order, with secrets masked.
 pub fn masked_params<'a>(
     params: &BTreeMap<String, String>,
     secret_keys: impl IntoIterator<Item = &'a String>,

@@ -1,17 +1,17 @@
-//! Text to tokens, by the dialect's own rules.
+//! The lexer of the dialect.
 //!
-//! Owns: string literals and their escapes, quoted names, `$n`, `@stage/path`, unquoted URIs, comments,
-//! positions. Comes in: text. Goes out: [`Token`]s with byte ranges and 1-based lines and columns.
-//! Never panics; fails with a position, and says whether more text could mend it.
+//! Handles string literals and their escapes, quoted names, `$n`, `@stage/path`, unquoted URIs and comments. Takes text and
+//! returns [`Token`]s with byte ranges and 1-based lines and columns. Never panics. An error has a position and indicates
+//! whether more input could fix it.
 
 use stevedore_types::Error;
 
-/// What a token is.
+/// The kind and value of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Tok {
     /// A keyword or unquoted name, as written.
     Word(String),
-    /// A name in double quotes or backticks, without them.
+    /// A name in double quotes or backticks, with the quotes removed.
     Quoted(String),
     /// A string literal, its escapes resolved.
     Str(String),
@@ -21,14 +21,14 @@ pub(crate) enum Tok {
     Number(String),
     /// `$n`.
     Dollar(u32),
-    /// `$name`: a variable of the session, in lower case.
+    /// `$name`: a session variable, in lower case.
     Variable(String),
     /// `@stage/path`.
     At(AtPath),
     /// An unquoted `scheme://…`.
     Uri(String),
     Param,
-    /// An operator or a mark.
+    /// An operator or punctuation.
     Sym(&'static str),
 }
 
@@ -37,13 +37,13 @@ pub(crate) enum Tok {
 pub(crate) struct AtPath {
     /// The name as written, or `~`.
     pub(crate) name: String,
-    /// Whether the name stood in quotes.
+    /// Whether the name was quoted.
     pub(crate) quoted: bool,
-    /// What stands after the slash.
+    /// The text after the slash.
     pub(crate) path: String,
 }
 
-/// A token and where it stands.
+/// A token and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Token {
     pub(crate) tok: Tok,
@@ -56,12 +56,12 @@ pub(crate) struct Token {
 }
 
 impl Token {
-    /// Whether this is the unquoted word, in any case.
+    /// Whether this is the given unquoted word, ignoring case.
     pub(crate) fn is_word(&self, word: &str) -> bool {
         matches!(&self.tok, Tok::Word(text) if text.eq_ignore_ascii_case(word))
     }
 
-    /// Whether this is the mark.
+    /// Whether this is the given symbol.
     pub(crate) fn is_sym(&self, sym: &str) -> bool {
         matches!(&self.tok, Tok::Sym(text) if *text == sym)
     }
@@ -73,13 +73,13 @@ pub(crate) struct LexError {
     pub(crate) error: Error,
     /// Byte offset of the token that failed.
     pub(crate) offset: usize,
-    /// A string, name or comment is not closed: more text could mend it.
+    /// A string, name or comment is not closed, so more input could fix the error.
     pub(crate) unterminated: bool,
-    /// The tokens before it.
+    /// The tokens before the error.
     pub(crate) tokens: Vec<Token>,
 }
 
-/// Marks, longest first.
+/// Operators and punctuation, longest first.
 const SYMBOLS: &[&str] = &[
     "<=>", "->>", "#>>", "!~*", "::", ":=", "=>", ">=", "<=", "<>", "!=", "==", "||", "->", "#>", "@>", "<@",
     "!~", "~*", "<<", ">>", "&&", "(", ")", "[", "]", "{", "}", ",", ";", ".", ":", "+", "-", "*", "/", "%",
@@ -166,7 +166,7 @@ impl<'a> Lexer<'a> {
         self.text.get(start..self.pos).unwrap_or("")
     }
 
-    /// `at` follows the start of what is being skipped, for the position of an unclosed comment.
+    /// Keeps `at` at the start of the item being skipped, so that an unclosed comment is reported at its start.
     fn skip_space(&mut self, at: &mut (usize, u32, u32)) -> Result<(), Failed> {
         loop {
             self.take_while(|c| c.is_whitespace() || c == '\u{feff}');
@@ -199,7 +199,7 @@ impl<'a> Lexer<'a> {
             }
             '$' => self.dollar(),
             '@' => self.at(),
-            // A field by its place, as in `t.1.2`.
+            // A field accessed by position, as in `t.1.2`.
             '0'..='9' if self.follows_field_dot(previous) => {
                 Ok(Tok::Number(self.take_while(|c| c.is_ascii_digit()).to_owned()))
             }
@@ -234,7 +234,7 @@ impl<'a> Lexer<'a> {
         })
     }
 
-    /// Whether the digits here stand right behind the dot of an operand.
+    /// Whether the digits here directly follow the dot after an operand.
     fn follows_field_dot(&self, previous: Option<&Token>) -> bool {
         previous.is_some_and(|token| token.is_sym(".") && token.end == self.pos)
     }
@@ -275,7 +275,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// After a backslash: resolves the escapes of the dialect, keeps any other backslash.
+    /// Reads what follows a backslash. Resolves the dialect's escapes and keeps any other backslash.
     fn escape(&mut self, value: &mut String) -> Result<(), Failed> {
         let resolved = match self.peek() {
             Some('n') => '\n',
@@ -297,7 +297,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// At the `x` of `\xHH`: it and those right behind it are the bytes of UTF-8.
+    /// Reads consecutive `\xHH` escapes as UTF-8 bytes, starting at the first `x`.
     fn bytes(&mut self, value: &mut String) -> Result<(), Failed> {
         let Some(first) = self.hex_byte() else {
             value.push('\\');
@@ -309,7 +309,7 @@ impl<'a> Lexer<'a> {
             match self.hex_byte() {
                 Some(byte) => bytes.push(byte),
                 None => {
-                    // As after any other backslash.
+                    // Not a hex escape, so keep the backslash.
                     value.push_str(&utf8(bytes)?);
                     value.push('\\');
                     return Ok(());
@@ -320,7 +320,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// Takes `xHH`, if that is what comes.
+    /// Consumes `xHH` if it comes next.
     fn hex_byte(&mut self) -> Option<u8> {
         let digits = self.rest().get(1..3).filter(|d| d.chars().all(|c| c.is_ascii_hexdigit()))?;
         let byte = u8::from_str_radix(digits, 16).ok()?;
@@ -396,7 +396,7 @@ impl<'a> Lexer<'a> {
                 self.bump();
                 at.name.push('~');
             }
-            // `'ada'@'%'`: a user of any host.
+            // `'ada'@'%'`: a user on any host.
             Some('\'') if self.rest().starts_with("'%'") => {
                 self.bump_by(3);
                 at.name.push('%');
@@ -470,7 +470,7 @@ impl<'a> Lexer<'a> {
         }
         let number = self.text.get(start..self.pos).unwrap_or("");
         if self.peek().is_some_and(is_name_part) {
-            // Not quoted: it may be a piece of a secret.
+            // The error does not quote the text, which may be part of a secret.
             let error = Error::invalid("unexpected letters after a number: not a valid number or name");
             return Err((error, false));
         }
@@ -478,7 +478,7 @@ impl<'a> Lexer<'a> {
     }
 }
 
-/// The text that the bytes of adjacent `\xHH` make.
+/// Decodes the bytes of adjacent `\xHH` escapes.
 fn utf8(bytes: Vec<u8>) -> Result<String, Failed> {
     String::from_utf8(bytes).map_err(|error| {
         let wrong = error.as_bytes().get(error.utf8_error().valid_up_to()).copied().unwrap_or_default();
@@ -490,7 +490,7 @@ fn utf8(bytes: Vec<u8>) -> Result<String, Failed> {
     })
 }
 
-/// Splits the text of a string literal that names a stage: `'@stage/path'`, anything in the path.
+/// Splits a string literal of the form `'@stage/path'`. The path may contain any character.
 pub(crate) fn at_of_string(text: &str) -> Option<AtPath> {
     let rest = text.strip_prefix('@')?;
     let (name, path) = rest.split_once('/').unwrap_or((rest, ""));

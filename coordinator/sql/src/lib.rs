@@ -1,10 +1,9 @@
-//! The SQL of the dialect: text in, checked statements out.
+//! Parses and validates statements of the SQL dialect.
 //!
-//! Owns: tokens and string literals, the grammar, the options of every statement, the analysis of
-//! queries and their rendering for a worker's engine, the masking of secrets in texts.
-//! Comes in: the text of a statement. Goes out: a [`ast::Statement`], or an error that points into the
-//! text and says what was expected. Holds no catalog state and does no I/O: names are bound to objects
-//! by the coordinator. Bad input never panics: length, nesting and chains are limited.
+//! The crate contains the lexer, the grammar, the options of every statement, query analysis and rendering for a worker's
+//! engine, and the masking of secrets. It takes the text of a statement and returns an [`ast::Statement`], or an error that
+//! points into the text and states what was expected. It holds no catalog state and does no I/O; the coordinator binds names to
+//! objects. Bad input never causes a panic, because length, nesting and operator chains are limited.
 
 pub mod ast;
 mod compat;
@@ -32,10 +31,10 @@ use session::Session;
 use stevedore_types::Result;
 use variables::Variables;
 
-/// The longest statement, in bytes.
+/// The maximum length of a statement.
 pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 
-/// Refuses a statement that is longer than [`MAX_STATEMENT_BYTES`], for callers that use its text before they parse it.
+/// Rejects a statement that is longer than [`MAX_STATEMENT_BYTES`]. For callers that use the text before they parse it.
 ///
 /// # Errors
 /// Resource exhausted.
@@ -46,7 +45,7 @@ pub fn check_length(sql: &str) -> Result<()> {
 /// Parses one statement; a trailing `;` is allowed.
 ///
 /// # Errors
-/// Invalid input with a position; «not supported» for options that are recognised but not built.
+/// Invalid input with a position; "not supported" for options that are recognised but not implemented.
 pub fn parse(sql: &str) -> Result<Statement> {
     parse_with(sql, &Variables::new())
 }
@@ -59,7 +58,7 @@ pub fn parse_with(sql: &str, variables: &Variables) -> Result<Statement> {
     script::parse_one(sql, variables, None)
 }
 
-/// Parses one statement that is to run: functions such as `current_user()` get their values.
+/// Parses one statement for execution. Functions such as `current_user()` are replaced with their values.
 ///
 /// # Errors
 /// As [`parse_with`].
@@ -67,7 +66,7 @@ pub fn parse_in(sql: &str, variables: &Variables, session: &Session<'_>) -> Resu
     script::parse_one(sql, variables, Some(session))
 }
 
-/// The functions that the dialect rewrites, so that no worker knows their names. Each comes with whether it is an aggregate.
+/// Returns the functions that the dialect rewrites, which workers therefore do not know. The flag marks aggregates.
 pub fn own_functions() -> Vec<(&'static str, bool)> {
     query::rewritten_functions().chain(session::function_names().map(|name| (name, false))).collect()
 }
@@ -80,7 +79,7 @@ pub fn parse_script(sql: &str) -> Result<Vec<(String, Statement)>> {
     script::parse_all(sql)
 }
 
-/// Reads the name of a table from the argument of a function: `[database.]name`, normalised.
+/// Parses and normalises a table name, `[database.]name`, from a function argument.
 ///
 /// # Errors
 /// Invalid input for anything else.

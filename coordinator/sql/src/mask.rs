@@ -1,6 +1,6 @@
-//! Statement texts without their secrets, for logs, job records and histories.
+//! Masks secrets in statement text for logs, job records and histories.
 //!
-//! Works in one pass on any text, also on one that is not a statement: what cannot be read to its end is cut.
+//! Works in one pass on any text, even if it is not a valid statement. Text that cannot be tokenised is truncated.
 
 use stevedore_types::location::signatures;
 use stevedore_types::secret::MASK;
@@ -10,40 +10,40 @@ use crate::connection::is_secret_option;
 use crate::lexer::{Tok, Token, tokenize};
 use crate::variables::text_literal;
 
-/// What a masked text is for. Each purpose hides what the one before it does, apart from the values of columns.
+/// What the masked text is used for. Each purpose hides everything that the previous one does, except column values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
-    /// Any name that looks like that of a secret counts, also a column's.
+    /// Masks the value of any name that looks like a secret, including column names.
     Request,
-    /// Only options count.
+    /// Masks options but not columns.
     Options,
     Job,
     Record,
 }
 
-/// The text with the value of every option that is, or looks like, a secret replaced by `******`, and
-/// with the user part of URLs (`scheme://user:password@host`) replaced too. Digests of stored requests depend on this form.
+/// Replaces the value of every option that is, or looks like, a secret with `******`. Also masks the user info in URLs
+/// (`scheme://user:password@host`). Digests of stored requests depend on this exact output.
 pub fn mask_secrets(sql: &str) -> String {
     mask(sql, Purpose::Request)
 }
 
-/// Whether an option or URL of the text has a secret. A column named `token_count` is not one.
+/// Whether an option or URL in the text contains a secret. A column named `token_count` does not count.
 pub fn has_secret(sql: &str) -> bool {
     mask(sql, Purpose::Options) != sql
 }
 
-/// For the statement of a job: also without the queries of web addresses, where presigned ones have their signature, and
-/// without comments that may hold a secret.
+/// Masks the statement of a job. Also hides URL query strings, which carry the signatures of presigned URLs, and comments that
+/// may contain a secret.
 pub fn mask_for_job(sql: &str) -> String {
     mask(sql, Purpose::Job)
 }
 
-/// For logs and the audit log: also without any comments, and without the strings of SET VARIABLE.
+/// Masks a statement for logs and the audit log. Also hides all comments and the strings in SET VARIABLE.
 pub fn mask_for_record(sql: &str) -> String {
     mask(sql, Purpose::Record)
 }
 
-/// For the text of a task, which is shown as it was written: only without the signatures of web addresses.
+/// Masks only URL signatures. For the text of a task, which is displayed as written.
 pub fn mask_signatures(sql: &str) -> String {
     let (mut masked, mut copied) = (String::with_capacity(sql.len()), 0);
     for token in tokenize(sql).unwrap_or_else(|failed| failed.tokens) {
@@ -61,11 +61,11 @@ fn mask(whole: &str, purpose: Purpose) -> String {
     let sql = &whole[..whole.floor_char_boundary(MAX_STATEMENT_BYTES)];
     let (tokens, readable) = match tokenize(sql) {
         Ok(tokens) => (tokens, sql.len()),
-        // Behind the place that cannot be read a secret may stand in any form.
+        // After a lexer error, a secret could appear in any form, so drop the rest.
         Err(failed) => (failed.tokens, failed.offset),
     };
     let mut masked = String::with_capacity(sql.len());
-    // Between tokens there are white space and comments.
+    // The text between tokens is white space and comments.
     let between = |from: usize, to: usize| match sql.get(from..to).unwrap_or("") {
         text if text.trim().is_empty() => text,
         _ if purpose == Purpose::Record => " ",
@@ -95,14 +95,14 @@ fn mask(whole: &str, purpose: Purpose) -> String {
     masked
 }
 
-/// Whether a comment has a URL or a word that is, or introduces, a secret.
+/// Whether a comment contains a URL or a word that is, or introduces, a secret.
 fn may_hold_secret(comment: &str) -> bool {
     let mut words = comment.split(|c: char| !c.is_alphanumeric() && c != '_');
     comment.contains("://")
         || words.any(|word| is_secret_option(word) || word.eq_ignore_ascii_case("IDENTIFIED"))
 }
 
-/// A literal with what follows the `?` of a web address masked.
+/// Masks the query string of a URL in a literal.
 fn without_query(literal: &str) -> String {
     let lower = literal.to_ascii_lowercase();
     let address = ["http://", "https://"].iter().filter_map(|scheme| lower.find(scheme)).min();
@@ -120,17 +120,17 @@ const ENDS_EXPRESSIONS: [&str; 4] = ["FROM", "JOIN", "CREATE", "ALTER"];
 /// Clauses with options in parentheses.
 const OPTION_LISTS: [&str; 3] = ["CONNECTION", "CREDENTIALS", "WEBHOOK"];
 
-/// Finds the secret values among tokens, which must be asked for in order.
+/// Finds secret values among tokens. The tokens must be checked in order.
 struct Secrets<'t> {
     tokens: &'t [Token],
     purpose: Purpose,
-    /// Many services put what authorizes a message into the URL of their webhook.
+    /// Many services embed the credential in the webhook URL.
     is_webhook: bool,
     is_set_variable: bool,
     previous_is_secret: bool,
     is_update: bool,
     in_expression: bool,
-    /// `in_expression` outside of each open parenthesis.
+    /// The saved `in_expression` for each open parenthesis.
     outer: Vec<bool>,
 }
 
@@ -197,7 +197,7 @@ impl<'t> Secrets<'t> {
         if is_word(1, "BY") && (is_word(2, "IDENTIFIED") || is_word(4, "IDENTIFIED")) {
             return true;
         }
-        // Pieces of a value without quotes: `KEY = a/b+c`.
+        // The rest of an unquoted value: `KEY = a/b+c`.
         if before.end == token.start && !before.is_sym("(") && !before.is_sym(",") {
             return self.previous_is_secret && !matches!(token.tok, Tok::Sym(")" | "," | ";"));
         }
@@ -285,7 +285,7 @@ mod tests {
         ] {
             assert_eq!(mask_for_record(sql), expected);
         }
-        // What names a request is as the client wrote it.
+        // The text that identifies a request stays as the client wrote it.
         let sql = "COPY INTO t FROM 'https://h/a.csv?year=2024' -- all";
         assert_eq!(mask_secrets(sql), sql);
     }

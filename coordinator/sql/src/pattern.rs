@@ -1,20 +1,18 @@
-//! PATTERN: a regular expression that must match the whole of a path.
+//! PATTERN: a regular expression that must match a whole path.
 //!
-//! Owns: the one way in which patterns are compiled, with limits on their size. Fails by naming the
-//! option and what is wrong in the expression.
+//! All patterns are compiled here, with limits on their size. Errors name the option and the problem in the expression.
 
 use regex::{Regex, RegexBuilder};
 use stevedore_types::{Error, Result};
 
-/// The longest pattern, in bytes.
 const MAX_PATTERN_BYTES: usize = 4096;
-/// The largest compiled pattern, in bytes.
+/// The maximum size of a compiled pattern.
 const MAX_COMPILED_BYTES: usize = 4 << 20;
 
 /// Compiles a PATTERN; the result matches only whole paths.
 ///
 /// # Errors
-/// Invalid input for an expression that is wrong or too large.
+/// Invalid input, if the expression is invalid or too large.
 pub fn compile(pattern: &str) -> Result<Regex> {
     if pattern.len() > MAX_PATTERN_BYTES {
         return Err(Error::invalid(format!(
@@ -22,7 +20,7 @@ pub fn compile(pattern: &str) -> Result<Regex> {
             pattern.len()
         )));
     }
-    // Alone first: brackets that the frame below would balance are the user's mistake.
+    // Compile the bare pattern first, because the anchoring group could hide unbalanced parentheses.
     for text in [pattern.to_owned(), format!("^(?:{pattern})$")] {
         let compiled = RegexBuilder::new(&text)
             .size_limit(MAX_COMPILED_BYTES)

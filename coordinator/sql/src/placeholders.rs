@@ -1,6 +1,6 @@
-//! Where a client has left room in a statement: for a value, or for a file that it sends along.
+//! Finds the placeholders in a statement, for values or for a file that the client sends with it.
 //!
-//! Comes in: the text. Goes out: byte ranges in it. Strings, quoted names and comments hold no placeholders.
+//! Takes the text and returns byte ranges in it. Strings, quoted names and comments never contain placeholders.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use stevedore_types::Result;
 
 use crate::lexer::{Tok, Token, tokenize};
 
-/// What a placeholder stands for.
+/// The kind of a placeholder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Placeholder {
     /// `?`: the next value.
@@ -44,12 +44,12 @@ pub fn placeholders(text: &str) -> Result<Vec<(Range<usize>, Placeholder)>> {
     Ok(found)
 }
 
-/// Whether the colon belongs to what stands before it, as in `v:name`.
+/// Whether the colon starts a path on the preceding token, as in `v:name`.
 fn begins_path(before: &Token, colon: &Token) -> bool {
     before.end == colon.start && !matches!(before.tok, Tok::Sym(mark) if mark != ")" && mark != "]")
 }
 
-/// A statement without what keeps more text from following it: a `;`, comments, and the `(?, ?)` behind VALUES.
+/// Strips a trailing `;`, trailing comments and the `(?, ?)` after VALUES, so that more text can be appended to the statement.
 ///
 /// # Errors
 /// As [`placeholders`].

@@ -1,7 +1,7 @@
-//! Texts with several statements.
+//! Scripts with several statements.
 //!
-//! Owns: where one statement ends and the next begins, and whether what a shell has read so far is
-//! complete. A `;` ends a statement, except inside the BEGIN … END of a task.
+//! Finds the boundaries between statements, and determines whether a shell's input so far is complete. A `;` ends a statement,
+//! except inside the BEGIN … END of a task.
 
 use stevedore_types::error::Position;
 use stevedore_types::{Error, Result};
@@ -15,18 +15,18 @@ use crate::session::Session;
 use crate::statement_text::{split, text_of, with_stack};
 use crate::variables::{self, Variables};
 
-/// Whether a text that a shell has read can be run.
+/// Whether a shell's input is ready to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Completeness {
     /// Nothing but white space and comments.
     Empty,
-    /// The last statement, a string, a name or a comment goes on.
+    /// The last statement, string, name or comment is unfinished.
     Incomplete,
-    /// It ends with `;`, or holds a mistake that more text cannot mend.
+    /// The input ends with `;`, or has an error that more input cannot fix.
     Complete,
 }
 
-/// Whether a text that a shell has read can be run.
+/// Determines whether a shell's input is ready to run.
 pub fn completeness(text: &str) -> Completeness {
     match tokenize(text) {
         Ok(tokens) if tokens.is_empty() => Completeness::Empty,
@@ -40,7 +40,8 @@ pub fn completeness(text: &str) -> Completeness {
     }
 }
 
-/// What the end of a text leaves open: the quote of a string or name, `*` for a comment, or the last bracket.
+/// Returns the delimiter that is still open at the end of a text: the quote of a string or name, `*` for a comment, or the last
+/// bracket.
 pub fn open_mark(text: &str) -> Option<char> {
     match tokenize(text) {
         Ok(tokens) => open_bracket(&tokens).and_then(|open| match open.tok {
@@ -69,7 +70,7 @@ pub(crate) fn open_bracket(tokens: &[Token]) -> Option<&Token> {
     open.pop()
 }
 
-/// The texts of the statements, without their `;`. Statements need not be right, only tokens.
+/// Returns the text of each statement, without its `;`. The statements need not be valid, but their tokens must be.
 ///
 /// # Errors
 /// Invalid input, with a position, for a string, name or comment that is not closed, or a stray character.
@@ -78,8 +79,8 @@ pub fn split_script(text: &str) -> Result<Vec<String>> {
     Ok(split(&tokens).into_iter().map(|(piece, _)| text_of(text, piece).to_owned()).collect())
 }
 
-/// As [`split_script`], each with the place where it begins in the text. A comment with an idempotency key directly before or
-/// after a statement is appended to it.
+/// Like [`split_script`], but also returns the start position of each statement. A comment with an idempotency key directly
+/// before or after a statement is appended to it.
 ///
 /// # Errors
 /// As [`split_script`].
@@ -105,7 +106,7 @@ fn key_comment<'t>(text: &'t str, tokens: &[Token], statement: &[Token]) -> Opti
     let after = tokens.get(tokens.partition_point(|token| token.start < end));
     let before = text[before.map_or(0, |token| token.end)..start].trim_end();
     let after = text[end..after.map_or(text.len(), |token| token.start)].trim_start();
-    // Not one that is itself commented out.
+    // Ignore a key comment that is itself commented out.
     let is_live = |at: &usize| !before[..*at].rsplit('\n').next().is_some_and(|line| line.contains("--"));
     let comments = [
         before.rfind("/*").filter(is_live).map(|at| &before[at..]),
@@ -117,8 +118,8 @@ fn key_comment<'t>(text: &'t str, tokens: &[Token], statement: &[Token]) -> Opti
     })
 }
 
-/// Where a name first stands in the text of a statement: as a name, a stage, or a string that names an
-/// object. A place where it is only given to something (`… AS name`) comes last.
+/// Returns the position where a name first appears in a statement, as an identifier, a stage or a string that names an object.
+/// An alias definition (`… AS name`) has the lowest priority.
 pub fn position_of_name(text: &str, name: &str) -> Option<Position> {
     let tokens = tokenize(text).ok()?;
     let rank = |index: usize, token: &Token| {
@@ -155,7 +156,8 @@ pub(crate) fn parse_one(
             with_stack(|| parse_statement(text, &tokens))
         }
         [(first, _), (second, _), ..] => {
-            // Where the first is wrong itself, what follows its ';' is seldom what was meant.
+            // Report an error in the first statement first, because the text after its ';' is then rarely a real second
+            // statement.
             let tokens = variables::resolve(first, variables)?;
             with_stack(|| parse_statement(text, &tokens))?;
             let error = Error::invalid("expected one statement, found a second one after ';'");

@@ -1,11 +1,12 @@
-//! Functions that tell of the session: `current_user()`, `current_database()`, `current_catalog()`, `version()`.
+//! Session functions: `current_user()`, `current_database()`, `current_catalog()` and `version()`.
 //!
-//! Workers know no sessions, so each call becomes a literal before the statement is parsed. The literal keeps the place of the
-//! call, and so the column keeps its name. Tasks and views store their text: they get the values of each run.
+//! Workers know nothing about sessions, so each call is replaced with a literal before the statement is parsed. The literal
+//! keeps the position of the call, so the column keeps its name. Tasks and views store their text, so they get fresh values on
+//! each run.
 
 use crate::lexer::{Tok, Token};
 
-/// What the functions answer.
+/// The values that the session functions return.
 #[derive(Debug, Clone, Copy)]
 pub struct Session<'a> {
     /// `current_user()`.
@@ -14,14 +15,15 @@ pub struct Session<'a> {
     pub database: &'a str,
     /// `current_catalog()`.
     pub catalog: &'a str,
-    /// `version()`; none: the worker says its own.
+    /// `version()`; if `None`, the worker returns its own version.
     pub version: Option<&'a str>,
 }
 
 const USER: [&str; 3] = ["current_user", "currentuser", "user"];
 const DATABASE: [&str; 3] = ["current_database", "currentdatabase", "database"];
 const CATALOG: [&str; 1] = ["current_catalog"];
-/// No expression that runs now stands before one of these words. A column's DEFAULT and `ALTER USER USER()` do.
+/// Expressions that are evaluated now always follow one of these keywords. Earlier calls, as in a column's DEFAULT or `ALTER
+/// USER USER()`, are not replaced.
 const BEFORE_EXPRESSIONS: [&str; 5] = ["SELECT", "VALUES", "WHERE", "SET", "USING"];
 
 pub(crate) fn function_names() -> impl Iterator<Item = &'static str> {
@@ -36,7 +38,7 @@ impl Session<'_> {
         found.or(self.version.filter(|_| function.is_word("version")))
     }
 
-    /// The tokens of one statement, with values in the place of calls.
+    /// Replaces calls of session functions with their values in the tokens of one statement.
     pub(crate) fn resolve(&self, tokens: Vec<Token>) -> Vec<Token> {
         let mut resolved: Vec<Token> = Vec::with_capacity(tokens.len());
         let mut in_expressions = false;

@@ -2,11 +2,11 @@
 
 use crate::lexer::Token;
 
-/// The stack that one statement may need: the query parser library recurses, with large frames in
-/// unoptimised builds, and printing and dropping its trees do too.
+/// The stack size that one statement may need. `sqlparser` recurses when it parses, prints and drops a tree, and its frames are
+/// large in unoptimised builds.
 const STACK_BYTES: usize = 64 << 20;
 
-/// Runs the parsing of one statement where there is stack for the deepest that the limits allow.
+/// Runs `parse` with enough stack for the most deeply nested statement that the limits allow.
 pub(crate) fn with_stack<T>(parse: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK_BYTES / 2, STACK_BYTES, parse)
 }
@@ -18,7 +18,7 @@ pub(crate) fn text_of<'a>(text: &'a str, tokens: &[Token]) -> &'a str {
     }
 }
 
-/// Cuts tokens at `;`; empty statements are left out. Says of each whether a `;` ended it.
+/// Splits tokens at `;` and skips empty statements. The flag indicates whether a statement ended with `;`.
 pub(crate) fn split(tokens: &[Token]) -> Vec<(&[Token], bool)> {
     let mut pieces = Vec::new();
     let mut start = 0;
@@ -40,7 +40,7 @@ pub(crate) fn split(tokens: &[Token]) -> Vec<(&[Token], bool)> {
     pieces
 }
 
-/// Statements of procedural languages, which scripts of tasks do not have.
+/// Procedural statements, which task scripts do not support.
 const PROCEDURAL: &[&str] = &[
     "IF",
     "FOR",
@@ -58,17 +58,17 @@ const PROCEDURAL: &[&str] = &[
     "BREAK",
     "CONTINUE",
 ];
-/// What `END …` ends, beside blocks.
+/// Constructs other than blocks that `END …` can close.
 const ENDED: &[&str] = &["IF", "FOR", "WHILE", "LOOP", "REPEAT"];
 
-/// BEGIN, unless it is that of a transaction: `BEGIN;`, `BEGIN TRANSACTION`, `BEGIN WORK`.
+/// Whether this is a BEGIN that opens a block rather than a transaction (`BEGIN;`, `BEGIN TRANSACTION`, `BEGIN WORK`).
 fn begins_block(token: &Token, next: Option<&Token>) -> bool {
     let of_transaction =
         |next: &Token| next.is_sym(";") || next.is_word("TRANSACTION") || next.is_word("WORK");
     token.is_word("BEGIN") && !next.is_some_and(of_transaction)
 }
 
-/// What a statement of a task is that no script has: its word.
+/// Returns the keyword if this is a procedural statement, which task scripts do not support.
 pub(crate) fn procedural(piece: &[Token]) -> Option<&'static str> {
     let first = piece.first()?;
     if piece.len() > 1 && begins_block(first, piece.get(1)) {
@@ -77,7 +77,7 @@ pub(crate) fn procedural(piece: &[Token]) -> Option<&'static str> {
     PROCEDURAL.iter().find(|word| first.is_word(word)).copied()
 }
 
-/// The statements of a task: what stands in its BEGIN … END, or the one that it is.
+/// Returns the statements of a task body: the contents of its BEGIN … END, or its single statement.
 pub(crate) fn body_statements(tokens: &[Token]) -> Vec<&[Token]> {
     let is_block = tokens.first().is_some_and(|first| begins_block(first, tokens.get(1)))
         && tokens.last().is_some_and(|last| last.is_word("END"));
@@ -88,7 +88,7 @@ pub(crate) fn body_statements(tokens: &[Token]) -> Vec<&[Token]> {
     inner.split(|token| token.is_sym(";")).filter(|piece| !piece.is_empty()).collect()
 }
 
-/// BEGIN … END and CASE … END inside the statement of a task.
+/// Tracks BEGIN … END and CASE … END inside a task statement.
 #[derive(Default)]
 struct Blocks {
     /// The statement is CREATE TASK or ALTER TASK.
@@ -96,9 +96,9 @@ struct Blocks {
     depth: usize,
     /// Between `AS DECLARE` and its BEGIN.
     declares: bool,
-    /// The token before was AS.
+    /// The previous token was AS.
     after_as: bool,
-    /// The token before was END.
+    /// The previous token was END.
     after_end: bool,
 }
 
@@ -131,7 +131,7 @@ impl Blocks {
     }
 }
 
-/// The query that says whether a condition holds: its one row has one column.
+/// Builds the query that evaluates a condition. It returns one row with one column.
 pub fn condition_query(condition: &str) -> String {
     format!("SELECT CAST((\n{condition}\n) AS BOOLEAN) AS holds")
 }

@@ -1,4 +1,4 @@
-//! The texts that a scheduled task keeps, as what is to be run.
+//! Turns the stored text of a scheduled task into statements to run.
 
 use stevedore_types::Result;
 
@@ -9,10 +9,10 @@ use crate::statement_text;
 pub use crate::statement_text::condition_query;
 use crate::variables::Variables;
 
-/// The statements of a task's body: one, or those of `BEGIN …; … END`.
+/// Returns the statements of a task's body: a single one, or those in `BEGIN …; … END`.
 ///
 /// # Errors
-/// Invalid input, for a text that CREATE TASK would not have taken.
+/// Invalid input, for a text that CREATE TASK would have rejected.
 pub fn statements(body: &str) -> Result<Vec<String>> {
     let tokens = tokenize(body).map_err(|failed| failed.error)?;
     Ok(statement_text::body_statements(&tokens)
@@ -21,7 +21,7 @@ pub fn statements(body: &str) -> Result<Vec<String>> {
         .collect())
 }
 
-/// Parses a statement of a task to find out what it is. Functions such as `current_user()` get placeholders.
+/// Parses a statement of a task to determine its kind. Functions such as `current_user()` get placeholder values.
 ///
 /// # Errors
 /// As [`crate::parse`].

@@ -1,9 +1,9 @@
-//! The variables of a session: what `SET VARIABLE x = …` keeps and `$x` stands for.
+//! Session variables, which are set with `SET VARIABLE x = …` and referenced as `$x`.
 //!
-//! Owns: putting values, and the names that `IDENTIFIER('…')` makes of them, in the place of the tokens that ask for
-//! them, before anything else reads the statement. So a variable may stand wherever its value may: in expressions, as
-//! a PATTERN, as a location. Comes in: tokens, and the values as literals. Goes out: tokens, each with the place of
-//! what it replaced, so that errors point into the user's text.
+//! References are replaced with their values, and `IDENTIFIER('…')` with a name, before anything else reads the statement. A
+//! variable can therefore appear wherever its value can: in expressions, as a PATTERN, or as a location. The module takes
+//! tokens and the values as literals. Each token that it returns keeps the position of the text it replaced, so errors point
+//! into the user's text.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use stevedore_types::{Error, Result};
 
 use crate::lexer::{Tok, Token, tokenize};
 
-/// Values by name in lower case, each as an expression that reads nothing: `'text'`, `-3`, `to_date('2024-01-01')`.
+/// Maps lower-case names to values. Each value is a constant expression: `'text'`, `-3`, `to_date('2024-01-01')`.
 pub type Variables = BTreeMap<String, String>;
 
-/// What the values of all variables in one statement may add up to.
+/// The maximum total size of the variable values in one statement.
 const MAX_EXPANDED_BYTES: usize = 4 << 20;
 
-/// A text as a literal of the dialect.
+/// Formats a string as a literal of the dialect.
 pub fn text_literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
@@ -26,11 +26,11 @@ fn at(error: Error, token: &Token) -> Error {
     error.at(token.line, token.column)
 }
 
-/// Puts the values of variables, and names for IDENTIFIER, into the tokens of one statement.
+/// Expands variables and IDENTIFIER in the tokens of one statement.
 pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Token>> {
     let defines = tokens.first().is_some_and(|first| first.is_word("CREATE") || first.is_word("ALTER"));
     let kind = tokens.iter().skip(1).find(|token| !token.is_word("OR") && !token.is_word("REPLACE"));
-    // These keep their text.
+    // Tasks and views store their text, so they cannot use variables.
     let stored =
         ["task", "view"].into_iter().find(|word| defines && kind.is_some_and(|kind| kind.is_word(word)));
     let mut resolved = Vec::with_capacity(tokens.len());
@@ -66,7 +66,7 @@ pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Tok
     identifiers(resolved)
 }
 
-/// `IDENTIFIER('db.t')` as the name `db.t`.
+/// Replaces `IDENTIFIER('db.t')` with the name `db.t`.
 fn identifiers(tokens: Vec<Token>) -> Result<Vec<Token>> {
     if !tokens.iter().any(|token| token.is_word("IDENTIFIER")) {
         return Ok(tokens);

@@ -1,10 +1,11 @@
-//! Views: what their queries may read, and how they take the place of their names in a statement.
+//! Views: validates what their queries read, and expands them in statements.
 //!
-//! Comes in: a parsed statement, and a way to look views up. Goes out: the same statement over tables and stages alone, so
-//! that planners and workers know no views. A view becomes `(WITH … SELECT …)` with one query for itself and one for each view
-//! below it: the text nests no deeper for views of views.
+//! Takes a parsed statement and a function that looks up views. Rewrites the statement to read only tables and stages, so
+//! planners and workers never see views. A view becomes `(WITH … SELECT …)`, with one CTE for itself and one for each view it
+//! depends on, so nested views do not increase the nesting depth of the text.
 //!
-//! Who reads a view need not be allowed to read its tables. So no text of a user may name a relation that a view brings.
+//! A user who reads a view does not need privileges on its tables. The user's SQL must therefore never be able to name a
+//! relation that a view introduces.
 
 use std::collections::HashMap;
 
@@ -18,28 +19,28 @@ use crate::session::Session;
 use crate::variables::{self, Variables};
 use crate::{query, statement_text};
 
-/// How the names begin that views bring into a statement.
+/// The prefix of the names that view expansion introduces.
 const GENERATED: &str = "__in_view_";
-/// How many views may rest on each other.
+/// The maximum nesting depth of views.
 const MAX_LEVELS: usize = 32;
-/// How often a statement may read views. A worker plans a view anew for each place that names it.
+/// The maximum number of view reads in a statement. A worker plans a view again for each reference to it.
 const MAX_READS: usize = 1000;
-/// The text of a statement with its views.
+/// The maximum size of a statement after its views are expanded.
 const MAX_EXPANDED_BYTES: usize = 8 << 20;
 
 #[derive(Debug, Clone)]
 pub struct ViewQuery {
-    /// What it reads: tables, views and named stages.
+    /// The tables, views and named stages that the view reads.
     pub relations: Vec<RelationRef>,
     sql: String,
     is_repeatable: bool,
 }
 
 impl ViewQuery {
-    /// Parses the text that a view keeps. Names without a database are looked up in `database`.
+    /// Parses the stored text of a view. Unqualified names are resolved in `database`.
     ///
     /// # Errors
-    /// Whatever CREATE VIEW refuses.
+    /// Any error that CREATE VIEW would return.
     pub fn parse(text: &str, database: &str, session: &Session<'_>) -> Result<Self> {
         let tokens = tokenize(text).map_err(|failed| failed.error)?;
         let tokens = session.resolve(variables::resolve(&tokens, &Variables::new())?);
@@ -62,7 +63,7 @@ impl ViewQuery {
                 RelationTarget::Stage(files) => match files.location {
                     LocationRef::Stage { .. } => {}
                     LocationRef::UserStage { .. } => return Err(not_in_a_view("@~")),
-                    // Its keys would lie in the catalog unsealed.
+                    // Its credentials would be stored in the catalog unencrypted.
                     LocationRef::Uri { .. } => return Err(not_in_a_view("a URL")),
                 },
                 RelationTarget::Stream { stream, .. } => {
@@ -76,7 +77,7 @@ impl ViewQuery {
         Ok(Self { relations, sql, is_repeatable })
     }
 
-    /// The same with only these columns, each given as its name in the query and its name in the view.
+    /// Restricts the view to the given columns. Each pair is a name in the query and its name in the view.
     #[must_use]
     pub fn with_columns<'a>(self, columns: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let quoted = |name: &str| format!("\"{}\"", name.to_lowercase().replace('"', "\"\""));
@@ -93,13 +94,13 @@ pub fn not_in_a_view(what: &str) -> Error {
         .hint("a view can read only tables, other views and named stages")
 }
 
-/// Answers the query of a name that is a view's.
+/// Returns the query of a view, or `None` if the name is not a view.
 pub type Lookup<'a> = &'a dyn Fn(&ObjectRef) -> Result<Option<ViewQuery>>;
 
-/// Puts the queries of views in the place of their names.
+/// Replaces view names with their queries.
 ///
 /// # Errors
-/// What the lookup answers; invalid input for views that read each other; resource exhausted for too many.
+/// Any error from the lookup; invalid input for cyclic views; resource exhausted for too many views.
 pub fn expand(statement: &mut Statement, lookup: Lookup<'_>) -> Result<()> {
     match statement {
         Statement::Query(query)
@@ -147,23 +148,23 @@ pub fn select_all(view: ObjectRef, lookup: Lookup<'_>) -> Result<AnalyzedQuery> 
     Ok(query)
 }
 
-/// What takes the place of a relation's name.
+/// The replacement for a relation's name.
 struct Replacement {
     sql: String,
-    /// How many views are read for it.
+    /// The number of view reads that it contains.
     reads: usize,
 }
 
 struct Expansion<'a> {
     lookup: Lookup<'a>,
-    /// What the statement reads in the end.
+    /// The relations that the expanded statement reads.
     relations: Vec<RelationRef>,
     is_repeatable: bool,
     /// How many names were generated.
     names: usize,
     /// The views that are being expanded, the outermost first.
     path: Vec<ObjectRef>,
-    /// The queries of the WITH that is being made.
+    /// The CTEs of the WITH clause under construction.
     queries: Vec<String>,
 }
 
@@ -197,7 +198,7 @@ impl<'a> Expansion<'a> {
         format!("{GENERATED}{}", self.names)
     }
 
-    /// Adds the query of a view to the WITH, behind those of the views that it reads. None: it is no view.
+    /// Adds a view's query to the WITH clause, after the views that it reads. Returns `None` if the target is not a view.
     fn view(&mut self, target: &RelationTarget) -> Result<Option<Replacement>> {
         let RelationTarget::Table(view) = target else { return Ok(None) };
         let Some(query) = (self.lookup)(view)? else { return Ok(None) };
@@ -254,7 +255,7 @@ fn too_many_reads() -> Error {
     too_many(format!("the statement reads views more than {MAX_READS} times"))
 }
 
-/// Rendered SQL with names replaced. Adds the views that are so read to `reads`.
+/// Replaces names in rendered SQL, and adds the resulting view reads to `reads`.
 fn replaced(sql: &str, replacements: &HashMap<String, Replacement>, reads: &mut usize) -> Result<String> {
     if sql.to_lowercase().contains(GENERATED) {
         return Err(Error::invalid(format!("'{GENERATED}' is reserved in statements that read views"))
@@ -285,7 +286,8 @@ fn replaced(sql: &str, replacements: &HashMap<String, Replacement>, reads: &mut 
     Ok(out)
 }
 
-/// The bytes of the string or name that a text begins with. In rendered SQL a quote is escaped only by a second one.
+/// Returns the byte length of the string or quoted name at the start of a text. In rendered SQL, a quote is escaped only by
+/// doubling it.
 fn quoted_length(text: &str) -> usize {
     let quote = text.bytes().next();
     let mut is_open = false;

@@ -1,4 +1,4 @@
-//! What every log store has to do, run over each implementation, each also after reopening.
+//! Conformance tests for log stores. They run against every implementation, also after reopening the store.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use raft::eraftpb::{Entry, HardState};
@@ -6,7 +6,7 @@ use raft::eraftpb::{Entry, HardState};
 use super::{LogStart, LogStore, LogWrite, MemoryLogStore, SledLogStore};
 use crate::identity::Identity;
 
-/// Makes a store, and opens what the last one left.
+/// Creates a store, or reopens the data that the previous one left.
 trait Disk {
     fn open(&self) -> Box<dyn LogStore>;
 }

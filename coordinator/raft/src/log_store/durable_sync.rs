@@ -1,9 +1,8 @@
-//! Opening a sled database and making it durable.
+//! Opens sled databases and makes their writes durable.
 //!
-//! sled's own `flush` ends in `sync_file_range` on Linux, which survives the death of the process but
-//! not of the machine: after it we call `sync_data` on the database file ourselves. Pages over a
-//! quarter of a segment would go to blob files that sled never syncs, hence the large segments here and
-//! the limit on values at the callers. Opening never repairs.
+//! On Linux, sled's `flush` ends in `sync_file_range`, which survives a process crash but not a machine crash. We therefore
+//! call `sync_data` on the database file afterwards. Pages larger than a quarter of a segment would go to blob files, which
+//! sled never syncs, so segments are large and callers limit the size of values. Opening never repairs a database.
 
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,11 +12,11 @@ use std::time::{Duration, Instant};
 use stevedore_types::error::ResultExt as _;
 use stevedore_types::{Error, Result};
 
-/// With values under 64 KiB a leaf (16 of them, and up to ten updates before it is rewritten) stays
-/// under a quarter of this, so that it never becomes a blob.
+/// With values under 64 KiB, a leaf (16 values, plus up to ten updates before it is rewritten) stays under a quarter of this
+/// size, so it never becomes a blob.
 const SEGMENT_BYTES: usize = 8 * 1024 * 1024;
 
-/// How long a database that another one holds is waited for.
+/// How long to wait for a locked database.
 const LOCKED_FOR: Duration = Duration::from_secs(2);
 
 /// A sled database and the file handle that makes it durable.
@@ -35,13 +34,13 @@ impl DurableDb {
         self.file.sync_data().map_err(|e| self.failed("syncing", &e))
     }
 
-    /// An error about this store.
+    /// Builds the error for a failed operation on this store.
     pub(crate) fn failed(&self, doing: &str, error: &dyn std::fmt::Display) -> Error {
         Error::storage(format!("{doing} the store in '{}' failed: {error}", self.folder.display()))
             .hint(way_back(&self.folder))
     }
 
-    /// An error about content that cannot be read back.
+    /// Builds the error for stored data that cannot be read back.
     pub(crate) fn damaged(&self, what: impl std::fmt::Display) -> Error {
         damaged(&self.folder, what)
     }
@@ -63,15 +62,15 @@ fn damaged(folder: &Path, what: impl std::fmt::Display) -> Error {
     ))
 }
 
-/// What opening gave; the outer error is a panic of sled's.
+/// The result of opening a database. The outer error is a panic in sled.
 type Opened = std::thread::Result<sled::Result<sled::Db>>;
 
 fn is_locked(opened: &Opened) -> bool {
     matches!(opened, Ok(Err(sled::Error::Io(e))) if e.to_string().contains("could not acquire lock"))
 }
 
-/// Deletes the snapshots that sled began and did not finish, as on a full disk: it takes such a file for the newest
-/// snapshot. They hold nothing that `db` lacks. Returns whether there were any.
+/// Deletes snapshots that sled did not finish writing, for example on a full disk, because sled would mistake such a file for
+/// the newest snapshot. All their data is also in `db`. Returns whether there were any.
 fn remove_unfinished_snapshots(folder: &Path) -> Result<bool> {
     let remove = || {
         let mut found = false;
@@ -87,7 +86,8 @@ fn remove_unfinished_snapshots(folder: &Path) -> Result<bool> {
     remove().context(|| format!("deleting unfinished snapshots in '{}'", folder.display()))
 }
 
-/// Opens (or creates) a database. Blocks while another one holds it, for a while. A damaged one is an error that names the folder and the way back.
+/// Opens or creates a database. Blocks for a limited time if it is locked. If it is damaged, the error names the directory and
+/// explains how to recover.
 pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
     let fresh = !folder.join("db").exists();
     std::fs::create_dir_all(folder)
@@ -105,7 +105,7 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
     let try_open = || catch_unwind(AssertUnwindSafe(|| config.open()));
     let open = || {
         let mut opened = try_open();
-        // Threads of sled's own let go of a store a moment after its last user in this process did.
+        // sled's background threads release a store shortly after its last user in this process drops it.
         let given_up = Instant::now() + LOCKED_FOR;
         while is_locked(&opened) && Instant::now() < given_up {
             std::thread::sleep(LOCKED_FOR / 20);
@@ -151,7 +151,7 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
     Ok(opened)
 }
 
-/// Makes the names in a folder durable.
+/// Makes a directory's entries durable.
 pub(crate) fn sync_folder(folder: &Path) -> Result<()> {
     File::open(folder)
         .and_then(|f| f.sync_all())

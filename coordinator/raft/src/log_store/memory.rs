@@ -1,6 +1,6 @@
-//! A log in memory: for tests, simulations, and nodes that keep nothing.
+//! An in-memory log for tests, simulations and nodes without persistent storage.
 //!
-//! A clone shares its content, so that a simulated crash can drop the node and reopen «the disk».
+//! Clones share their contents, so a simulated crash can drop the node and reopen the same "disk".
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,19 +35,17 @@ impl Content {
     }
 }
 
-/// See the module.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryLogStore {
     content: Arc<Mutex<Content>>,
 }
 
 impl MemoryLogStore {
-    /// An empty log.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Makes every later write fail (or work again), as a broken disk would.
+    /// Makes all later writes fail, as on a broken disk. `None` lets them succeed again.
     #[doc(hidden)]
     pub fn fail_writes(&self, reason: Option<&str>) {
         self.content.lock().failing = reason.map(str::to_owned);

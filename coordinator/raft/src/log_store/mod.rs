@@ -1,9 +1,9 @@
-//! The durable Raft log of one member: its identity, hard state, entries, and the peers it has met.
+//! The durable Raft log of one member: its identity, hard state, entries and known peers.
 //!
-//! Owns: what must be on disk before a message may leave. In: entries and hard state, one batch at a
-//! time. Out: the same, in order. Must never answer from memory what it has not made durable when
-//! asked to, and never repair itself: a failed write or a damaged store is an error that ends the
-//! node. Every implementation passes `conformance`.
+//! This is the data that must be on disk before a message may be sent. A store takes entries and hard state one batch at a time
+//! and returns them in order. It must never serve data from memory that it was asked to make durable but did not. It never
+//! repairs itself: a failed write or a damaged store is an error that stops the node. Every implementation passes the
+//! `conformance` tests.
 
 use raft::eraftpb::{Entry, HardState};
 use stevedore_types::{Error, Result};
@@ -20,32 +20,32 @@ pub(crate) use durable_sync::{DurableDb, open_sled, sync_folder};
 pub use memory::MemoryLogStore;
 pub use sled_store::SledLogStore;
 
-/// The place up to which the log has been cut off: entries start after it, its term stays known.
+/// The position up to which the log has been compacted. Entries start after it, and its term is retained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogStart {
-    /// Index of the last entry that is no longer kept (0: none was ever cut off).
+    /// The index of the last compacted entry, or 0 if the log was never compacted.
     pub index: u64,
     pub term: u64,
 }
 
-/// What one `Ready` asks to keep. Entries replace everything from the first of them on.
+/// The data to persist for one `Ready`. The entries replace the log from their first index onward.
 #[derive(Debug, Default)]
 pub struct LogWrite<'a> {
     /// Consecutive entries.
     pub entries: &'a [Entry],
-    /// The hard state, if it moved.
+    /// The hard state, if it changed.
     pub hard_state: Option<&'a HardState>,
 }
 
-/// Keeps the log of one member.
+/// Stores the log of one member.
 pub trait LogStore: Send + 'static {
-    /// Who this disk belongs to; `None` before the bootstrap.
+    /// Returns the identity of the member that owns this store, or `None` before bootstrap.
     ///
     /// # Errors
     /// Storage, if the store cannot be read.
     fn identity(&self) -> Result<Option<Identity>>;
 
-    /// Stamps a fresh store: identity, where the log starts, and the first hard state, durably.
+    /// Durably initializes a new store with its identity, log start and first hard state.
     ///
     /// # Errors
     /// Already exists, if the store has an identity; storage, if it cannot be written.
@@ -63,8 +63,8 @@ pub trait LogStore: Send + 'static {
     /// The index of the last entry, or of the start if there is none.
     fn last_index(&self) -> u64;
 
-    /// Entries in `[low, high)`, cut where their sizes add up to more than `max_bytes` (the first one
-    /// is always given).
+    /// Returns the entries in `[low, high)`, stopping before their total size exceeds `max_bytes`. The first entry is always
+    /// returned.
     ///
     /// # Errors
     /// Internal, if the range is not inside the log; storage, if the store cannot be read.
@@ -76,10 +76,10 @@ pub trait LogStore: Send + 'static {
     /// Internal, if the index is outside the log; storage, if the store cannot be read.
     fn term(&self, index: u64) -> Result<u64>;
 
-    /// Writes entries and hard state atomically; durable on return if `sync`.
+    /// Writes entries and hard state atomically. If `sync` is set, they are durable on return.
     ///
     /// # Errors
-    /// Internal, if the entries leave a gap or reach below the start; storage, if writing fails.
+    /// Internal, if the entries leave a gap or precede the start of the log; storage, if writing fails.
     fn write(&mut self, write: &LogWrite<'_>, sync: bool) -> Result<()>;
 
     /// Drops the whole log and starts it after `start`, atomically and durably.
@@ -88,19 +88,19 @@ pub trait LogStore: Send + 'static {
     /// Storage, if writing fails.
     fn restart_at(&mut self, start: LogStart, hard_state: &HardState) -> Result<()>;
 
-    /// Cuts off every entry up to `index` (included). Below the start it does nothing.
+    /// Removes all entries up to and including `index`. Does nothing if `index` precedes the start of the log.
     ///
     /// # Errors
-    /// Internal, if the index lies behind the last entry; storage, if writing fails.
+    /// Internal, if the index is beyond the last entry; storage, if writing fails.
     fn compact(&mut self, index: u64) -> Result<()>;
 
-    /// The incarnation under which a peer has been met.
+    /// Returns the recorded incarnation of a peer.
     ///
     /// # Errors
     /// Storage, if the store cannot be read.
     fn peer(&self, node_id: u64) -> Result<Option<String>>;
 
-    /// Remembers the incarnation of a peer, durably; `None` forgets it.
+    /// Durably records the incarnation of a peer; `None` deletes the record.
     ///
     /// # Errors
     /// Storage, if writing fails.

@@ -1,8 +1,8 @@
-//! The log in sled: one tree, prefixed big-endian keys.
+//! A log stored in one sled tree, with prefixed big-endian keys.
 //!
-//! `i` identity · `h` hard state · `s` start of the log · `p<id>` a peer's incarnation ·
-//! `e<index>` an entry. The bounds of the log are kept in memory, found once on opening, where gaps and
-//! lost entries show.
+//! The keys are `i` (identity), `h` (hard state), `s` (start of the log), `p<id>` (a peer's incarnation) and `e<index>` (an
+//! entry). The bounds of the log are kept in memory. They are computed when the store is opened, which also detects gaps and
+//! lost entries.
 
 use std::path::Path;
 
@@ -31,7 +31,6 @@ fn peer_key(node_id: u64) -> [u8; 9] {
     key
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct SledLogStore {
     store: DurableDb,
@@ -40,7 +39,7 @@ pub struct SledLogStore {
 }
 
 impl SledLogStore {
-    /// Opens or creates the store in a folder.
+    /// Opens or creates the store in a directory.
     ///
     /// # Errors
     /// Bad data, if the store is damaged; conflict, if another process uses it; storage otherwise.
@@ -80,7 +79,7 @@ impl SledLogStore {
         Ok(())
     }
 
-    /// Begins the log at `start`, with what else the batch writes.
+    /// Starts the log at `start`, atomically with the other writes in the batch.
     fn begin(&mut self, mut batch: Batch, start: LogStart, hard_state: &HardState) -> Result<()> {
         batch.insert(START, encode_start(start));
         batch.insert(HARD_STATE, encode(hard_state)?);
@@ -239,7 +238,7 @@ impl LogStore for SledLogStore {
             batch.remove(&entry_key(stale));
         }
         batch.insert(START, encode_start(start));
-        // Not synced: a cut that is lost is made again, and it is atomic with the new start.
+        // No sync is needed: a lost compaction is repeated later, and the removal is atomic with the new start.
         self.apply(batch, false)?;
         self.start = start;
         Ok(())

@@ -1,39 +1,36 @@
-//! Changes of the membership: one at a time, a learner first, then a voter.
+//! Membership changes. They happen one at a time, and a new member is a learner before it becomes a voter.
 
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry};
 
 use super::*;
 use crate::proposals::ProposeReply;
 
-/// A change of who takes part.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipChange {
     /// Adds a member that receives the log and does not vote.
     AddLearner {
-        /// Its id: one that was never used before.
+        /// Must never have been used before.
         node: NodeId,
-        /// What others need to know about it (its address): opaque here, kept in the membership.
+        /// Information for other members, such as its address. Opaque to this crate and stored in the membership.
         note: String,
     },
-    /// Makes a learner that has caught up a voter.
+    /// Promotes a learner that has caught up to a voter.
     Promote {
-        /// The learner.
         node: NodeId,
     },
-    /// Removes a member. A leader hands its leadership over first.
+    /// Removes a member. A leader must transfer leadership before it can be removed.
     Remove {
-        /// The member.
         node: NodeId,
     },
 }
 
 impl<M: StateMachine> NodeCore<M> {
-    /// Proposes a membership change; the reply comes when it is applied.
+    /// Proposes a membership change. The reply is sent when the change is applied.
     pub(crate) fn change_membership(&mut self, change: MembershipChange, reply: ProposeReply) {
         let change = match self.checked(change) {
             Ok(change) => change,
             Err(error) => {
-                // Whoever waited may have gone.
+                // The caller may be gone.
                 let _ = reply.send(Err(error));
                 return;
             }
@@ -103,7 +100,7 @@ impl<M: StateMachine> NodeCore<M> {
     }
 
     pub(super) fn apply_membership(&mut self, entry: &Entry) -> Result<()> {
-        // The membership is written on its own, so that the effects before it go first.
+        // The membership is written in its own batch, so flush the earlier effects first.
         self.flush()?;
         let change = ConfChange::parse_from_bytes(&entry.data).map_err(|e| {
             Error::internal(format!("log entry {} is not a valid membership change: {e}", entry.index))

@@ -1,9 +1,9 @@
-//! The node as a step function: inputs go in, one cycle processes them, messages and replies come out.
+//! The node as a step function: each cycle processes the pending inputs and produces messages and replies.
 //!
-//! Owns `RawNode`, the stores, the state machine, and everybody who waits. Knows no threads and no
-//! clock, so that a simulation can drive it: the driver (or the simulation) calls `tick`, `step`,
-//! `propose`, … and then `cycle`, which handles everything that is ready before it returns. Any error
-//! from `cycle` is final: drop the node, and open it again from its stores.
+//! The node owns `RawNode`, the stores, the state machine and all pending requests. It uses no threads and no clock, so a
+//! simulation can drive it. The driver (or the simulation) calls `tick`, `step`, `propose` and so on, and then `cycle`, which
+//! handles everything that is ready before it returns. Any error from `cycle` is fatal: drop the node and reopen it from its
+//! stores.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -39,17 +39,17 @@ mod ready;
 pub use membership::MembershipChange;
 pub use open::{Stores, stored_identity};
 
-/// Keys of an old generation that are removed per tick.
+/// How many keys of an old generation are removed per tick.
 const SWEEP_PER_TICK: usize = 500;
 
-/// A snapshot to be written, off the node's thread.
+/// A job that writes a snapshot outside the node's thread.
 pub struct SnapshotJob {
     view: StateView,
     folder: SnapshotFolder,
 }
 
 impl SnapshotJob {
-    /// Writes it. Blocks.
+    /// Writes the snapshot. Blocks.
     pub fn run(self) -> SnapshotMade {
         let started = Instant::now();
         let outcome = self.folder.write(&self.view);
@@ -59,13 +59,12 @@ impl SnapshotJob {
     }
 }
 
-/// Goes back to [`NodeCore::snapshot_made`].
+/// The result of a snapshot job, to be passed to [`NodeCore::snapshot_made`].
 pub struct SnapshotMade {
     outcome: Result<SnapshotManifest>,
     membership: Membership,
 }
 
-/// See the module.
 pub struct NodeCore<M> {
     config: NodeConfig,
     identity: Identity,
@@ -92,11 +91,10 @@ pub struct NodeCore<M> {
 }
 
 impl<M: StateMachine> NodeCore<M> {
-    /// Opens the node over its stores.
+    /// Opens the node on its stores.
     ///
     /// # Errors
-    /// Invalid input or conflict, if configuration and stores do not belong together; bad data, if a
-    /// store is damaged.
+    /// Invalid input or conflict, if the configuration does not match the stores; bad data, if a store is damaged.
     pub fn open(
         config: NodeConfig,
         start: Start,
@@ -139,7 +137,7 @@ impl<M: StateMachine> NodeCore<M> {
             snapshot_in_progress: None,
             forgotten_peers: Vec::new(),
         };
-        // A cluster of one need not wait for its own silence.
+        // A single-node cluster need not wait for an election timeout.
         if node.meta.membership.voters == [node.config.id.0] && node.config.seed.is_none() {
             node.raw.campaign().map_err(|e| Error::internal(format!("starting raft failed: {e}")))?;
         }
@@ -148,7 +146,6 @@ impl<M: StateMachine> NodeCore<M> {
         Ok(node)
     }
 
-    /// Who this member is.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -162,7 +159,7 @@ impl<M: StateMachine> NodeCore<M> {
         &self.snapshots
     }
 
-    /// What the node says about itself after every cycle.
+    /// Subscribes to the node's status, which is updated after every cycle.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.subscribe()
     }
@@ -195,10 +192,10 @@ impl<M: StateMachine> NodeCore<M> {
         Some(self.raw.raft.leader_id).filter(|id| *id != raft::INVALID_ID).map(NodeId)
     }
 
-    /// One tick of the clock.
+    /// Advances the clock by one tick.
     ///
     /// # Errors
-    /// Storage, if cutting off the log fails: the node must end.
+    /// Storage, if log compaction fails. The node must then stop.
     pub fn tick(&mut self) -> Result<()> {
         self.pulse.beat();
         self.raw.tick();
@@ -208,7 +205,7 @@ impl<M: StateMachine> NodeCore<M> {
         self.compact_log()
     }
 
-    /// A message from a peer. One that is not fit for the network is ignored.
+    /// Steps a message from a peer. Ignores message types that must not arrive this way.
     pub fn step(&mut self, message: Message) {
         // Proposals are forwarded as requests, not as entries; snapshots come with their file.
         if matches!(message.msg_type, MessageType::MsgPropose | MessageType::MsgSnapshot) {
@@ -225,33 +222,33 @@ impl<M: StateMachine> NodeCore<M> {
         self.fix_election_timeout();
     }
 
-    /// The message of a snapshot whose file has arrived and been checked.
+    /// Steps a snapshot message whose file has been received and verified.
     pub fn step_snapshot(&mut self, message: Message) {
         if message.msg_type == MessageType::MsgSnapshot {
             self.step_any(message);
         }
     }
 
-    /// Proposes a command, for whoever drives the node by itself. The answer comes during a later cycle;
-    /// a closed channel says that the node is gone and the outcome unknown.
+    /// Proposes a command, for callers that drive the node directly. The reply arrives during a later cycle. A closed channel
+    /// means that the node is gone and the outcome is unknown.
     pub fn submit(&mut self, command: Bytes) -> oneshot::Receiver<Result<Proposed, ProposeError>> {
         let (reply, answer) = oneshot::channel();
         self.propose(Proposal { command, reply, permit: None });
         answer
     }
 
-    /// Asks for a linearizable read, for whoever drives the node by itself.
+    /// Requests a linearizable read, for callers that drive the node directly.
     pub fn ask(&mut self) -> oneshot::Receiver<Result<u64>> {
         let (reply, answer) = oneshot::channel();
         self.read_index(reply);
         answer
     }
 
-    /// Receives the snapshot that a message announces from an open file, checks it and steps it, for
-    /// whoever drives the node by itself. Blocks.
+    /// Reads the snapshot that a message announces from an open file, verifies it and steps the message. For callers that drive
+    /// the node directly. Blocks.
     ///
     /// # Errors
-    /// Bad data or invalid input, if message and file do not fit; storage, if writing fails.
+    /// Bad data or invalid input, if the file does not match the message; storage, if writing fails.
     pub fn receive_snapshot(&mut self, message: &Bytes, pieces: SnapshotPieces) -> Result<()> {
         let (_, mut partial) = self.snapshots.receive(message)?;
         for piece in pieces {
@@ -267,7 +264,7 @@ impl<M: StateMachine> NodeCore<M> {
     /// Steps encoded messages from peers.
     ///
     /// # Errors
-    /// Invalid input, if one cannot be read or is not for this node; then none is stepped.
+    /// Invalid input, if a message cannot be parsed or is not for this node. No message is stepped in that case.
     pub fn step_bytes(&mut self, messages: &[Bytes]) -> Result<()> {
         for message in crate::wire::decode(messages, self.config.id.0)? {
             self.step(message);
@@ -275,12 +272,11 @@ impl<M: StateMachine> NodeCore<M> {
         Ok(())
     }
 
-    /// Proposes a command; the reply comes when it is applied, or when its outcome can no longer be
-    /// known.
+    /// Proposes a command. The reply is sent when it is applied, or when its outcome can no longer be determined.
     pub(crate) fn propose(&mut self, proposal: Proposal) {
         let Proposal { command, reply, permit } = proposal;
         if let Some(error) = self.refusal(command.len()) {
-            // Whoever waited may have gone.
+            // The caller may be gone.
             let _ = reply.send(Err(error));
             return;
         }
@@ -304,7 +300,7 @@ impl<M: StateMachine> NodeCore<M> {
         None
     }
 
-    /// Says which of its causes a dropped proposal had.
+    /// Determines why a proposal was dropped.
     fn dropped(&self, error: &raft::Error) -> ProposeError {
         if *error != raft::Error::ProposalDropped {
             return ProposeError::dropped(error.to_string());
@@ -318,15 +314,15 @@ impl<M: StateMachine> NodeCore<M> {
         ProposeError::dropped("too much data is waiting to be committed; is a majority of the members keeping up?")
     }
 
-    /// Asks for an index at which a read is linearizable.
+    /// Requests an index at which a read is linearizable.
     pub(crate) fn read_index(&mut self, reply: ReadReply) {
         self.reads.add(reply);
     }
 
-    /// Hands leadership to a voter, or to the one that is furthest. Does nothing on a follower.
+    /// Transfers leadership to the given voter, or to the most up-to-date one.
     ///
     /// # Errors
-    /// Invalid input, if the node is no other voter; unavailable, if this node does not lead.
+    /// Invalid input, if the target is not another voter; unavailable, if this node is not the leader.
     pub fn transfer_leadership(&mut self, to: Option<NodeId>) -> Result<()> {
         if !self.leads() {
             return Err(Error::unavailable("this node is not the leader and cannot transfer leadership"));
@@ -352,43 +348,43 @@ impl<M: StateMachine> NodeCore<M> {
         Ok(())
     }
 
-    /// The last messages to a peer were lost.
+    /// Reports that the latest messages to a peer were lost.
     pub fn report_unreachable(&mut self, peer: NodeId) {
         self.raw.report_unreachable(peer.0);
     }
 
-    /// A snapshot for a peer was delivered, or not.
+    /// Reports whether a snapshot was delivered to a peer.
     pub fn report_snapshot(&mut self, peer: NodeId, delivered: bool) {
         let status = if delivered { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.raw.report_snapshot(peer.0, status);
     }
 
-    /// A snapshot that has to be written, if a follower needs one.
+    /// Returns a job that writes a snapshot, if a follower needs one.
     pub fn take_snapshot_job(&mut self) -> Option<SnapshotJob> {
         self.snapshot_job.take()
     }
 
-    /// A snapshot has been written.
+    /// Handles the result of a snapshot job.
     ///
     /// # Errors
-    /// Storage, if it could not be: the node must end.
+    /// Storage, if the snapshot could not be written. The node must then stop.
     pub fn snapshot_made(&mut self, made: SnapshotMade) -> Result<()> {
         self.snapshot_in_progress = None;
         let manifest = made.outcome?;
         tracing::info!(index = manifest.index, bytes = manifest.bytes, "wrote a snapshot for a follower");
         let available = AvailableSnapshot { manifest: manifest.clone(), membership: made.membership };
         let replaced = self.raw.store().available.replace(Some(available)).map(|a| a.manifest);
-        // The one before may still be on its way to somebody.
+        // The previous snapshot may still be in transit to a follower.
         let mut keep = vec![&manifest];
         keep.extend(replaced.as_ref());
         self.snapshots.keep_only(&keep)
     }
 
-    /// Checks that a peer is the member that it says it is. The first incarnation that a peer shows is
-    /// remembered; another one under the same id is a disk that was lost, whose votes are forgotten.
+    /// Verifies a peer's identity. The first incarnation that a peer presents is recorded. A different one under the same id
+    /// means that the peer lost its disk, and with it the record of its votes.
     ///
     /// # Errors
-    /// Conflict, if it is another cluster's or another incarnation; storage, if remembering fails.
+    /// Conflict, if the peer has a different cluster or incarnation; storage, if the incarnation cannot be recorded.
     pub fn admit_peer(&mut self, cluster_id: &str, peer: NodeId, incarnation: &str) -> Result<()> {
         if cluster_id != self.identity.cluster_id {
             return Err(Error::conflict(format!(
@@ -409,22 +405,21 @@ impl<M: StateMachine> NodeCore<M> {
         }
     }
 
-    /// Peers that were removed from the cluster since the last call: whoever caches their admission
-    /// forgets it.
+    /// Returns the peers that were removed from the cluster since the last call. Their cached admissions must be invalidated.
     pub(crate) fn take_forgotten_peers(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.forgotten_peers)
     }
 
-    /// Processes everything that came in.
+    /// Processes all pending inputs.
     ///
     /// # Errors
-    /// Anything: the node must end.
+    /// Every error is fatal: the node must stop.
     pub fn cycle(&mut self) -> Result<()> {
         if let Some(context) = self.reads.question() {
             self.raw.read_index(context);
         }
         self.process_ready()?;
-        // Those who waited for the answer that has just come.
+        // Send a request for the reads that were queued behind the one that just completed.
         if let Some(context) = self.reads.question() {
             self.raw.read_index(context);
             self.process_ready()?;
@@ -444,7 +439,7 @@ impl<M: StateMachine> NodeCore<M> {
         self.snapshot_job = Some(SnapshotJob { view, folder: self.snapshots.clone() });
     }
 
-    /// Cuts off the log where nobody is likely to need it any more.
+    /// Removes log entries that are unlikely to be needed again.
     fn compact_log(&mut self) -> Result<()> {
         let applied = self.meta.applied;
         let storage = self.raw.store();
@@ -456,7 +451,7 @@ impl<M: StateMachine> NodeCore<M> {
             return Ok(());
         }
         let mut up_to = applied.saturating_sub(self.config.log_tail_entries);
-        // What a reachable follower still needs stays, within reason: a snapshot is dear.
+        // Snapshots are expensive, so keep the entries that a reachable follower still needs, up to a limit.
         let patience = 4 * (self.config.compact_after_entries + self.config.log_tail_entries);
         if applied - first.min(applied) < patience {
             if let Some(snapshot) = self.snapshot_in_progress {
@@ -474,10 +469,10 @@ impl<M: StateMachine> NodeCore<M> {
         if up_to <= first {
             return Ok(());
         }
-        // From here on the effects of these entries are nowhere but in the state store.
+        // After compaction, the effects of these entries exist only in the state store.
         self.state.sync()?;
         self.raw.mut_store().compact(up_to)?;
-        // A snapshot from before the new start is of no use any more; who sends it has opened it.
+        // A snapshot older than the new log start is useless. Any transfer in progress already has the file open.
         let useless = |available: &AvailableSnapshot| available.manifest.index < up_to;
         if self.raw.store().available.borrow().as_ref().is_some_and(useless) {
             self.raw.store().available.replace(None);
@@ -531,16 +526,16 @@ impl<M: StateMachine> NodeCore<M> {
         self.raw.raft.set_randomized_election_timeout(range + (mixed % range as u64) as usize);
     }
 
-    /// Tells everybody who waits that nothing more will come.
+    /// Fails all pending requests.
     pub(crate) fn give_up(&mut self, error: &Error) {
         self.proposals.give_up(None, &format!("the node stopped before it was applied ({error})"));
         self.reads.fail(error);
     }
 
-    /// Makes the state durable before the node goes.
+    /// Makes the state durable before the node is dropped.
     ///
     /// # Errors
-    /// Storage, if that fails; nothing is lost then, since the log has it.
+    /// Storage, if syncing fails. No data is lost, because it is still in the log.
     pub fn close(&mut self) -> Result<()> {
         self.state.sync()
     }

@@ -1,14 +1,13 @@
-//! Opening: which stores a node has, whether they belong to it and to each other, and the one time
-//! that they are made.
+//! Opens a node's stores, checks that they belong to the node and to each other, and creates them on the first start.
 
 use std::path::Path;
 
 use super::*;
 
-/// Enough to read a record.
+/// Enough to read one record.
 const MIN_CACHE: u64 = 1 << 20;
 
-/// What a node keeps, and where.
+/// The stores of one node.
 pub struct Stores {
     pub log: Box<dyn LogStore>,
     /// The applied state.
@@ -17,11 +16,11 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// In the folder of the configuration, or in memory if it has none.
+    /// Opens the stores in the configured directory, or in memory if there is none.
     ///
     /// # Errors
-    /// Not found, if the folder must hold a store and does not; bad data, if a store is damaged;
-    /// conflict, if another process uses it.
+    /// Not found, if the start mode requires an existing store and there is none; bad data, if a store is damaged; conflict, if
+    /// another process uses it.
     pub fn open(config: &NodeConfig, start: Start) -> Result<Self> {
         let Some(folder) = &config.data_dir else {
             return Ok(Self {
@@ -41,7 +40,7 @@ impl Stores {
     }
 }
 
-/// Whose store lies in a data folder; `None`: there is none. Nobody else may have it open.
+/// Returns the identity of the store in a data directory, or `None` if there is no store. The store must not be open elsewhere.
 ///
 /// # Errors
 /// Bad data, if it is damaged; conflict, if another process uses it.
@@ -67,7 +66,7 @@ fn no_store(config: &NodeConfig) -> Error {
     )
 }
 
-/// Checks identity and state, makes them if this start is the first; answers who the member is.
+/// Checks the identity and the state, or creates them on the first start. Returns the member's identity.
 pub(super) fn prepare(
     config: &NodeConfig,
     start: Start,
@@ -83,8 +82,8 @@ pub(super) fn prepare(
         (None, Start::Bootstrap | Start::OpenOrBootstrap) => {
             let voters = config.founding_voters()?;
             let membership = Membership { voters: voters.clone(), ..Membership::default() };
-            // Every founding member starts with the same entry already applied, so that a member that
-            // joins later with nothing never takes its log for the same.
+            // Every initial member starts with the same entry already applied, so that the empty log of a member that joins
+            // later is never mistaken for a matching one.
             create(config, log, state, voters, membership, 1)
         }
         (None, Start::Join) => create(config, log, state, Vec::new(), Membership::default(), 0),
@@ -122,9 +121,9 @@ fn create(
         membership,
         ..StateMeta::default()
     };
-    // By way of an installation, since an attempt that was cut short may have left the same index.
+    // Use an installation, because an interrupted attempt may have left a state at the same index.
     state.begin_install().finish(stamped)?;
-    // The identity comes last: with it the member exists.
+    // Write the identity last, because it marks the member as created.
     let hard_state = HardState { term: first, commit: first, ..HardState::default() };
     log.bootstrap(&identity, LogStart { index: first, term: first }, &hard_state)?;
     Ok(identity)
@@ -159,8 +158,8 @@ fn check_identity(config: &NodeConfig, start: Start, identity: &Identity) -> Res
     Ok(())
 }
 
-/// The state may lag behind the log, which is durable first; it may lead only by a snapshot that was
-/// installed before the log could follow.
+/// The state may lag behind the log, which is made durable first. It may be ahead only if a snapshot was installed and the log
+/// had not yet been reset to match.
 fn check_state(
     config: &NodeConfig,
     log: &mut dyn LogStore,
@@ -202,7 +201,7 @@ fn check_state(
         return log.restart_at(LogStart { index: meta.applied, term: meta.applied_term }, &hard_state);
     }
     if hard_state.commit < meta.applied {
-        // How far is committed need not be durable; what is applied was committed.
+        // The commit index need not be durable: everything that was applied was committed.
         hard_state.commit = meta.applied;
         log.write(&crate::log_store::LogWrite { entries: &[], hard_state: Some(&hard_state) }, true)?;
     }

@@ -1,7 +1,12 @@
-//! Processing what raft-rs has ready, in the one order that is safe: send what may go at once; install
-//! a snapshot; make entries and hard state durable in one batch; send what had to wait for that; apply
-//! what is committed, its effects and the applied index in one batch; advance; the same once more for
-//! what became ready by that. Nothing is stepped or proposed in between.
+//! Processes a raft-rs `Ready` in the only safe order:
+//! 1. Send the messages that may be sent immediately.
+//! 2. Install a snapshot.
+//! 3. Persist the entries and the hard state in one batch.
+//! 4. Send the messages that had to wait for persistence.
+//! 5. Apply the committed entries, writing their effects and the applied index in one batch.
+//! 6. Advance, and do the same for whatever became ready as a result.
+//!
+//! Nothing is stepped or proposed in between.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +14,10 @@ use raft::eraftpb::{Entry, EntryType, Snapshot};
 
 use super::*;
 
-/// Effects are written to the state store when they reach one of these.
+/// Effects are flushed to the state store when they reach either of these limits.
 const FLUSH_KEYS: usize = 2_000;
 const FLUSH_BYTES: usize = 4 * 1024 * 1024;
-/// The writes of an entry are merged with the effects so far if they are this part of them at least.
+/// An entry's writes are merged into the pending effects if they have at least 1 / `MERGED_PART` as many keys.
 const MERGED_PART: usize = 4;
 
 impl<M: StateMachine> NodeCore<M> {
@@ -72,8 +77,8 @@ impl<M: StateMachine> NodeCore<M> {
     fn install(&mut self, snapshot: &Snapshot) -> Result<()> {
         self.flush()?;
         let manifest = SnapshotManifest::decode(&snapshot.data)?;
-        // The state first: on opening, a state that leads by an installed snapshot is told from a log
-        // that lost entries, and the log follows it.
+        // Install the state first. On opening, a state that is ahead because of an installed snapshot can be distinguished from
+        // a log that lost entries, and the log is reset to match.
         let started = std::time::Instant::now();
         self.pulse.set_installing(true);
         self.meta = self.snapshots.install(&manifest, &self.state)?;
@@ -88,7 +93,7 @@ impl<M: StateMachine> NodeCore<M> {
         self.snapshots.keep_only(&[])?;
         self.machine.check(&self.state.view())?;
         self.machine.state_replaced(&self.state.view());
-        // Nobody may be listening.
+        // There may be no subscribers.
         let _ = self.events.send(Event::ReadStateAgain);
         tracing::info!(index = manifest.index, bytes = manifest.bytes, "installed a snapshot");
         Ok(())
@@ -121,7 +126,7 @@ impl<M: StateMachine> NodeCore<M> {
     }
 
     fn apply_command(&mut self, entry: &Entry) -> Result<()> {
-        // What a new leader begins its term with.
+        // A new leader begins its term with an empty entry.
         if entry.data.is_empty() {
             return Ok(());
         }
@@ -134,7 +139,7 @@ impl<M: StateMachine> NodeCore<M> {
         let mut writes = applied.batch.writes;
         self.effects_bytes +=
             writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum::<usize>();
-        // Merging goes through all keys of both, inserting looks for the place of each.
+        // Merging visits all keys of both maps, whereas inserting does one lookup per new key.
         match writes.len() * MERGED_PART >= self.effects.writes.len() {
             true => self.effects.writes.append(&mut writes),
             false => self.effects.writes.extend(writes),
@@ -147,7 +152,7 @@ impl<M: StateMachine> NodeCore<M> {
         Ok(())
     }
 
-    /// Writes the effects with the applied index, then lets everybody know.
+    /// Writes the effects with the applied index, then notifies everything that waits for them.
     pub(super) fn flush(&mut self) -> Result<()> {
         if self.meta.applied > self.state.meta().applied {
             let effects = std::mem::take(&mut self.effects);
@@ -158,7 +163,7 @@ impl<M: StateMachine> NodeCore<M> {
             self.proposals.resolve(sequence, outcome);
         }
         for event in self.said.drain(..) {
-            // Nobody may be listening.
+            // There may be no subscribers.
             let _ = self.events.send(event);
         }
         Ok(())

@@ -1,7 +1,6 @@
-//! Ordered bytes below the state store: sled on disk, a map in memory.
+//! The ordered key-value backend of the state store: sled on disk, or a map in memory.
 //!
-//! Point reads and batches are atomic, ranges are not: whoever needs one version of several keys goes
-//! through a view.
+//! Point reads and batches are atomic, but range reads are not. Use a view to read several keys consistently.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,17 +13,17 @@ use stevedore_types::{Error, Result};
 
 use crate::log_store::{DurableDb, open_sled};
 
-/// Keys to set or delete, together.
+/// Keys to set or delete in one batch.
 pub(crate) type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 pub(crate) trait KeyValue: Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
-    /// Up to `limit` pairs from `low` to `high` (excluded), in order; each is some committed version.
+    /// Returns up to `limit` pairs from `low` to `high` (exclusive), in order. Each pair is from some committed version.
     fn range(&self, low: Bound<&[u8]>, high: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>>;
     /// Atomic; durable after the next `sync`.
     fn apply(&self, writes: Writes) -> Result<()>;
     fn sync(&self) -> Result<()>;
-    /// An error about content that makes no sense.
+    /// Builds the error for corrupt data.
     fn damaged(&self, what: String) -> Error;
 }
 
@@ -81,7 +80,7 @@ impl KeyValue for SledKeyValue {
 
 type Map = BTreeMap<Vec<u8>, Bytes>;
 
-/// A map in memory. A clone shares it, like a second look at the same disk.
+/// An in-memory map. Clones share the data, like two handles to the same disk.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MemoryKeyValue {
     map: Arc<RwLock<Map>>,
@@ -89,12 +88,12 @@ pub(crate) struct MemoryKeyValue {
 }
 
 impl MemoryKeyValue {
-    /// From now on remembers what was synced, so that a crash can be simulated.
+    /// Starts tracking which data was synced, so that a crash can be simulated.
     pub(crate) fn track_syncs(&self) {
         *self.synced.lock() = Some(self.map.read().clone());
     }
 
-    /// Forgets what was not synced.
+    /// Discards unsynced writes.
     pub(crate) fn crash(&self) {
         if let Some(synced) = &*self.synced.lock() {
             *self.map.write() = synced.clone();

@@ -1,9 +1,9 @@
-//! One generation of the state, and the views that look at it.
+//! One generation of the state, and its views.
 //!
-//! The store holds the newest version of every key. While it is overwritten, the values from before are
-//! kept here for as long as a view needs them: a reader reads the store first and then asks for an
-//! earlier value; the writer leaves the earlier value here before it touches the store. So a view
-//! always shows exactly one applied index, while nobody waits for anybody.
+//! The store holds the newest version of every key. When a key is overwritten, its previous value is kept here for as long as a
+//! view needs it. A reader reads the store first and then checks for a previous value. The writer saves the previous value here
+//! before it modifies the store. A view therefore always shows exactly one applied index, and readers and the writer do not
+//! wait for each other.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeBounds};
@@ -20,22 +20,22 @@ use super::{StateMeta, values};
 
 #[derive(Debug)]
 struct Versions {
-    /// What the newest complete write left; new views show this.
+    /// The meta record of the newest complete write. New views use it.
     published: Arc<StateMeta>,
-    /// Open views by the index they show.
+    /// The number of open views per applied index.
     open: BTreeMap<u64, usize>,
-    /// Per key, ascending: the index of the write, and the value before it.
+    /// For each key, in ascending order: the index of a write and the value before that write.
     before: BTreeMap<Bytes, Vec<(u64, Option<Bytes>)>>,
-    /// The same by write, oldest first.
+    /// The same keys grouped by write, oldest first.
     order: VecDeque<(u64, Vec<Bytes>)>,
-    /// The write under way. Mostly no view is open when it ends, and its keys need never be looked up in `before`.
+    /// The write in progress. Usually no view is open when it finishes, so its keys never have to be looked up in `before`.
     writing: Write,
 }
 
 #[derive(Debug, Default)]
 struct Write {
     index: u64,
-    /// In order, each with its value from before.
+    /// Sorted keys, each with its previous value.
     keys: Vec<(Bytes, Option<Bytes>)>,
 }
 
@@ -48,7 +48,7 @@ impl Versions {
         })
     }
 
-    /// The keys from `low` on that have earlier values, as long as they are `within`. Some may come twice.
+    /// Returns the keys that have previous values, starting at `low` and continuing while `within` holds. May yield duplicates.
     fn keys_from<'a>(
         &'a self,
         low: Bound<&[u8]>,
@@ -63,7 +63,7 @@ impl Versions {
         self.before.range::<[u8], _>(range).map(|(key, _)| key).take_while(within).chain(writing)
     }
 
-    /// Keeps the values from before a write.
+    /// Saves the values that a write replaced.
     fn keep(&mut self, Write { index, keys }: Write) {
         self.order.push_back((index, keys.iter().map(|(key, _)| key.clone()).collect()));
         for (key, value) in keys {
@@ -71,7 +71,7 @@ impl Versions {
         }
     }
 
-    /// Drops the earlier values that no view can ask for any more.
+    /// Drops the previous values that no view can read any more.
     fn prune(&mut self) {
         let oldest = self.open.keys().next().copied().unwrap_or(self.published.applied);
         while self.order.front().is_some_and(|(write, _)| *write <= oldest) {
@@ -88,12 +88,12 @@ impl Versions {
     }
 }
 
-/// The state under one prefix. Dropped with its last view, it hands its number over to be swept.
+/// The state under one key prefix. When it is dropped with its last view, its number is queued for sweeping.
 pub(super) struct Generation {
     pub(super) number: u64,
     kv: Arc<dyn KeyValue>,
     versions: Mutex<Versions>,
-    /// The newest write that has begun: views at or after it need no earlier values.
+    /// The index of the newest write that has started. Views at or after it need no previous values.
     begun: AtomicU64,
     retired: Arc<Mutex<Vec<u64>>>,
 }
@@ -180,12 +180,12 @@ impl Generation {
         self.versions.lock().before.len()
     }
 
-    /// The newest value, for the writer itself.
+    /// Returns the newest value. For the writer only.
     pub(super) fn newest(&self, key: &[u8]) -> Result<Option<Bytes>> {
         values::get(&*self.kv, self.number, key)
     }
 
-    /// The newest pairs, for the writer itself.
+    /// Returns the newest pairs. For the writer only.
     pub(super) fn scan_newest(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<Pair>> {
         values::scan(&*self.kv, self.number, prefix, after, limit)?
             .into_iter()
@@ -240,15 +240,15 @@ impl Generation {
     }
 }
 
-/// The state as of one applied index, whatever is applied meanwhile. Cheap to make; hold it briefly,
-/// since values that are overwritten meanwhile stay in memory for it.
+/// The state at one applied index, unaffected by later writes. It is cheap to create. Hold it only briefly, because overwritten
+/// values stay in memory while it is open.
 pub struct StateView {
     generation: Arc<Generation>,
     meta: Arc<StateMeta>,
 }
 
 impl StateView {
-    /// The applied index that it shows.
+    /// The applied index of this view.
     pub fn applied(&self) -> u64 {
         self.meta.applied
     }

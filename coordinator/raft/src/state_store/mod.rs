@@ -1,11 +1,10 @@
-//! The applied state of one member: a sled database (or a map in memory) that holds the effects of
-//! committed entries together with the index up to which they were applied.
+//! The applied state of one member: a sled database (or an in-memory map) that holds the effects of committed entries together
+//! with the applied index.
 //!
-//! Owns: the keys and values of the state machine, the applied index and term, the membership as of
-//! that index, the generations that snapshots are installed into. In: write batches in log order, and
-//! snapshots. Out: views of exactly one applied index. Need not be durable at once, since the log is:
-//! `sync` before the log is cut off. Must never show half a batch, and never repair itself: a failure
-//! is an error that ends the node.
+//! It stores the state machine's keys and values, the applied index and term, the membership at that index, and the generations
+//! that snapshots are installed into. It takes write batches in log order and snapshots, and returns views at exactly one
+//! applied index. Writes need not be durable immediately because the log is, but `sync` must be called before the log is
+//! compacted. The store never exposes a partial batch and never repairs itself: a failure is an error that stops the node.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -33,20 +32,20 @@ pub use generation::StateView;
 /// How much of a snapshot is written in one batch.
 const INSTALL_BATCH_BYTES: usize = 1024 * 1024;
 
-/// Who takes part, as of an applied index.
+/// The cluster's members at an applied index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
     /// Members that vote.
     pub voters: Vec<u64>,
-    /// Members that only receive.
+    /// Members that receive the log but do not vote.
     pub learners: Vec<u64>,
-    /// What was said about a member when it was added (its address, its incarnation): opaque here.
+    /// The note supplied when each member was added (its address and incarnation). Opaque to this crate.
     #[serde(default)]
     pub notes: BTreeMap<u64, String>,
 }
 
 impl Membership {
-    /// Whether a node takes part.
+    /// Whether a node is a voter or a learner.
     pub fn has(&self, node: u64) -> bool {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
@@ -65,19 +64,18 @@ impl Membership {
     }
 }
 
-/// What is written with every batch.
+/// The meta record, which is written with every batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateMeta {
-    /// The prefix that the state lies under.
+    /// The key prefix that the state is stored under.
     pub generation: u64,
     /// The incarnation of the member that this store belongs to.
     pub incarnation: String,
     /// The last applied log index.
     pub applied: u64,
     pub applied_term: u64,
-    /// The index of the snapshot that was installed last (0: none).
+    /// The index of the last installed snapshot, or 0 if there is none.
     pub installed: u64,
-    /// Who takes part.
     pub membership: Membership,
 }
 
@@ -96,7 +94,7 @@ struct Inner {
     retired: Arc<Mutex<Vec<u64>>>,
 }
 
-/// See the module. A clone is another handle to the same store.
+/// Clones are handles to the same store.
 #[derive(Clone)]
 pub struct StateStore {
     inner: Arc<Inner>,
@@ -109,7 +107,7 @@ impl std::fmt::Debug for StateStore {
 }
 
 impl StateStore {
-    /// Opens or creates the store in a folder.
+    /// Opens or creates the store in a directory.
     ///
     /// # Errors
     /// Bad data, if the store is damaged; conflict, if another process uses it; storage otherwise.
@@ -120,7 +118,7 @@ impl StateStore {
         )
     }
 
-    /// A store that keeps nothing beyond this process.
+    /// Creates a store that is not persisted.
     pub fn memory() -> Self {
         let memory = MemoryKeyValue::default();
         let kv = Arc::new(memory.clone());
@@ -141,11 +139,11 @@ impl StateStore {
         }
     }
 
-    /// Opens what a store in memory holds, as a restarted process would. With `lose_unsynced`, what
-    /// was written since the last sync is gone, as after the death of the machine.
+    /// Reopens an in-memory store to simulate a process restart. With `lose_unsynced`, writes since the last sync are lost, as
+    /// after a machine crash.
     ///
     /// # Errors
-    /// Unsupported, if the store is not in memory; bad data, if its content makes no sense.
+    /// Unsupported, if the store is not in memory; bad data, if its contents are corrupt.
     pub fn reopen_memory(&self, lose_unsynced: bool) -> Result<Self> {
         let Some(memory) = &self.inner.memory else {
             return Err(Error::not_supported("reopening a store on disk that is still open"));
@@ -156,7 +154,7 @@ impl StateStore {
         Self::over(Arc::new(memory.clone()), Some(memory.clone()))
     }
 
-    /// From now on a store in memory knows what was synced. Costs a copy of the state at every sync.
+    /// Makes an in-memory store track which data was synced. Every sync then copies the state.
     pub fn track_syncs(&self) {
         if let Some(memory) = &self.inner.memory {
             memory.track_syncs();
@@ -218,7 +216,7 @@ impl StateStore {
         meta.generation = current.number;
         let members_change = meta.membership != current.published().membership;
         current.write(batch, meta)?;
-        // After a restart with the members from before, it might wait for the vote of one that has gone.
+        // Sync membership changes: a node that restarts with the old membership might wait for the vote of a removed member.
         if members_change { self.sync() } else { Ok(()) }
     }
 
@@ -230,7 +228,7 @@ impl StateStore {
         self.inner.kv.sync()
     }
 
-    /// Begins to install a snapshot beside the current state.
+    /// Starts installing a snapshot alongside the current state.
     pub fn begin_install(&self) -> Installation {
         let mut next = self.inner.next_generation.lock();
         let generation = *next;
@@ -238,7 +236,7 @@ impl StateStore {
         Installation { store: self.clone(), generation, writes: Vec::new(), bytes: 0, finished: false }
     }
 
-    /// Removes up to `limit` keys of generations that nobody looks at any more; true if some are left.
+    /// Removes up to `limit` keys of generations that are no longer in use. Returns true if more remain.
     ///
     /// # Errors
     /// Storage, if writing fails.
@@ -253,14 +251,13 @@ impl StateStore {
         Ok(!self.inner.retired.lock().is_empty())
     }
 
-    /// What entries that are about to be applied read: the newest state below the effects of the
-    /// entries before them.
+    /// Returns the view for applying the next entry: the newest state, overlaid with the unflushed effects of earlier entries.
     pub(crate) fn overlaid<'a>(&self, effects: &'a WriteBatch) -> OverlaidView<'a> {
         OverlaidView { generation: self.current(), effects }
     }
 }
 
-/// A snapshot on its way into the store. Dropped unfinished, it leaves the current state as it is.
+/// A snapshot that is being installed. Dropping it unfinished leaves the current state unchanged.
 pub struct Installation {
     store: StateStore,
     generation: u64,
@@ -270,7 +267,7 @@ pub struct Installation {
 }
 
 impl Installation {
-    /// Adds a pair; every key once.
+    /// Adds a key-value pair. Each key may be added only once.
     ///
     /// # Errors
     /// Storage, if writing fails.
@@ -285,7 +282,7 @@ impl Installation {
         self.store.inner.kv.apply(std::mem::take(&mut self.writes))
     }
 
-    /// Makes the installed state durable and then the current one. Views of the old one stay good.
+    /// Makes the installed state durable, then makes it current. Views of the old state remain valid.
     ///
     /// # Errors
     /// Storage, if writing fails.
@@ -312,7 +309,6 @@ impl Drop for Installation {
     }
 }
 
-/// See [`StateStore::overlaid`].
 pub(crate) struct OverlaidView<'a> {
     generation: Arc<Generation>,
     effects: &'a WriteBatch,

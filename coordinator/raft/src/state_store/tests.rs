@@ -1,4 +1,4 @@
-//! The state store over memory and over sled.
+//! Tests of the state store with the in-memory and sled backends.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -114,7 +114,7 @@ fn earlier_values_are_dropped_with_the_last_view_that_needs_them() {
     assert_eq!(store.current().earlier_values(), 0);
 }
 
-/// A store that stands still twice after each batch, before the writer learns that it has it.
+/// A store that waits at a barrier twice after applying each batch, before it returns to the writer.
 struct Halting(MemoryKeyValue, std::sync::Barrier);
 
 impl KeyValue for Halting {
@@ -149,7 +149,7 @@ fn a_view_that_is_opened_during_a_write_shows_the_index_before_it() {
     let shown = |view: &StateView| {
         (keys(&view.scan(b"k", Some(b"k1"), 9).unwrap()).join(" "), view.get(b"k3").unwrap().is_some())
     };
-    // What a view shows while the store has the batch and the write has not ended, and the view.
+    // Opens and reads a view while the batch is in the store but the write has not finished. Returns the contents and the view.
     let write = |pairs: &[(&str, Option<&str>)], index| {
         std::thread::scope(|scope| {
             scope.spawn(|| generation.write(&batch(pairs), meta(index)).unwrap());
@@ -261,7 +261,7 @@ fn a_reader_never_sees_half_a_batch() {
         let write = |index: u64| {
             let mut batch = WriteBatch::default();
             for key in 0..50_u8 {
-                // Keys come and go as well as change.
+                // Keys are added and deleted as well as updated.
                 if (u64::from(key) + index).is_multiple_of(3) {
                     batch.delete(vec![b'k', key]);
                 } else {

@@ -1,6 +1,6 @@
-//! How the state's keys and values lie in the store.
+//! The physical layout of the state's keys and values.
 //!
-//! `g<generation>d<key>` holds a value; one that is too large for the store's pages lies in pieces at
+//! `g<generation>d<key>` holds a value. A value that is too large for the store's pages is stored in chunks at
 //! `g<generation>c<key><piece>`. `m` holds the meta record.
 
 use std::ops::Bound;
@@ -11,7 +11,7 @@ use stevedore_types::Result;
 use super::backend::{KeyValue, Writes};
 
 pub(super) const META: &[u8] = b"m";
-/// Values up to this size are kept whole.
+/// Values up to this size are not split.
 const PIECE_BYTES: usize = 32 * 1024;
 const WHOLE: u8 = 0;
 const IN_PIECES: u8 = 1;
@@ -35,7 +35,7 @@ fn piece_key(generation: u64, key: &[u8], piece: u32) -> Vec<u8> {
     physical
 }
 
-/// Everything of a generation lies in `[low, high)`.
+/// Returns the range `[low, high)` that contains all keys of a generation.
 pub(super) fn generation_bounds(generation: u64) -> (Vec<u8>, Vec<u8>) {
     let low = physical(generation, 0, b"", 0);
     let high = physical(generation, 0xff, b"", 0);
@@ -50,7 +50,7 @@ pub(super) fn generation_of(physical: &[u8]) -> Option<u64> {
     }
 }
 
-/// A stored record: the value itself, or into how many pieces it was cut.
+/// A stored record: the value itself, or its number of chunks.
 enum Record {
     Whole(Bytes),
     Pieces(u32),
@@ -87,8 +87,8 @@ pub(super) fn get(kv: &dyn KeyValue, generation: u64, key: &[u8]) -> Result<Opti
     kv.get(&data_key(generation, key))?.map(|record| assemble(kv, generation, key, &record)).transpose()
 }
 
-/// What a scan found: keys with values, which fail one by one, since a large value that is being
-/// overwritten may be caught in between (the caller then has its earlier value).
+/// The result of a scan. Each value can fail separately, because a large value may be read while it is being overwritten. The
+/// caller has its previous value in that case.
 pub(super) type ScannedEntries = Vec<(Bytes, Result<Bytes>)>;
 
 pub(super) fn scan(
@@ -117,7 +117,7 @@ pub(super) fn scan(
         .collect())
 }
 
-/// The first key after all that start with `prefix`. Physical keys start with `g`, so there is one.
+/// Returns the first key after all keys that start with `prefix`. It exists because physical keys start with `g`.
 fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -129,7 +129,7 @@ fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     end
 }
 
-/// Adds what sets or deletes a key, given what lies there now; answers the value it has now.
+/// Appends the writes that set or delete a key, taking its current record into account. Returns the key's current value.
 pub(super) fn put(
     kv: &dyn KeyValue,
     generation: u64,

@@ -1,8 +1,8 @@
-//! Writes wait in memory for a moment, and a thread of their own takes them to the store.
+//! Buffers writes in memory briefly and flushes them to the store on a background thread.
 //!
-//! The log has every command, so the state need not be on disk before it is shown. Whoever proposed does not wait for the
-//! store, and a key that is written again and again reaches it once. All that waits leaves as one batch: whenever the process
-//! dies, the store has a state of one applied index.
+//! The log contains every command, so the state can be visible before it is on disk. Proposers do not wait for the store, and
+//! repeated writes to a key are coalesced. The whole buffer is flushed as one batch, so after a crash the store always holds
+//! the state at a single applied index.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,31 +18,31 @@ use stevedore_types::{Error, Result};
 use super::backend::{KeyValue, Writes};
 
 const WAIT: Duration = Duration::from_secs(1);
-/// The weight at which the writer takes what waits to the store itself; at half of it the thread is woken.
+/// The buffer cost at which the writer flushes synchronously. The background thread is woken at half of it.
 const MAX_COST: usize = 8 << 20;
-/// What a key weighs beside its value: the store's time goes by keys rather than by bytes.
+/// The cost of a key, added to the size of its value. The store's write time depends more on keys than on bytes.
 const KEY_WEIGHT: usize = 1 << 10;
 
 pub(super) struct WriteBehind<S: KeyValue> {
     shared: Arc<Shared<S>>,
-    /// The thread ends with the sender.
+    /// The thread exits when the sender is dropped.
     thread: Option<(mpsc::SyncSender<()>, JoinHandle<()>)>,
 }
 
 struct Shared<S> {
     store: S,
     waiting: RwLock<Waiting>,
-    /// Held while a batch is on its way.
+    /// Held while a batch is being flushed.
     leaving: Mutex<()>,
 }
 
 #[derive(Default)]
 struct Waiting {
-    /// With the number of the batch that wrote them last; no value: deleted.
+    /// Each value has the number of the batch that last wrote it. `None` marks a deleted key.
     values: BTreeMap<Bytes, (u64, Option<Bytes>)>,
     batches: u64,
     weight: usize,
-    /// Once the store has failed, nothing is written any more.
+    /// After the store has failed, nothing more is written.
     failure: Option<Error>,
 }
 
@@ -54,7 +54,7 @@ impl<S: KeyValue> WriteBehind<S> {
         let thread = std::thread::Builder::new().name("raft-state".to_owned()).spawn(move || {
             loop {
                 let is_last = woken.recv_timeout(WAIT) == Err(RecvTimeoutError::Disconnected);
-                // The next write tells of a failure.
+                // A failure is reported by the next write.
                 if of_thread.hand_over(0).is_err() || is_last {
                     return;
                 }
@@ -65,7 +65,7 @@ impl<S: KeyValue> WriteBehind<S> {
 }
 
 impl<S: KeyValue> Shared<S> {
-    /// Takes what waits to the store, if it weighs more than `kept`. It is forgotten here only once the store has it.
+    /// Flushes the buffer if its cost exceeds `kept`. Entries leave the buffer only after the store has them.
     fn hand_over(&self, kept: usize) -> Result<()> {
         let _leaving = self.leaving.lock();
         let waiting = self.waiting.read();
@@ -103,7 +103,7 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
     }
 
     fn range(&self, low: Bound<&[u8]>, high: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
-        // What waits first: what leaves meanwhile is in the store then.
+        // Read the buffer first: anything that is flushed in the meantime is then found in the store.
         let (mut pairs, mut deleted) = (Vec::new(), 0);
         for (key, (_, value)) in self.shared.waiting.read().values.range::<[u8], _>((low, Bound::Unbounded)) {
             if key.as_ref() >= high || pairs.len() - deleted == limit {
@@ -117,7 +117,7 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
             return Ok(stored);
         }
         pairs.extend(stored.into_iter().map(|(key, value)| (key, Some(value))));
-        // Stable, so that of equal keys the one that waits is kept.
+        // The sort is stable, so the buffered value wins for duplicate keys.
         pairs.sort_by(|a, b| a.0.cmp(&b.0));
         pairs.dedup_by(|a, b| a.0 == b.0);
         Ok(pairs.into_iter().filter_map(|(key, value)| Some((key, value?))).take(limit).collect())
@@ -137,7 +137,7 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
         let weight = waiting.weight;
         drop(waiting);
         if let Some((wake, _)) = self.thread.as_ref().filter(|_| weight > MAX_COST / 2) {
-            // It may have been woken already.
+            // The thread may already have been woken.
             let _ = wake.try_send(());
         }
         if weight > MAX_COST { self.shared.hand_over(MAX_COST) } else { Ok(()) }

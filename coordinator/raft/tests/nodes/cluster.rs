@@ -120,7 +120,7 @@ async fn a_follower_far_behind_catches_up_by_a_snapshot() {
     assert!(cluster.network.snapshots_delivered() >= 1);
     status_where(&node, "a log that begins with the snapshot", |s| s.snapshot_index > 100).await;
     assert_eq!(events.next().await, Some(Event::ReadStateAgain));
-    // It is a full member again, also after a restart from what the snapshot left.
+    // The node is a full member again, even after restarting from the installed snapshot.
     drop(view);
     cluster.kill(behind).await;
     cluster.launch(behind, &[], Start::Open);
@@ -136,7 +136,7 @@ async fn leadership_is_handed_over_on_request_and_at_a_graceful_shutdown() {
     first.transfer_leadership(Some(second)).await.unwrap();
     let second = cluster.node(second.0);
     status_where(&second, "leading", |s| s.leads_with_current_state).await;
-    // The others may have elected without its vote.
+    // The other nodes may have elected the new leader without this node's vote.
     status_where(&first, "following", |s| s.role != Role::Leader).await;
     assert!(first.transfer_leadership(None).await.is_err(), "it does not lead any more");
     assert_eq!(

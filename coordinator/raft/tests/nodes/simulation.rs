@@ -1,15 +1,20 @@
-//! A deterministic simulation: real nodes, logs and states in memory, one seeded source of chance.
+//! A deterministic simulation with real nodes, in-memory logs and states, and one seeded random number generator.
 //!
-//! Events: messages are delayed, reordered, lost and doubled; links are cut and mended; nodes crash,
-//! with or without what their state store had not synced, and open again; disks fail; snapshots arrive
-//! or do not; clocks run unevenly; clients propose and read anywhere.
-//! Checked: one leader a term; the same state at the same index everywhere; what was answered is applied
-//! exactly once, what is unknown at most once, what was refused never; a linearizable read sees
-//! everything answered before it was asked; after all is mended the members agree; the same seed gives
-//! the same run.
-//! Gaps: membership does not change; the log never loses an unsynced write.
+//! Messages are delayed, reordered, lost and duplicated. Links are cut and restored. Nodes crash, with or without losing
+//! unsynced state, and restart. Disks fail, snapshot transfers fail, and clocks run unevenly. Clients propose and read on any
+//! node.
 //!
-//! `STEVEDORE_SEEDS=1000` runs more seeds, `STEVEDORE_SEED=7` one.
+//! The simulation checks that:
+//! - each term has at most one leader;
+//! - all nodes have the same state at the same index;
+//! - an acknowledged command is applied exactly once, one with an unknown outcome at most once, and a rejected one never;
+//! - a linearizable read sees everything that was acknowledged before it started;
+//! - the members agree once all faults are healed;
+//! - the same seed produces the same run.
+//!
+//! It does not cover membership changes or the loss of unsynced log writes.
+//!
+//! `STEVEDORE_SEEDS=1000` runs more seeds, and `STEVEDORE_SEED=7` runs one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -93,7 +98,7 @@ struct Simulation {
     now: u64,
     machines: BTreeMap<u64, Machine>,
     outbox: Arc<Mutex<Vec<(u64, u64, Parcel)>>>,
-    /// By the time of arrival and a sequence.
+    /// Keyed by arrival time and sequence number.
     wire: BTreeMap<(u64, u64), (u64, u64, Parcel)>,
     sent: u64,
     cut: BTreeSet<(u64, u64)>,
@@ -183,7 +188,7 @@ impl Simulation {
         }
     }
 
-    /// Runs one node after its inputs; a node that fails is gone.
+    /// Gives a node its input and runs a cycle. A node that fails is dropped.
     fn run(&mut self, id: u64, input: impl FnOnce(&mut NodeCore<Counting>) -> stevedore_types::Result<()>) {
         let machine = self.machines.get_mut(&id).unwrap();
         let Some(node) = &mut machine.node else { return };
@@ -252,7 +257,7 @@ impl Simulation {
             match parcel {
                 Parcel::Message(message) => self.run(to, |node| node.step_bytes(&[message])),
                 Parcel::Snapshot(message, file) => {
-                    // The sender may have crashed, and its folder gone with it.
+                    // The sender may have crashed, which removes its snapshot directory.
                     let delivered = match SnapshotPieces::open(&file) {
                         Ok(pieces) => {
                             self.run(to, |node| node.receive_snapshot(&message, pieces));
@@ -335,7 +340,7 @@ impl Simulation {
             let (a, b) = (self.some_node(), self.some_node());
             self.cut.extend([(a, b), (b, a)]);
             if self.chance.one_in(2) {
-                // Alone.
+                // Isolate the node completely.
                 for other in 1..=self.machines.len() as u64 {
                     self.cut.extend([(a, other), (other, a)]);
                 }
@@ -355,7 +360,7 @@ impl Simulation {
         }
         if self.chance.one_in(400) {
             let id = self.some_node();
-            // A follower refuses.
+            // A follower rejects this.
             self.run(id, |node| {
                 drop(node.transfer_leadership(None));
                 Ok(())

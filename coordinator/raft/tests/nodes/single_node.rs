@@ -1,4 +1,4 @@
-//! One node on a real disk: what is answered is durable, and a wrong or damaged folder never opens.
+//! One node on a real disk: acknowledged commands are durable, and a wrong or damaged directory never opens.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -218,7 +218,7 @@ fn a_crash_in_the_middle_of_a_snapshot_s_installation_is_made_good_and_a_shorter
 
 const DYING_IN: &str = "STEVEDORE_TEST_DYING_IN";
 
-/// The process that the next test kills: proposes as fast as it can, says what was answered, and dies.
+/// The process that the next test kills. It proposes as fast as it can and prints the acknowledged commands.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by another test"]
 async fn a_process_that_dies() {

@@ -1,4 +1,4 @@
-//! A small state machine and a cluster of real nodes on a network in memory.
+//! A small state machine and a cluster of real nodes on an in-memory network.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ pub fn count_of(view: &dyn ReadView, command: &[u8]) -> u64 {
     value.map_or(0, |v| String::from_utf8_lossy(&v).parse().unwrap())
 }
 
-/// A state that has this command is not for this program.
+/// A state that contains this command is rejected as too new for this binary.
 pub const TOO_NEW: &str = "of a newer version";
 
 impl StateMachine for Counting {
@@ -76,7 +76,7 @@ pub struct Member {
     pub state: StateStore,
 }
 
-/// Nodes with disks in memory, which survive the node.
+/// Nodes with in-memory disks that survive restarts.
 pub struct Cluster {
     pub network: MemoryNetwork,
     pub members: Vec<Member>,
@@ -138,7 +138,7 @@ impl Cluster {
         handle.shutdown(false).await.unwrap();
     }
 
-    /// The leader among some nodes, once it may decide.
+    /// Returns the leader among the given nodes, once its state is current.
     pub async fn leader_among(&self, ids: &[u64]) -> RaftHandle {
         let handles: Vec<RaftHandle> = ids.iter().map(|id| self.node(*id)).collect();
         let waits = handles.iter().map(|handle| {
@@ -155,8 +155,8 @@ impl Cluster {
         self.leader_among(&ids).await
     }
 
-    /// Proposes on whoever leads until it is certain that it was applied; counts nothing twice, since a
-    /// proposal of unknown outcome is looked up first.
+    /// Proposes on the current leader until the command is known to be applied. It is never applied twice, because an unknown
+    /// outcome is looked up before a retry.
     pub async fn propose_surely(&self, ids: &[u64], command: &str) {
         let deadline = Instant::now() + Duration::from_secs(120);
         loop {

@@ -1,4 +1,4 @@
-//! Users, roles and what is granted to them.
+//! Users, roles and grants.
 
 use std::time::Duration;
 
@@ -7,34 +7,31 @@ use stevedore_types::secret::Secret;
 
 use super::{CreateMode, ObjectRef};
 
-/// IDENTIFIED: what a user shows to sign in.
+/// IDENTIFIED: how a user authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Identified {
     /// BY: a password.
     By(Secret<String>),
-    /// WITH jwt: a token of the issuer that the operator trusts.
+    /// WITH jwt: a token from the issuer that the operator trusts.
     WithJwt,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateUser {
     pub name: String,
-    /// What to do when it exists.
     pub mode: CreateMode,
     pub identified: Identified,
-    /// DEFAULT_ROLE.
     pub default_role: Option<String>,
     pub disabled: bool,
 }
 
-/// ALTER USER: what is `None` stays.
+/// ALTER USER. Fields that are `None` are left unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterUser {
-    /// Name; none is `USER()`: whoever asks.
+    /// `None` means `USER()`, the current user.
     pub name: Option<String>,
     pub if_exists: bool,
     pub identified: Option<Identified>,
-    /// DEFAULT_ROLE.
     pub default_role: Option<String>,
     pub disabled: Option<bool>,
 }
@@ -42,27 +39,26 @@ pub struct AlterUser {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateToken {
     pub name: String,
-    /// What to do when it exists.
     pub mode: CreateMode,
-    /// FOR USER; none: whoever asks.
+    /// FOR USER; `None` means the current user.
     pub user: Option<String>,
     /// EXPIRES_IN.
     pub lives_for: Option<Duration>,
     pub comment: String,
 }
 
-/// Who gets, has or loses something.
+/// The user or role that a grant applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Grantee {
     Role(String),
     User(String),
 }
 
-/// What a privilege is on.
+/// The object that a privilege applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GrantedOn {
     Everything,
-    /// `database.*`; none is the current one.
+    /// `database.*`; `None` means the current database.
     Database(Option<String>),
     /// A table or a stream.
     Relation(ObjectRef),
@@ -74,15 +70,14 @@ pub enum GrantedOn {
     Task(String),
 }
 
-/// What GRANT gives and REVOKE takes.
+/// What is granted or revoked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Granted {
     Role(String),
     Ownership(GrantedOn),
     Privileges {
-        /// Which; none is ALL.
+        /// Empty means ALL.
         privileges: Vec<Privilege>,
-        /// On what.
         on: GrantedOn,
     },
 }
@@ -91,17 +86,16 @@ pub enum Granted {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     pub what: Granted,
-    /// Who.
     pub grantee: Grantee,
 }
 
 /// Which grants SHOW GRANTS lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GrantsFilter {
-    /// Those of whoever asks.
+    /// The grants of the current user.
     Own,
     Of(Grantee),
     On(GrantedOn),
-    /// OF ROLE: who has the role.
+    /// OF ROLE: the holders of the role.
     Holders(String),
 }

@@ -1,4 +1,4 @@
-//! COPY INTO a table: source, file choice, options.
+//! COPY INTO a table: the source, file selection and options.
 
 use std::fmt;
 
@@ -11,30 +11,28 @@ use super::{AnalyzedTransform, FileFormatRef, LocationRef, ObjectRef};
 pub struct CopyInto {
     /// The target.
     pub table: ObjectRef,
-    /// The target's columns, as written; `None` is all of them.
+    /// The target columns as written; `None` means all columns.
     pub columns: Option<Vec<String>>,
-    /// Where from.
     pub source: CopySource,
     /// FILES: paths relative to the location.
     pub files: Option<Vec<String>>,
-    /// PATTERN: a regular expression, checked, that must match the whole path below the location.
+    /// PATTERN: a validated regular expression that must match the whole path relative to the location.
     pub pattern: Option<String>,
-    /// FILE_FORMAT; `None` is the stage's.
+    /// FILE_FORMAT; `None` uses the stage's format.
     pub file_format: Option<FileFormatRef>,
     /// The options that the statement sets.
     pub options: CopyOptions,
     /// VALIDATION_MODE: nothing is loaded.
     pub validation: Option<ValidationMode>,
-    /// It was written `INSERT INTO t FROM @stage`: it answers a count of rows, and there must be a file.
+    /// The statement was written as `INSERT INTO t FROM @stage`. It returns a row count and requires at least one file.
     pub is_insert: bool,
 }
 
-/// VALIDATION_MODE.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ValidationMode {
-    /// RETURN_ERRORS: the rows that would be rejected, of the files that would be loaded.
+    /// RETURN_ERRORS: returns the rows that would be rejected from the files that would be loaded.
     ReturnErrors,
-    /// RETURN_ALL_ERRORS: also of those that were loaded before.
+    /// RETURN_ALL_ERRORS: also covers files that were loaded before.
     ReturnAllErrors,
     /// RETURN_n_ROWS: the first rows as they would be loaded, or the first error; RETURN_ROWS: all rows.
     ReturnRows(Option<u64>),
@@ -59,42 +57,35 @@ pub enum CopySource {
     Transform(Box<AnalyzedTransform>),
 }
 
-/// The options of COPY INTO a table, as a statement or a stage sets them. What is `None` was not
-/// set; the methods of the same names give the default.
+/// The options of COPY INTO a table, as set by a statement or a stage. `None` means not set; the methods with the same names
+/// apply the defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CopyOptions {
-    /// ON_ERROR.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_error: Option<OnError>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub force: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub purge: Option<bool>,
-    /// MAX_FILES.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_files: Option<u32>,
-    /// RETURN_FAILED_ONLY.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub return_failed_only: Option<bool>,
-    /// COLUMN_MATCH_MODE.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub column_match_mode: Option<ColumnMatchMode>,
-    /// DISABLE_VARIANT_CHECK.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disable_variant_check: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lossless: Option<bool>,
-    /// SCHEMA_EVOLUTION.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_evolution: Option<SchemaSample>,
-    /// HIVE_PARTITIONING.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hive_partitioning: Option<bool>,
 }
 
 impl CopyOptions {
-    /// The options with those of `fallback` (a stage's) where none is set.
+    /// Returns these options, with unset ones taken from `fallback` (a stage's options).
     #[must_use]
     pub fn or(&self, fallback: &Self) -> Self {
         let Self {
@@ -123,47 +114,47 @@ impl CopyOptions {
         }
     }
 
-    /// ON_ERROR; abort.
+    /// Defaults to abort.
     pub fn on_error(&self) -> OnError {
         self.on_error.unwrap_or_default()
     }
 
-    /// FORCE; false.
+    /// Defaults to false.
     pub fn force(&self) -> bool {
         self.force.unwrap_or(false)
     }
 
-    /// PURGE; false.
+    /// Defaults to false.
     pub fn purge(&self) -> bool {
         self.purge.unwrap_or(false)
     }
 
-    /// RETURN_FAILED_ONLY; false.
+    /// Defaults to false.
     pub fn return_failed_only(&self) -> bool {
         self.return_failed_only.unwrap_or(false)
     }
 
-    /// COLUMN_MATCH_MODE; case-insensitive.
+    /// Defaults to case-insensitive.
     pub fn column_match_mode(&self) -> ColumnMatchMode {
         self.column_match_mode.unwrap_or_default()
     }
 
-    /// DISABLE_VARIANT_CHECK; false.
+    /// Defaults to false.
     pub fn disable_variant_check(&self) -> bool {
         self.disable_variant_check.unwrap_or(false)
     }
 
-    /// LOSSLESS; false.
+    /// Defaults to false.
     pub fn lossless(&self) -> bool {
         self.lossless.unwrap_or(false)
     }
 
-    /// SCHEMA_EVOLUTION; AUTO for each of its numbers.
+    /// Each sample size defaults to AUTO.
     pub fn schema_evolution(&self) -> SchemaSample {
         self.schema_evolution.unwrap_or_default()
     }
 
-    /// HIVE_PARTITIONING, whether folders `name=value` are columns; true.
+    /// Whether `name=value` directories become columns. Defaults to true.
     pub fn hive_partitioning(&self) -> bool {
         self.hive_partitioning.unwrap_or(true)
     }
@@ -198,22 +189,21 @@ impl fmt::Display for CopyOptions {
     }
 }
 
-/// ON_ERROR.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnError {
     /// The first bad row fails the statement.
     #[default]
     Abort,
-    /// `abort_N`, N ≥ 1: the N-th error does; those before it are dropped.
+    /// `abort_N`, N ≥ 1: the N-th error fails the statement. Earlier bad rows are dropped.
     AbortAfter(u64),
     /// Bad rows are dropped and counted.
     Continue,
-    /// A file with a bad row is left out.
+    /// A file with a bad row is skipped.
     SkipFile,
-    /// `skip_file_N`, N ≥ 1: a file with N bad rows is left out.
+    /// `skip_file_N`, N ≥ 1: a file with N bad rows is skipped.
     SkipFileCount(u64),
-    /// `skip_file_N%`, N from 0 to 100: a file of which N % of the rows are bad is left out.
+    /// `skip_file_N%`, N from 0 to 100: a file is skipped if N% of its rows are bad.
     SkipFilePercent(u8),
 }
 
@@ -230,8 +220,7 @@ impl fmt::Display for OnError {
     }
 }
 
-/// SCHEMA_EVOLUTION: how much of NDJSON and JSON files is looked at to find the columns that the table lacks.
-/// `None` is AUTO.
+/// SCHEMA_EVOLUTION: how much of the NDJSON and JSON files is sampled to find new columns. `None` means AUTO.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SchemaSample {
@@ -247,17 +236,17 @@ pub struct SchemaSample {
 }
 
 impl SchemaSample {
-    /// Files; 64.
+    /// The number of files. Defaults to 64.
     pub fn files(&self) -> u32 {
         self.files.unwrap_or(64)
     }
 
-    /// Records of each file; 1,000.
+    /// The number of records per file. Defaults to 1,000.
     pub fn records_per_file(&self) -> u64 {
         self.records_per_file.unwrap_or(1_000)
     }
 
-    /// Records of all files together; 10,000.
+    /// The number of records across all files. Defaults to 10,000.
     pub fn total_records(&self) -> u64 {
         self.total_records.unwrap_or(10_000)
     }
@@ -276,14 +265,11 @@ impl fmt::Display for SchemaSample {
     }
 }
 
-/// COLUMN_MATCH_MODE.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnMatchMode {
-    /// Names match in any case.
     #[default]
     CaseInsensitive,
-    /// Names match exactly.
     CaseSensitive,
 }
 

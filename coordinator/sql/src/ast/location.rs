@@ -1,4 +1,4 @@
-//! References to places and formats, as they stand in statements.
+//! References to locations, connections and file formats in statements.
 
 use std::fmt;
 
@@ -13,15 +13,14 @@ use crate::connection::{ConnectionOptions, StorageType};
 pub enum LocationRef {
     /// `@name[/path]`.
     Stage {
-        /// The stage, normalised.
+        /// The normalised stage name.
         name: String,
-        /// What stands after `@name/`, without that slash; a raw prefix, or a folder where it ends
-        /// in a slash (or is empty).
+        /// The text after `@name/`. It is a directory if it is empty or ends in a slash, and a plain prefix otherwise.
         path: String,
     },
     /// `@~[/path]`: the user's own stage.
     UserStage {
-        /// As for a stage.
+        /// The text after `@~/`, interpreted as for a named stage.
         path: String,
     },
     /// `'scheme://…' [CONNECTION = (…)]`.
@@ -45,26 +44,26 @@ impl fmt::Display for LocationRef {
     }
 }
 
-/// Credentials of a URI, whose scheme says the storage type.
+/// The credentials for a URI. The URI's scheme determines the storage type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConnectionRef {
     /// CONNECTION_NAME: the named connection must have this type.
     Named {
-        /// The connection, normalised.
+        /// The normalised connection name.
         name: String,
-        /// What the URI's scheme needs.
+        /// The storage type that the URI's scheme requires.
         storage_type: StorageType,
     },
-    /// Keys inside the statement.
+    /// Options given in the statement.
     Inline(ConnectionOptions),
 }
 
-/// Credentials where the storage type is not known from the statement (ALTER STAGE SET CONNECTION).
+/// Credentials for a statement that does not determine the storage type (ALTER STAGE SET CONNECTION).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConnectionSpec {
     /// CONNECTION_NAME.
     Named(String),
-    /// Keys, to be checked with [`ConnectionOptions::from_pairs`].
+    /// Options that must still be validated with [`ConnectionOptions::from_pairs`].
     Inline(Vec<(String, Secret<String>)>),
 }
 
@@ -72,7 +71,7 @@ pub enum ConnectionSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileFormatRef {
-    /// FORMAT_NAME, normalised; the built-in ones equal the type names.
+    /// FORMAT_NAME, normalised. Built-in formats are named after their types.
     Named(String),
     /// TYPE and options.
     Inline(Box<FileFormat>),

@@ -1,9 +1,8 @@
-//! The statements of the dialect as data.
+//! The syntax tree of the dialect's statements.
 //!
-//! Owns: what a statement says, after parsing and checking of everything that needs no catalog:
-//! options are typed, names normalised (unquoted ones in lower case), queries rendered for a worker.
-//! Comes in: from [`crate::parse`]. Goes out: to the coordinator, which binds names to objects.
-//! Must never hold catalog state. Secrets are kept in [`Secret`](stevedore_types::secret::Secret), so printing a statement is safe.
+//! [`crate::parse`] produces these types after running every check that needs no catalog. Options are typed, unquoted names are
+//! lower-cased, and queries are rendered for a worker. The coordinator then binds names to objects; the tree never holds
+//! catalog state. Secrets are wrapped in [`Secret`](stevedore_types::secret::Secret), so printing a statement is safe.
 
 mod account;
 mod copy;
@@ -50,17 +49,17 @@ use crate::connection::ConnectionOptions;
 /// The name of a table or another object of a database: `[database.]name`, normalised.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectRef {
-    /// The database; `None` is the session's current one.
+    /// `None` means the session's current database.
     pub database: Option<String>,
     pub name: String,
 }
 
-/// The one catalog, as Databend names it.
+/// Databend's name for the only catalog.
 pub const CATALOG: &str = "default";
-/// The same catalog, as Flight SQL names it.
+/// The Flight SQL name for the same catalog.
 pub const OWN_CATALOG: &str = "stevedore";
 
-/// Refuses a catalog that there is not.
+/// Rejects an unknown catalog name.
 pub(crate) fn check_catalog(name: &str) -> Result<()> {
     if name.eq_ignore_ascii_case(CATALOG) || name.eq_ignore_ascii_case(OWN_CATALOG) {
         return Ok(());
@@ -70,7 +69,7 @@ pub(crate) fn check_catalog(name: &str) -> Result<()> {
 }
 
 impl ObjectRef {
-    /// The object of `[[catalog.]database.]name`, whose parts are normalised.
+    /// Builds a reference from the normalised parts of `[[catalog.]database.]name`.
     pub(crate) fn of_parts(mut parts: Vec<String>) -> Result<Self> {
         if parts.len() > 3 {
             return Err(Error::invalid("a name has at most three parts: catalog.database.name"));
@@ -99,22 +98,21 @@ pub enum CreateMode {
     Create,
     /// Does nothing: IF NOT EXISTS.
     IfNotExists,
-    /// Takes its place: OR REPLACE.
+    /// Replaces it: OR REPLACE.
     OrReplace,
 }
 
-/// What a statement says of the session's transaction.
+/// A statement that controls the session's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TransactionControl {
     /// BEGIN, START TRANSACTION.
     Begin,
     Commit,
-    /// ROLLBACK.
     RollBack,
 }
 
 impl TransactionControl {
-    /// Its name in messages.
+    /// The name to use in messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Begin => "BEGIN",
@@ -128,7 +126,6 @@ impl TransactionControl {
 pub enum Statement {
     CreateDatabase {
         name: String,
-        /// What to do when it exists.
         mode: CreateMode,
     },
     DropDatabase {
@@ -136,10 +133,10 @@ pub enum Statement {
         if_exists: bool,
     },
     ShowDatabases {
-        /// LIKE: `%` and `_`.
+        /// A LIKE pattern with the wildcards `%` and `_`.
         like: Option<String>,
     },
-    /// DROP WAREHOUSE: forgets a group of workers that is gone.
+    /// DROP WAREHOUSE: removes the record of a worker group that no longer exists.
     DropWarehouse {
         name: String,
         if_exists: bool,
@@ -150,7 +147,7 @@ pub enum Statement {
     Use {
         database: String,
     },
-    /// CREATE TABLE, also AS SELECT.
+    /// CREATE TABLE, with or without AS SELECT.
     CreateTable(Box<CreateTable>),
     DropTable {
         table: ObjectRef,
@@ -159,7 +156,7 @@ pub enum Statement {
     OptimizeTable {
         table: ObjectRef,
         what: OptimizeWhat,
-        /// DRY RUN: only says what there is to do.
+        /// DRY RUN: only reports what would be done.
         dry_run: bool,
     },
     TruncateTable {
@@ -169,7 +166,7 @@ pub enum Statement {
         table: ObjectRef,
     },
     ShowTables {
-        /// FROM or IN; `None` is the current database.
+        /// FROM or IN; `None` means the current database.
         database: Option<String>,
         like: Option<String>,
     },
@@ -189,7 +186,7 @@ pub enum Statement {
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
-        /// Its new name; without a database it stays where it is.
+        /// The new name. If it has no database, the table stays in its current one.
         to: ObjectRef,
     },
     AlterTableDropColumn {
@@ -203,14 +200,14 @@ pub enum Statement {
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
         column: String,
-        /// Its new name.
+        /// The new name.
         to: String,
     },
     AlterTableModifyColumns {
         table: ObjectRef,
         /// ALTER TABLE IF EXISTS.
         if_exists: bool,
-        /// What changes, at least one.
+        /// Never empty.
         changes: Vec<ColumnChange>,
     },
     AlterTableAddColumn {
@@ -231,9 +228,8 @@ pub enum Statement {
     },
     CreateConnection {
         name: String,
-        /// What to do when it exists.
         mode: CreateMode,
-        /// Type and keys.
+        /// The storage type and its options.
         options: ConnectionOptions,
     },
     DropConnection {
@@ -252,7 +248,7 @@ pub enum Statement {
         if_exists: bool,
     },
     DescStage {
-        /// Name; `~` is the user's own stage.
+        /// `~` means the user's own stage.
         name: String,
     },
     ShowStages {
@@ -261,9 +257,8 @@ pub enum Statement {
     AlterStage(Box<AlterStage>),
     CreateFileFormat {
         name: String,
-        /// What to do when it exists.
         mode: CreateMode,
-        /// The format, checked.
+        /// The validated format.
         format: Box<FileFormat>,
     },
     DropFileFormat {
@@ -290,48 +285,47 @@ pub enum Statement {
     Query(Box<AnalyzedQuery>),
     Explain {
         query: Box<AnalyzedQuery>,
-        /// EXPLAIN ANALYZE: runs it.
+        /// EXPLAIN ANALYZE: also runs the query.
         analyze: bool,
         /// EXPLAIN VERBOSE.
         verbose: bool,
     },
     /// EXPLAIN of DELETE, UPDATE and MERGE INTO.
     ExplainMutation {
-        /// The statement.
         mutation: Box<Mutation>,
         /// EXPLAIN VERBOSE.
         verbose: bool,
     },
     /// EXPLAIN COPY INTO a table.
     ExplainCopy {
-        /// The statement, as far as it could be read.
+        /// The part of the statement that could be parsed.
         copy: Box<CopyInto>,
-        /// What is wrong with its options, all of it.
+        /// All errors found in its options.
         problems: Vec<Error>,
     },
     Set {
         /// SET GLOBAL.
         global: bool,
-        /// Settings, in lower case, and their values as text; at least one.
+        /// Lower-case setting names and their values as strings. Never empty.
         settings: Vec<(String, String)>,
     },
-    /// UNSET: back to the default.
+    /// UNSET: restores the default.
     Unset {
         /// UNSET GLOBAL.
         global: bool,
         /// The settings, in lower case.
         names: Vec<String>,
     },
-    /// `SETTINGS (…)` before a statement: they hold for it alone.
+    /// `SETTINGS (…)` before a statement. The settings apply only to that statement.
     WithSettings {
-        /// As for SET.
+        /// Lower-case setting names and their values as strings.
         settings: Vec<(String, String)>,
         statement: Box<Statement>,
     },
     SetVariables {
         /// The variables, in lower case.
         names: Vec<String>,
-        /// Gives one row with their values.
+        /// Returns one row with the values.
         query: Box<AnalyzedQuery>,
     },
     UnsetVariables {
@@ -352,7 +346,7 @@ pub enum Statement {
         if_exists: bool,
     },
     ShowViews {
-        /// FROM or IN; `None` is the current database.
+        /// FROM or IN; `None` means the current database.
         database: Option<String>,
         like: Option<String>,
     },
@@ -365,7 +359,7 @@ pub enum Statement {
         stream: ObjectRef,
     },
     ShowStreams {
-        /// FROM or IN; `None` is the current database.
+        /// FROM or IN; `None` means the current database.
         database: Option<String>,
         like: Option<String>,
     },
@@ -389,14 +383,12 @@ pub enum Statement {
     },
     /// CREATE NOTIFICATION INTEGRATION.
     CreateNotification {
-        /// What it is.
         options: Box<NotificationOptions>,
-        /// What to do when it exists.
         mode: CreateMode,
     },
     /// ALTER NOTIFICATION INTEGRATION.
     AlterNotification {
-        /// What changes.
+        /// The options to change.
         options: Box<NotificationOptions>,
         if_exists: bool,
     },
@@ -425,7 +417,7 @@ pub enum Statement {
     CreateToken(Box<CreateToken>),
     DropToken {
         name: String,
-        /// FOR USER; none: whoever asks.
+        /// FOR USER; `None` means the current user.
         user: Option<String>,
         if_exists: bool,
     },
@@ -448,7 +440,7 @@ pub enum Statement {
         role: String,
     },
     SetSecondaryRoles {
-        /// ALL; else NONE.
+        /// True for ALL, false for NONE.
         all: bool,
     },
     Grant(Box<Grant>),
@@ -458,26 +450,26 @@ pub enum Statement {
         like: Option<String>,
     },
     ShowJobs {
-        /// LIKE, for the text of the statement.
+        /// A LIKE pattern for the statement text.
         like: Option<String>,
     },
     ShowProcesslist {
-        /// LIKE, for the text of the statement.
+        /// A LIKE pattern for the statement text.
         like: Option<String>,
     },
-    /// KILL, KILL QUERY and KILL JOB, which mean the same.
+    /// KILL, KILL QUERY and KILL JOB, which are synonyms.
     Kill {
         /// A job or a query: their ids have the same form.
         id: JobId,
     },
-    /// In the dialect's grammar, but not built yet: answer [`Error::not_supported_yet`].
+    /// Part of the dialect but not implemented yet. Report it with [`Error::not_supported_yet`].
     NotSupportedYet(String),
-    /// Will not be built: answer [`Error::not_supported`].
+    /// Will not be implemented. Report it with [`Error::not_supported`].
     NotSupported(String),
 }
 
 impl Statement {
-    /// What the statement is called in messages and metrics.
+    /// The statement's name in messages and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::CreateDatabase { .. } => "CREATE DATABASE",
@@ -600,7 +592,7 @@ impl Statement {
         }
     }
 
-    /// The answer to a statement that is not built.
+    /// Returns the error to report if the statement is not implemented.
     pub fn unsupported(&self) -> Option<Error> {
         match self {
             Self::NotSupportedYet(what) => Some(Error::not_supported_yet(what)),

@@ -1,31 +1,31 @@
-//! DELETE, UPDATE and MERGE INTO: changes of the rows that a table has.
+//! DELETE, UPDATE and MERGE INTO: statements that change a table's rows.
 //!
-//! All of them are one query over the target and, where there is one, the source; its pieces are rendered
-//! here, and put together by who knows the target's columns.
+//! Each runs as one query over the target and the source, if there is one. This crate renders the parts of that query. The
+//! caller, which knows the target's columns, assembles them.
 
 use super::{ObjectRef, RelationRef};
 
-/// A change of rows.
+/// A DELETE, UPDATE or MERGE INTO statement.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mutation {
     /// The table whose rows change.
     pub table: ObjectRef,
-    /// Its relation in the pieces below; other mentions of the same table are relations of their own.
+    /// The target's relation name in the rendered SQL. Other references to the same table are separate relations.
     pub target: String,
-    /// What qualifies the target's columns, rendered.
+    /// The rendered qualifier of the target's columns.
     pub alias: String,
-    /// What the query reads, the target too.
+    /// The relations that the query reads, including the target.
     pub relations: Vec<RelationRef>,
-    /// How many `?` parameters.
+    /// The number of `?` parameters.
     pub parameters: usize,
-    /// Whether the sources give the same rows each time they are read: else only one may read them.
+    /// Whether the sources return the same rows on every read. If not, only one worker may read them.
     pub repeatable: bool,
     /// What happens to the rows.
     pub change: Change,
 }
 
 impl Mutation {
-    /// All of its rendered pieces in which a relation may stand.
+    /// Returns all rendered SQL fragments that may refer to a relation.
     pub(crate) fn pieces_mut(&mut self) -> Vec<&mut String> {
         fn values(set: &mut [Assignment]) -> impl Iterator<Item = &mut String> {
             set.iter_mut().filter_map(|assignment| assignment.value.as_mut())
@@ -69,18 +69,18 @@ pub enum Change {
         filter: Option<String>,
     },
     Update {
-        /// FROM with the target and the statement's FROM, rendered.
+        /// The rendered FROM clause: the target plus the statement's own FROM.
         from: String,
         /// WHERE, rendered.
         filter: Option<String>,
-        /// SET, at least one.
+        /// The SET assignments. Never empty.
         set: Vec<Assignment>,
     },
     /// MERGE INTO.
     Merge {
         /// The source, rendered with its alias.
         source: String,
-        /// What qualifies the source's columns, rendered.
+        /// The rendered qualifier of the source's columns.
         source_alias: String,
         /// ON, rendered.
         on: String,
@@ -94,7 +94,7 @@ pub enum Change {
 pub struct Assignment {
     /// The column, as written.
     pub column: String,
-    /// The value, rendered; `None` is DEFAULT.
+    /// The rendered value; `None` means DEFAULT.
     pub value: Option<String>,
 }
 
@@ -103,7 +103,7 @@ pub struct Assignment {
 pub struct MergeClause {
     /// AND, rendered.
     pub condition: Option<String>,
-    /// What it does; an insertion is for source rows that match nothing, the others for pairs.
+    /// An insert applies to unmatched source rows. The other actions apply to matched pairs.
     pub action: MergeAction,
 }
 
@@ -113,19 +113,19 @@ pub enum MergeAction {
     Delete,
     /// UPDATE SET.
     Update(Vec<Assignment>),
-    /// `UPDATE *`: every column from the source's of the same name.
+    /// `UPDATE *`: sets every column from the source column with the same name.
     UpdateAll,
     Insert {
-        /// The columns as written; `None` is all of them.
+        /// The columns as written; `None` means all columns.
         columns: Option<Vec<String>>,
-        /// Their values, rendered; `None` is DEFAULT.
+        /// The rendered values; `None` means DEFAULT.
         values: Vec<Option<String>>,
     },
     InsertAll,
 }
 
 impl MergeAction {
-    /// Whether it is for rows of the source that match nothing.
+    /// Whether this applies to unmatched source rows.
     pub fn inserts(&self) -> bool {
         matches!(self, Self::Insert { .. } | Self::InsertAll)
     }

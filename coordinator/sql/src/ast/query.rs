@@ -4,18 +4,19 @@ use stevedore_types::sql_type::SqlType;
 
 use super::{FileFormatRef, LocationRef, ObjectRef};
 
-/// A query, rendered for a worker. How the text must be run stands in [`crate::render`].
+/// A query rendered for a worker. [`crate::render`] describes how to run it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AnalyzedQuery {
-    /// The SQL over generated relation names.
+    /// The SQL, which uses generated relation names.
     pub sql: String,
-    /// What the names are, in order of their numbers.
+    /// The relations that those names refer to, ordered by number.
     pub relations: Vec<RelationRef>,
-    /// How many `?` parameters; in `sql` they are `$1` … `$n`.
+    /// The number of `?` parameters. They appear in `sql` as `$1` … `$n`.
     pub parameters: usize,
     /// Whether the query is a bare list of constants (`SELECT 1`, VALUES) that reads nothing.
     pub is_constant: bool,
-    /// Whether each of its rows is made of one row of its only relation: shares of that give shares of these.
+    /// Whether each output row depends on one row of the query's only relation, so that the query can run on each part of the
+    /// relation separately.
     pub is_row_by_row: bool,
 }
 
@@ -24,32 +25,30 @@ pub struct AnalyzedQuery {
 pub struct RelationRef {
     /// The generated name, as in the SQL, without quotes: `__rel_0`.
     pub name: String,
-    /// What it is.
     pub target: RelationTarget,
 }
 
 /// What a query reads.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RelationTarget {
-    /// A table, also of `system` and `information_schema`, or a stream.
+    /// A stream or a table, including those in `system` and `information_schema`.
     Table(ObjectRef),
-    /// A stream, read as its options say.
+    /// A stream with read options.
     Stream {
         stream: ObjectRef,
-        /// What stands in `WITH …` behind it.
+        /// The `WITH …` clause after the name.
         options: StreamOptions,
     },
     /// The table that a DELETE, UPDATE or MERGE INTO changes.
     Target(ObjectRef),
-    /// A table as it was.
+    /// An earlier version of a table (time travel).
     TableAt {
         table: ObjectRef,
-        /// When.
         at: TimeTravel,
     },
     /// Files.
     Stage(StageSource),
-    /// A table function of the coordinator's.
+    /// A table function that the coordinator evaluates.
     Function(TableFunction),
 }
 
@@ -58,35 +57,33 @@ pub enum RelationTarget {
 pub enum TimeTravel {
     /// `AT (SNAPSHOT => '…')`: the id as written.
     Snapshot(String),
-    /// `AT (TIMESTAMP => …)`: the expression, rendered: constants, and functions and arithmetic over them.
+    /// `AT (TIMESTAMP => …)`: the rendered expression. It contains only constants, and functions and arithmetic on them.
     Timestamp(String),
 }
 
 /// How a query reads a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StreamOptions {
-    /// CONSUME: once all rows were given, the stream's offset moves behind them.
+    /// CONSUME: advances the stream's offset once all rows have been returned.
     pub consume: bool,
-    /// MAX_BATCH_SIZE: only the changes of the first commits, up to so many rows; at least one commit.
+    /// MAX_BATCH_SIZE: returns only the changes of the earliest commits, up to this many rows, but always at least one commit.
     pub max_batch_size: Option<u64>,
 }
 
 /// Files as a relation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StageSource {
-    /// Where.
     pub location: LocationRef,
-    /// FILE_FORMAT; `None` is the stage's.
+    /// FILE_FORMAT; `None` uses the stage's format.
     pub file_format: Option<FileFormatRef>,
-    /// PATTERN, checked.
+    /// The validated PATTERN.
     pub pattern: Option<String>,
     pub files: Option<Vec<String>>,
-    /// CASE_SENSITIVE.
     pub case_sensitive: bool,
-    /// HIVE_PARTITIONING; `None` is the stage's.
+    /// HIVE_PARTITIONING; `None` uses the stage's setting.
     pub hive_partitioning: Option<bool>,
-    /// The positions `$n` that the query reads of this relation, ascending. A `$n` without an alias
-    /// counts for every stage relation of the query.
+    /// The positions `$n` that the query reads from this relation, in ascending order. An unqualified `$n` counts for every
+    /// stage relation of the query.
     pub positions: Vec<u32>,
 }
 
@@ -100,7 +97,7 @@ pub struct TableFunction {
 }
 
 impl TableFunction {
-    /// The argument of a name.
+    /// Returns the argument with the given name.
     pub fn named(&self, name: &str) -> Option<&FunctionArg> {
         self.arguments.iter().find(|(n, _)| n.as_deref() == Some(name)).map(|(_, value)| value)
     }
@@ -116,7 +113,7 @@ pub enum FunctionArg {
     /// TRUE or FALSE.
     Bool(bool),
     Null,
-    /// A time that is to be evaluated, rendered.
+    /// A rendered timestamp expression that still has to be evaluated.
     Time(String),
 }
 
@@ -129,7 +126,7 @@ impl FunctionArg {
         }
     }
 
-    /// The value of an argument that is an integer and not negative.
+    /// The value of a non-negative integer argument.
     pub fn count(&self) -> Option<u64> {
         match self {
             Self::Number(number) => number.parse().ok(),
@@ -141,26 +138,26 @@ impl FunctionArg {
 /// The `(SELECT … FROM location [alias] [WHERE …])` of COPY INTO.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AnalyzedTransform {
-    /// The SQL over the one relation.
+    /// The SQL, which reads a single relation.
     pub sql: String,
     /// The relation's generated name.
     pub relation: String,
-    /// What it is.
+    /// The location that the relation reads.
     pub location: LocationRef,
-    /// The expressions; `None` is `*`.
+    /// The expressions; `None` means `*`.
     pub items: Option<Vec<TransformItem>>,
     /// The condition, rendered, if there is one.
     pub filter: Option<String>,
     /// The positions `$n` that the expressions and the condition read, ascending.
     pub positions: Vec<u32>,
-    /// The columns that they read by name, in lower case where unquoted, in order of appearance.
+    /// The columns that they read by name, in order of appearance. Unquoted names are lower-cased.
     pub columns: Vec<String>,
-    /// How many `?` parameters.
+    /// The number of `?` parameters.
     pub parameters: usize,
 }
 
 impl AnalyzedTransform {
-    /// The number of expressions; `None` is `*`.
+    /// The number of expressions; `None` means `*`.
     pub fn expression_count(&self) -> Option<usize> {
         self.items.as_ref().map(Vec::len)
     }
@@ -169,9 +166,9 @@ impl AnalyzedTransform {
 /// One expression of a transform.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TransformItem {
-    /// Set where the expression is just a column, or a cast of one.
+    /// Set if the expression is a plain column or a cast of one.
     pub source: Option<ColumnRef>,
-    /// The cast of such a column.
+    /// The type that this column is cast to.
     pub cast: Option<SqlType>,
     /// The expression, rendered.
     pub sql: String,
@@ -182,8 +179,8 @@ pub struct TransformItem {
 /// A column of a stage relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ColumnRef {
-    /// By name, as written (match it exactly first, then in any case).
+    /// By name, as written. Try an exact match first, then a case-insensitive one.
     Name(String),
-    /// `$n`, from 1.
+    /// `$n`, 1-based.
     Position(u32),
 }

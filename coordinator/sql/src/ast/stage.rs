@@ -5,18 +5,15 @@ use super::{ConnectionSpec, CopyOptions, CreateMode, FileFormatRef, LocationRef}
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateStage {
     pub name: String,
-    /// What to do when it exists.
     pub mode: CreateMode,
-    /// An external stage's location, always [`LocationRef::Uri`]; `None` is an internal stage.
+    /// The location of an external stage, always [`LocationRef::Uri`]. `None` means an internal stage.
     pub location: Option<LocationRef>,
-    /// FILE_FORMAT.
     pub file_format: Option<FileFormatRef>,
-    /// COPY_OPTIONS.
     pub copy_options: CopyOptions,
     pub comment: Option<String>,
 }
 
-/// ALTER STAGE: what is `None` stays.
+/// ALTER STAGE. Fields that are `None` are left unchanged.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AlterStage {
     pub name: String,
@@ -41,7 +38,7 @@ pub struct AlterStage {
 pub struct ListFiles {
     /// A stage, or a URI for LIST.
     pub location: LocationRef,
-    /// PATTERN, checked.
+    /// The validated PATTERN.
     pub pattern: Option<String>,
 }
 
@@ -49,7 +46,7 @@ pub struct ListFiles {
 pub struct PresignFile {
     /// The file.
     pub location: LocationRef,
-    /// UPLOAD; else DOWNLOAD.
+    /// True for UPLOAD, false for DOWNLOAD.
     pub upload: bool,
     pub expire_seconds: u32,
     /// CONTENT_TYPE of an upload.
@@ -58,11 +55,10 @@ pub struct PresignFile {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutFiles {
-    /// `fs:///…`, may hold globs.
+    /// `fs:///…`; may contain globs.
     pub local: String,
     /// The stage.
     pub location: LocationRef,
-    /// AUTO_COMPRESS.
     pub auto_compress: bool,
     pub parallel: Option<u32>,
 }
@@ -73,7 +69,7 @@ pub struct GetFiles {
     pub location: LocationRef,
     /// `fs:///dir/`.
     pub local: String,
-    /// PATTERN, checked.
+    /// The validated PATTERN.
     pub pattern: Option<String>,
     pub parallel: Option<u32>,
 }

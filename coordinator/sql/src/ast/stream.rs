@@ -5,11 +5,10 @@ use super::{CreateMode, ObjectRef, TimeTravel};
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateStream {
     pub stream: ObjectRef,
-    /// What to do when it exists.
     pub mode: CreateMode,
-    /// The table whose changes it shows.
+    /// The table whose changes the stream tracks.
     pub table: ObjectRef,
-    /// Where it begins; `None` is now.
+    /// The starting point; `None` means now.
     pub at: Option<StreamStart>,
     /// APPEND_ONLY; on by default.
     pub append_only: bool,
@@ -21,6 +20,6 @@ pub struct CreateStream {
 pub enum StreamStart {
     /// At a point in the table's history.
     Table(TimeTravel),
-    /// Where another stream of the table stands.
+    /// At the current offset of another stream on the table.
     Stream(ObjectRef),
 }

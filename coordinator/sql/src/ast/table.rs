@@ -10,9 +10,9 @@ use super::{AnalyzedQuery, CreateMode, ObjectRef};
 /// What OPTIMIZE TABLE does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OptimizeWhat {
-    /// COMPACT: small files are written together.
+    /// COMPACT: merges small files.
     Compact,
-    /// PURGE: old snapshots go, and files that no version names.
+    /// PURGE: expires old snapshots and deletes files that no version references.
     Purge,
     All,
 }
@@ -20,10 +20,9 @@ pub enum OptimizeWhat {
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateTable {
     pub table: ObjectRef,
-    /// What to do when it exists.
     pub mode: CreateMode,
     pub transient: bool,
-    /// The columns, with ids 0; empty where AS SELECT gives them.
+    /// The columns, all with id 0. Empty if AS SELECT defines them.
     pub columns: Vec<Column>,
     pub partition_by: Vec<PartitionField>,
     /// CLUSTER BY: expressions, as written.
@@ -33,7 +32,7 @@ pub struct CreateTable {
     pub comment: Option<String>,
     /// AS SELECT.
     pub as_query: Option<AnalyzedQuery>,
-    /// LIKE: the table whose columns, partitions and options it takes; then the statement has none.
+    /// LIKE: the table to copy columns, partitioning and options from. If set, the statement has none of its own.
     pub like: Option<ObjectRef>,
 }
 
@@ -50,13 +49,9 @@ pub struct PartitionField {
 pub enum PartitionTransform {
     /// The value itself.
     Identity,
-    /// year(col).
     Year,
-    /// month(col).
     Month,
-    /// day(col).
     Day,
-    /// hour(col).
     Hour,
     /// bucket(n, col).
     Bucket(u32),
@@ -65,7 +60,7 @@ pub enum PartitionTransform {
 }
 
 impl PartitionTransform {
-    /// Whether it takes a part of a time.
+    /// Whether this is a time transform: year, month, day or hour.
     pub fn is_time(self) -> bool {
         matches!(self, Self::Year | Self::Month | Self::Day | Self::Hour)
     }
@@ -89,7 +84,7 @@ impl fmt::Display for PartitionField {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Insert {
     pub table: ObjectRef,
-    /// The columns as written; `None` is all of them.
+    /// The columns as written; `None` means all columns.
     pub columns: Option<Vec<String>>,
     /// The rows.
     pub source: InsertSource,
@@ -104,10 +99,10 @@ pub enum InsertSource {
     Values {
         /// `VALUES (…), …`.
         query: AnalyzedQuery,
-        /// Values in a row.
+        /// The number of values per row.
         width: usize,
         rows: usize,
-        /// The column, from 0, that each parameter is the value of; `None` where it is part of an expression.
+        /// For each parameter, the 0-based column whose value it is. `None` if the parameter is part of an expression.
         places: Vec<Option<usize>>,
     },
     Select(AnalyzedQuery),

@@ -6,7 +6,7 @@ use super::CreateMode;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TaskSchedule {
-    /// `n MINUTE`, `n SECOND`, `n MILLISECOND`.
+    /// `n HOUR`, `n MINUTE`, `n SECOND` or `n MILLISECOND`.
     Interval {
         /// In milliseconds.
         ms: u64,
@@ -14,7 +14,6 @@ pub enum TaskSchedule {
     /// `USING CRON 'expression' 'time zone'`, as written.
     Cron {
         expression: String,
-        /// The time zone.
         timezone: String,
     },
 }
@@ -22,17 +21,17 @@ pub enum TaskSchedule {
 /// The name of another object, as it was given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GivenName {
-    /// This name and no other.
+    /// Matches only this exact name.
     Exact(String),
-    /// In single quotes: the object of exactly this name, or else of this name in lower case.
+    /// Written in single quotes. Matches this exact name, or else its lower-case form.
     Text(String),
 }
 
 impl GivenName {
-    /// The name, as one that exists; where none does, in lower case.
+    /// Returns the name of the object. A single-quoted name is lower-cased unless an object has that exact name.
     ///
     /// # Errors
-    /// Those of `exists`.
+    /// Any error from `exists`.
     pub fn resolve<E>(&self, exists: impl FnOnce(&str) -> Result<bool, E>) -> Result<String, E> {
         match self {
             Self::Exact(name) => Ok(name.clone()),
@@ -42,30 +41,28 @@ impl GivenName {
     }
 }
 
-/// The options of a task, where given.
+/// The options that a statement sets on a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TaskOptions {
     pub warehouse: Option<String>,
     pub schedule: Option<TaskSchedule>,
-    /// SUSPEND_TASK_AFTER_NUM_FAILURES; 0 is never.
+    /// SUSPEND_TASK_AFTER_NUM_FAILURES; 0 means never.
     pub suspend_after: Option<u32>,
-    /// ERROR_INTEGRATION.
     pub error_integration: Option<GivenName>,
     pub comment: Option<String>,
-    /// Settings of its session, names in lower case.
+    /// Settings for the task's session, with lower-case names.
     pub settings: Vec<(String, String)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateTask {
     pub name: String,
-    /// What to do when it exists.
     pub mode: CreateMode,
     pub options: TaskOptions,
     pub after: Vec<GivenName>,
-    /// WHEN, checked, as written.
+    /// The validated WHEN condition, as written.
     pub condition: Option<String>,
-    /// What stands behind AS, checked, as written.
+    /// The validated text after AS, as written.
     pub body: String,
 }
 
@@ -73,7 +70,6 @@ pub struct CreateTask {
 pub struct AlterTask {
     pub name: String,
     pub if_exists: bool,
-    /// What changes.
     pub action: AlterTaskAction,
 }
 
@@ -93,17 +89,16 @@ pub enum AlterTaskAction {
     RemoveAfter(Vec<GivenName>),
 }
 
-/// WEBHOOK, where given.
+/// The options given in WEBHOOK.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WebhookOptions {
     pub url: Option<Secret<String>>,
-    /// method, in upper case.
+    /// In upper case.
     pub method: Option<String>,
-    /// authorization_header.
     pub authorization_header: Option<Secret<String>>,
 }
 
-/// CREATE and ALTER NOTIFICATION INTEGRATION; what is `None` stays, or has its default.
+/// Options of CREATE and ALTER NOTIFICATION INTEGRATION. `None` keeps the current or default value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotificationOptions {
     pub name: String,

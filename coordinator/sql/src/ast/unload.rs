@@ -1,4 +1,4 @@
-//! COPY INTO a location: what is unloaded, where to, how.
+//! COPY INTO a location: the query, the destination and the options.
 
 use super::{AnalyzedQuery, FileFormatRef, LocationRef};
 
@@ -7,20 +7,17 @@ use super::{AnalyzedQuery, FileFormatRef, LocationRef};
 pub struct Unload {
     /// Where the files go.
     pub location: LocationRef,
-    /// The rows; the last column is the path of the row's partition, where there is PARTITION BY.
+    /// The rows to unload. With PARTITION BY, the last column is the row's partition path.
     pub query: AnalyzedQuery,
     /// PARTITION BY was given.
     pub partitioned: bool,
-    /// FILE_FORMAT; `None` is the stage's.
+    /// FILE_FORMAT; `None` uses the stage's format.
     pub file_format: Option<FileFormatRef>,
     pub single: bool,
-    /// MAX_FILE_SIZE, bytes.
+    /// In bytes.
     pub max_file_size: u64,
     pub overwrite: bool,
-    /// INCLUDE_QUERY_ID.
     pub include_query_id: bool,
-    /// USE_RAW_PATH.
     pub use_raw_path: bool,
-    /// DETAILED_OUTPUT.
     pub detailed_output: bool,
 }

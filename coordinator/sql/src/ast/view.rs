@@ -5,13 +5,12 @@ use super::{CreateMode, ObjectRef, RelationRef};
 #[derive(Debug, Clone, PartialEq)]
 pub struct CreateView {
     pub view: ObjectRef,
-    /// What to do when it exists.
     pub mode: CreateMode,
-    /// Names for the columns of the query; `None`: its own.
+    /// The view's column names; `None` uses the query's names.
     pub columns: Option<Vec<String>>,
     pub comment: String,
     /// The query as written.
     pub text: String,
-    /// What the query reads. Names without a database have got the view's.
+    /// The relations that the query reads. Unqualified names are qualified with the view's database.
     pub relations: Vec<RelationRef>,
 }

@@ -1,8 +1,8 @@
-//! What may stand at a place in a text that somebody types.
+//! Completion for partly typed SQL.
 //!
-//! Comes in: the text, and where its reader is. Goes out: the keywords that fit, and which names do; whoever asks
-//! looks the names up. Where a name must be there are no keywords, and where a new name is made up there is
-//! nothing. It reads tokens, not grammar, since the statement is not finished.
+//! Takes the text and the cursor position, and returns the keywords and the kinds of names that fit there. The caller looks up
+//! the names. It suggests no keywords where a name is required, and nothing where a new name is being defined. It works on
+//! tokens rather than the grammar, because the statement is incomplete.
 
 mod words;
 
@@ -12,10 +12,10 @@ use crate::ast::ObjectRef;
 use crate::lexer::{Tok, Token, is_name_part, tokenize};
 use crate::statement_text::split;
 
-/// Names that may stand at a place.
+/// The kinds of names that can be suggested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Names {
-    /// Tables and streams: of this database, else of the current one.
+    /// Tables and streams of the given database, or of the current one if `None`.
     Tables(Option<String>),
     Databases,
     /// Stages, without their `@`.
@@ -29,16 +29,16 @@ pub enum Names {
     FileFormats,
     Tasks,
     Users,
-    /// Columns of these tables, and functions where `true`.
+    /// Columns of these tables, plus functions if the flag is `true`.
     Columns(Vec<ObjectRef>, bool),
 }
 
-/// What may stand at a place.
+/// The suggestions for a cursor position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Expected {
-    /// The byte at which the word begins that is being typed.
+    /// The byte offset of the word that is being typed.
     pub start: usize,
-    /// Keywords, in capitals.
+    /// Keywords, in upper case.
     pub words: Vec<&'static str>,
     pub names: Option<Names>,
 }
@@ -58,7 +58,7 @@ impl Expected {
     }
 }
 
-/// What may stand at the byte `place` of a text.
+/// Returns the suggestions for the byte offset `place` in a text.
 pub fn expected(text: &str, place: usize) -> Expected {
     let before = text.get(..place).unwrap_or(text);
     let typed = |part: fn(char) -> bool| before.len() - before.trim_end_matches(part).len();
@@ -70,7 +70,7 @@ pub fn expected(text: &str, place: usize) -> Expected {
     let start = before.len() - typed(is_name_part);
     let nothing = Expected { start, ..Expected::default() };
     let (head, word) = before.split_at(start);
-    // The path of a stage, a URL, a number.
+    // Suggest nothing inside a stage path, a URL or a number.
     if head.ends_with(['/', '~']) || word.starts_with(|c: char| c.is_ascii_digit()) {
         return nothing;
     }
@@ -79,7 +79,7 @@ pub fn expected(text: &str, place: usize) -> Expected {
         Some((piece, false)) => piece,
         _ => &[],
     };
-    // Tables may be named behind the place: `SELECT | FROM t`.
+    // Tables may be named after the cursor: `SELECT | FROM t`.
     let all = tokenize(text).unwrap_or_else(|failed| failed.tokens);
     let from = begun.first().map_or(start, |token| token.start);
     let whole = split(&all).into_iter().map(|(piece, _)| piece);
@@ -88,13 +88,13 @@ pub fn expected(text: &str, place: usize) -> Expected {
     Expected { start, ..CursorContext { tables }.after(begun) }
 }
 
-/// A table that a statement names, and what else it is called there.
+/// A table that a statement refers to, and its alias.
 struct Named {
     table: ObjectRef,
     alias: Option<String>,
 }
 
-/// The text of a name, in lower case unless it stands in quotes.
+/// Returns a name's text, lower-cased unless it is quoted.
 fn name(token: &Token) -> Option<String> {
     match &token.tok {
         Tok::Word(word) => Some(word.to_lowercase()),
@@ -146,7 +146,7 @@ fn named_tables(tokens: &[Token]) -> Vec<Named> {
     tables
 }
 
-/// Tokens without what stands in closed brackets: of those the closing one stays, as an operand.
+/// Returns the tokens outside closed brackets. Each closing bracket is kept and acts as an operand.
 fn outermost(tokens: &[Token]) -> Vec<&Token> {
     let mut kept: Vec<&Token> = Vec::new();
     for token in tokens {
@@ -209,7 +209,7 @@ impl CursorContext {
         }
         let words: Vec<String> = outside.iter().filter_map(|token| keyword(token)).collect();
         let last = words.last().map_or("", String::as_str);
-        // `CREATE TABLE t (`, `INSERT INTO t (`: no list of columns stands there yet.
+        // `CREATE TABLE t (` or `INSERT INTO t (`, with no earlier column list.
         let names_columns = |intro: &str| {
             outside.iter().any(|token| token.is_word(intro)) && !outside.iter().any(|token| token.is_sym(")"))
         };
@@ -309,13 +309,13 @@ fn options(inside: &[&Token], keys: &[&'static str]) -> Expected {
     }
 }
 
-/// Whether a value is missing at the end: after an operator, a comma or a word that needs one.
+/// Whether the tokens end with an operator, comma or keyword that needs an operand.
 fn awaits_operand(flat: &[&Token]) -> bool {
     match flat {
         [] => true,
         [before @ .., last] => match &last.tok {
             Tok::Word(_) => is_one_of(last, words::AWAIT_OPERAND),
-            // `SELECT *` and `count(*` are whole, `a *` is not.
+            // `SELECT *` and `count(*` are complete, but `a *` is not.
             Tok::Sym("*") => !awaits_operand(before),
             Tok::Sym(sym) => !matches!(*sym, ")" | "]" | "}"),
             _ => false,
@@ -323,7 +323,7 @@ fn awaits_operand(flat: &[&Token]) -> bool {
     }
 }
 
-/// What follows the first words of a statement, where these alone say it.
+/// Returns the suggestions after a statement's first words, if those words alone determine them.
 fn after_beginning(words: &[&str]) -> Option<Expected> {
     let is_new = matches!(words, ["CREATE", .., "NOT", "EXISTS"]);
     let words: Vec<&str> = match words {
@@ -364,7 +364,7 @@ fn after_beginning(words: &[&str]) -> Option<Expected> {
     Some(Expected::names(names))
 }
 
-/// What follows the name of an object that is created.
+/// Returns the suggestions after the object name in a CREATE statement.
 fn created(words: &[&str]) -> Expected {
     match words.iter().find(|word| !matches!(**word, "CREATE" | "OR" | "REPLACE")) {
         Some(&"TABLE") => Expected::words(&[&["AS", "PARTITION BY"]]),

@@ -1,6 +1,6 @@
 use super::*;
 
-/// What is expected at the `|` of a text.
+/// Returns the suggestions at the cursor, which is marked with `|`.
 fn at(text: &str) -> Expected {
     let place = text.find('|').unwrap_or(text.len());
     expected(&text.replacen('|', "", 1), place)

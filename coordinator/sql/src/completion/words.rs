@@ -1,8 +1,8 @@
-//! The keywords that may stand at a place.
+//! Keyword lists for completion.
 
 use std::collections::BTreeSet;
 
-/// How statements begin.
+/// Keywords that start a statement.
 pub(super) const STATEMENTS: &[&str] = &[
     "ALTER",
     "BEGIN",
@@ -76,7 +76,7 @@ const SHOWABLE: &[&str] = &[
     "WAREHOUSES",
 ];
 
-/// What follows words at the beginning of a statement.
+/// The keywords that can follow each statement prefix.
 pub(super) const AFTER: &[(&[&str], &[&str])] = &[
     (&["ALTER"], &["NOTIFICATION INTEGRATION", "STAGE", "TABLE", "TASK", "USER", "VIEW"]),
     (&["COPY"], &["INTO"]),
@@ -102,14 +102,14 @@ pub(super) const AFTER: &[(&[&str], &[&str])] = &[
     (&["UNDROP"], &["TABLE"]),
 ];
 
-/// Where an operand is awaited.
+/// Keywords that start an operand.
 pub(super) const OPERANDS: &[&str] = &["CASE", "CAST(", "EXISTS", "FALSE", "INTERVAL", "NOT", "NULL", "TRUE"];
 
 const OPERATORS: &[&str] = &[
     "AND", "AS", "BETWEEN", "ELSE", "END", "ILIKE", "IN", "IS", "LIKE", "NOT", "OR", "RLIKE", "THEN", "WHEN",
 ];
 
-/// What follows an operand in a clause, beside [`OPERATORS`].
+/// Returns the keywords that can follow an operand in a clause, in addition to [`OPERATORS`].
 pub(super) fn after_operand(clause: &str) -> (&'static [&'static str], &'static [&'static str]) {
     match clause {
         "SELECT" => (OPERATORS, &["FROM", "OVER", "UNION ALL"]),
@@ -142,7 +142,7 @@ pub(super) fn after_operand(clause: &str) -> (&'static [&'static str], &'static 
     }
 }
 
-/// Words after which a value, a column or a function stands.
+/// Keywords that are followed by a value, a column or a function.
 pub(super) const AWAIT_OPERAND: &[&str] = &[
     "ALL", "AND", "BETWEEN", "BY", "CASE", "DISTINCT", "DIV", "ELSE", "HAVING", "ILIKE", "IN", "LIKE", "NOT",
     "ON", "OR", "REGEXP", "RLIKE", "SELECT", "SET", "THEN", "WHEN", "WHERE",
@@ -197,7 +197,7 @@ pub(super) fn values(option: &str) -> &'static [&'static str] {
     }
 }
 
-/// Types of columns.
+/// Column types.
 pub(super) const TYPES: &[&str] = &[
     "ARRAY(",
     "BIGINT",
@@ -218,7 +218,7 @@ pub(super) const TYPES: &[&str] = &[
     "VECTOR(",
 ];
 
-/// What follows the type of a column.
+/// Keywords that can follow a column's type.
 pub(super) const COLUMN: &[&str] = &["COMMENT", "DEFAULT", "NOT NULL", "NULL"];
 
 /// The keywords of the dialect, in alphabetical order.

@@ -11,12 +11,12 @@ use crate::ast::{
 use crate::lexer::Tok;
 use crate::syntax::Parser;
 
-/// What Databend calls the ways to keep a password. All are kept in the same way here, which is stronger.
+/// Databend's names for password hashing methods. Stevedore stores all passwords with a single, stronger method.
 const PASSWORD_KINDS: [&str; 3] = ["double_sha1_password", "sha256_password", "argon2id"];
-/// The same for users without a password.
+/// The authentication method of users without a password.
 const TOKEN_KIND: &str = "jwt";
 
-/// What stands in `WITH …` of CREATE and ALTER USER.
+/// The `WITH …` options of CREATE USER and ALTER USER.
 #[derive(Default)]
 struct UserOptions {
     default_role: Option<String>,
@@ -24,7 +24,7 @@ struct UserOptions {
 }
 
 impl Parser<'_> {
-    /// A name of a user or a role: as any other, or in single quotes.
+    /// Parses a user or role name: an identifier or a single-quoted string.
     pub(super) fn account_name(&mut self, what: &str) -> Result<String> {
         if let Some(Tok::Str(name)) = self.peek().map(|token| &token.tok) {
             self.pos += 1;
@@ -33,7 +33,7 @@ impl Parser<'_> {
         self.object_name(what)
     }
 
-    /// `'name'[@'%']`: users are the same wherever they come from.
+    /// `'name'[@'%']`. Users are not tied to a host.
     pub(super) fn user_name(&mut self) -> Result<String> {
         let name = self.account_name("the name of a user")?;
         if let Some(token) = self.peek()
@@ -239,7 +239,7 @@ impl Parser<'_> {
 
     fn privilege(&mut self) -> Result<Privilege> {
         let grantable = || Privilege::ALL.into_iter().filter(|privilege| *privilege != Privilege::Ownership);
-        // CREATE DATABASE before CREATE.
+        // Try longer names first, so that CREATE DATABASE is matched before CREATE.
         let mut known: Vec<Privilege> = grantable().collect();
         known.sort_by_key(|privilege| std::cmp::Reverse(privilege.as_str().len()));
         for privilege in known {
@@ -252,7 +252,7 @@ impl Parser<'_> {
         Err(self.expected(&format!("ROLE, OWNERSHIP, ALL or a privilege ({})", names.join(", "))))
     }
 
-    /// What stands behind ON.
+    /// Parses the object after ON.
     fn granted_on(&mut self) -> Result<GrantedOn> {
         if self.eat_sym("*") {
             return Ok(match self.eat_sym(".") {
@@ -263,7 +263,7 @@ impl Parser<'_> {
                 false => GrantedOn::Database(None),
             });
         }
-        // A table may be called as one of the words below.
+        // A table may have the same name as one of the keywords below.
         let is_kind = self.peek_at(1).is_some_and(|next| {
             !next.is_sym(".") && !next.is_word("TO") && !next.is_word("FROM") && !next.is_word("LIKE")
         });

@@ -7,7 +7,7 @@ use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::Parser;
 
-/// What COPY INTO turned out to be.
+/// The result of parsing COPY INTO.
 enum Copy {
     Table(Box<CopyInto>),
     Other(Statement),
@@ -21,7 +21,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// EXPLAIN COPY INTO: reads on after an option that is wrong.
+    /// Parses EXPLAIN COPY INTO, continuing after invalid options.
     pub(super) fn explain_copy(&mut self) -> Result<Statement> {
         let mut problems = Some(Vec::new());
         match self.copy_into(&mut problems)? {
@@ -36,7 +36,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Where problems are collected, one of an option does not end the reading.
+    /// If `problems` is `Some`, errors in options are collected there and parsing continues.
     fn copy_into(&mut self, problems: &mut Option<Vec<Error>>) -> Result<Copy> {
         self.pos += 1;
         self.expect_kw("INTO")?;
@@ -127,7 +127,7 @@ impl<'a> Parser<'a> {
         Ok(Box::new(copy))
     }
 
-    /// One clause or option, its `=` already read.
+    /// Parses one clause or option whose `=` has already been consumed.
     fn copy_clause(&mut self, copy: &mut CopyInto, option: &str, token: Option<&'a Token>) -> Result<()> {
         match option {
             "FILES" => {
@@ -198,7 +198,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// To the next option outside of parentheses, or the end.
+    /// Skips to the next option outside parentheses, or to the end.
     fn skip_to_option(&mut self) -> Result<()> {
         while !self.at_end() {
             if self.is_sym("(") {
@@ -212,7 +212,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// From a `(` past its `)`.
+    /// Skips from a `(` past its matching `)`.
     pub(super) fn skip_parentheses(&mut self) -> Result<()> {
         let mut depth = 0usize;
         while let Some(token) = self.next() {

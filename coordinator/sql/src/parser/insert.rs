@@ -1,4 +1,4 @@
-//! INSERT: of values, of a query's rows, of the rows in files.
+//! INSERT from VALUES, a query or files.
 
 use stevedore_types::{Error, Result};
 
@@ -77,7 +77,8 @@ impl Parser<'_> {
         Ok(Statement::Insert(Box::new(Insert { table, columns, source, overwrite })))
     }
 
-    /// `[VALUES] FROM location [options]`: a COPY INTO that loads the files each time it runs, as any INSERT adds its rows.
+    /// Parses `[VALUES] FROM location [options]` as a COPY INTO that loads the files on every run, since an INSERT always adds
+    /// its rows.
     fn insert_from_files(&mut self, table: ObjectRef, columns: Option<Vec<String>>) -> Result<Statement> {
         self.eat_kw("VALUES");
         let token = self.peek();

@@ -1,8 +1,8 @@
-//! The grammar: tokens to statements.
+//! The statement parser.
 //!
-//! Owns: the choice of the statement; each family of statements has its own
-//! file. Comes in: the text and the tokens of one statement. Goes out: a [`Statement`] in which
-//! everything that needs no catalog is checked. Fails at a token, saying what was expected there.
+//! This module dispatches on the kind of statement, and each family of statements has its own file. It takes the text and
+//! tokens of one statement and returns a [`Statement`] that has passed every check that needs no catalog. Errors point at a
+//! token and state what was expected there.
 
 mod account;
 mod copy;
@@ -28,7 +28,7 @@ use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::Parser;
 
-/// Statements that WITH does not stand before, and where its queries go.
+/// Statements that cannot follow WITH, each with a hint on where to put the CTEs instead.
 const AFTER_WITH: [(&str, &str); 4] = [
     ("DELETE", "put the query into the subquery: DELETE FROM t WHERE id IN (WITH … SELECT …)"),
     ("UPDATE", "put the query into the subquery: UPDATE t SET … FROM (WITH … SELECT …) AS s WHERE …"),
@@ -46,7 +46,7 @@ pub(crate) fn parse_statement(text: &str, tokens: &[Token]) -> Result<Statement>
     Ok(statement)
 }
 
-/// Reads `[database.]name`, and nothing more.
+/// Parses `[database.]name` and rejects trailing tokens.
 pub(crate) fn read_object_ref(text: &str, tokens: &[Token]) -> Result<ObjectRef> {
     let mut parser = Parser { text, tokens, pos: 0 };
     let name = parser.object_ref("the name of a table")?;
@@ -135,12 +135,12 @@ impl Parser<'_> {
         Ok(Statement::Query(Box::new(query)))
     }
 
-    /// Refuses WITH before a statement that changes rows, and says where it goes instead.
+    /// Rejects WITH before a statement that changes rows, with a hint on where to put it.
     fn check_with(&self) -> Result<()> {
         if !self.is_kw("WITH") {
             return Ok(());
         }
-        // The statement begins behind the last of the queries in parentheses.
+        // The statement begins after the last parenthesised query.
         let (mut depth, mut closed) = (0_usize, false);
         let begins = |token: &&Token| {
             let found = closed && depth == 0 && !token.is_sym(",") && !token.is_word("AS");
@@ -157,7 +157,7 @@ impl Parser<'_> {
         Err(self.at_token(error, Some(token)))
     }
 
-    /// EXPLAIN of DELETE, UPDATE and MERGE INTO, which stand next.
+    /// Parses the DELETE, UPDATE or MERGE INTO that follows EXPLAIN.
     fn explain_mutation(&mut self, analyze: bool, verbose: bool) -> Result<Statement> {
         let token = self.peek();
         let statement = match token {
@@ -308,7 +308,7 @@ impl Parser<'_> {
                 self.pos += 1;
                 let if_exists = self.if_exists();
                 let table = self.object_ref("the name of a table")?;
-                // Elsewhere it gives up what UNDROP needs; here dropped tables are kept either way.
+                // In other systems ALL discards the data that UNDROP needs. Here dropped tables are kept either way.
                 self.eat_kw("ALL");
                 Ok(Statement::DropTable { table, if_exists })
             }
@@ -398,7 +398,7 @@ impl Parser<'_> {
         self.unsupported_object("ALTER", &kind).ok_or_else(|| self.expected("TABLE, STAGE or TASK"))
     }
 
-    /// A warehouse's name, in quotes of any kind or without.
+    /// Parses a warehouse name, unquoted or in any kind of quotes.
     fn warehouse_name(&mut self) -> Result<String> {
         if let Some(Tok::Str(name)) = self.peek().map(|token| &token.tok) {
             self.pos += 1;

@@ -1,8 +1,7 @@
 //! DELETE, UPDATE and MERGE INTO.
 //!
-//! The statement is cut at its clauses; the expressions, conditions and sources between them are put into
-//! one SELECT over the target, so that they mean what they mean in a query. What is wrong with them is
-//! told where it stands.
+//! The statement is split into clauses. Their expressions, conditions and sources are combined into one SELECT over the target,
+//! so they have the same meaning as in a query. Errors are reported at their positions in the original text.
 
 use stevedore_types::{Error, Result};
 
@@ -14,15 +13,15 @@ use crate::syntax::Parser;
 /// The table that a statement changes.
 struct MutationTarget {
     table: ObjectRef,
-    /// As written, or the table's own name.
+    /// The alias as written, or the table's name if there is none.
     alias: String,
 }
 
-/// The SELECT in the making.
+/// The SELECT under construction.
 struct GeneratedSelect {
     tokens: Vec<Token>,
     items: Vec<Item>,
-    /// Where tokens stand that nobody wrote.
+    /// Supplies the position of generated tokens.
     at: Token,
 }
 
@@ -42,26 +41,26 @@ impl GeneratedSelect {
         self.push(Tok::Quoted(target.alias.clone()));
     }
 
-    /// The first item, of no clause.
+    /// Adds a placeholder first item that belongs to no clause.
     fn first_item(&mut self) {
         self.push(Tok::Number("1".to_owned()));
         let place = (self.at.line, self.at.column);
         self.items.push(Item { clause: "SELECT", of_source: false, place });
     }
 
-    /// One more item of the list after SELECT.
+    /// Appends an item to the select list.
     fn item(&mut self, tokens: &[Token], clause: &'static str, of_source: bool) {
         let first = tokens.first().unwrap_or(&self.at);
         self.items.push(Item { clause, of_source, place: (first.line, first.column) });
         self.push(Tok::Sym(","));
-        // Each is one expression, whatever commas or words are in it.
+        // Parenthesise each item so that it parses as one expression, whatever commas or keywords it contains.
         self.push(Tok::Sym("("));
         self.tokens.extend_from_slice(tokens);
         self.push(Tok::Sym(")"));
     }
 }
 
-/// A value as it stands: `None` is DEFAULT.
+/// The tokens of a value; `None` means DEFAULT.
 type Written<'a> = Option<&'a [Token]>;
 
 enum Action<'a> {
@@ -74,7 +73,7 @@ enum Action<'a> {
 
 impl<'a> Parser<'a> {
     fn made(&self) -> GeneratedSelect {
-        // An empty range tells that nobody wrote the token.
+        // An empty range marks a generated token.
         let at = self.tokens.first().map(|first| Token { end: first.start, ..first.clone() });
         let at = at.unwrap_or(Token { tok: Tok::Param, start: 0, end: 0, line: 1, column: 1 });
         let mut made = GeneratedSelect { tokens: Vec::new(), items: Vec::new(), at };
@@ -82,7 +81,7 @@ impl<'a> Parser<'a> {
         made
     }
 
-    /// `[db.]t [[AS] alias]`, before one of the words.
+    /// Parses `[db.]t [[AS] alias]`, which ends at one of the keywords in `before`.
     fn target(&mut self, statement: &str, before: &[&str]) -> Result<MutationTarget> {
         let token = self.peek();
         if token.is_some_and(|token| matches!(token.tok, Tok::At(_) | Tok::Uri(_) | Tok::Str(_))) {
@@ -99,7 +98,7 @@ impl<'a> Parser<'a> {
         Ok(MutationTarget { table, alias })
     }
 
-    /// The tokens until one of the words, or a comma where `commas` end them, outside of parentheses and CASE.
+    /// Consumes tokens up to one of `words`, or up to a comma if `commas` is set. Ignores those inside parentheses and CASE.
     fn until(&mut self, words: &[&str], commas: bool) -> &'a [Token] {
         let start = self.pos;
         let (mut depth, mut cases) = (0usize, 0usize);
@@ -146,7 +145,7 @@ impl<'a> Parser<'a> {
         if condition.is_empty() { Err(self.expected("a condition")) } else { Ok(condition) }
     }
 
-    /// `a = 1, t.b = 2`, before one of the words.
+    /// Parses `a = 1, t.b = 2`, up to one of `words`.
     fn assignments(&mut self, target: &MutationTarget, words: &[&str]) -> Result<Vec<(String, Written<'a>)>> {
         let mut set: Vec<(String, Written<'a>)> = Vec::new();
         loop {
@@ -271,7 +270,7 @@ impl<'a> Parser<'a> {
         self.expect_kw("ON")?;
         let on = self.condition(&["WHEN"])?;
         let mut clauses: Vec<(Option<&'a [Token]>, Action<'a>)> = Vec::new();
-        // Whether a clause for all pairs, and for all others, was there.
+        // Whether an unconditional WHEN MATCHED and WHEN NOT MATCHED clause has been seen, respectively.
         let mut complete = [false; 2];
         while !self.at_end() {
             let token = self.peek();

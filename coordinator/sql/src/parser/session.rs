@@ -1,4 +1,4 @@
-//! What a statement sets in its session: settings, variables; and settings of one statement alone.
+//! Statements that set session settings and variables, and per-statement settings.
 
 use stevedore_types::{Error, Result};
 
@@ -8,7 +8,7 @@ use crate::lexer::{Tok, Token};
 use crate::query;
 use crate::syntax::Parser;
 
-/// The most variables that one statement sets.
+/// The maximum number of variables that one statement can set.
 const MAX_VARIABLES: usize = 100;
 
 impl<'a> Parser<'a> {
@@ -190,7 +190,7 @@ impl<'a> Parser<'a> {
             if given != names.len() {
                 return Err(self.at_token(not_as_many(names.len(), given, "variables"), Some(token)));
             }
-            // A query of these values; the word that makes it one has no place of its own.
+            // Turn the values into a query. The generated SELECT keyword has no position of its own.
             let select = Token {
                 tok: Tok::Word("SELECT".into()),
                 start: token.start,
@@ -204,7 +204,7 @@ impl<'a> Parser<'a> {
         Ok(Statement::SetVariables { names, query: Box::new(query) })
     }
 
-    /// `CALL system$stream_status('s')`, the one procedure that there is: what the table function of that name gives.
+    /// Parses `CALL system$stream_status('s')`, the only procedure. It returns the same as the table function of that name.
     pub(super) fn call_stream_status(&mut self) -> Result<Option<Statement>> {
         let is_status = |token: &'a Token| token.is_word("system$stream_status").then_some(token);
         let Some(name) = self.peek_at(1).and_then(is_status) else { return Ok(None) };
@@ -225,7 +225,7 @@ fn not_as_many(names: usize, values: usize, what: &str) -> Error {
     Error::invalid(format!("the statement lists {names} {what} but {values} values"))
 }
 
-/// What stands in the parentheses that are all of these tokens.
+/// Returns the inner tokens if one pair of parentheses encloses all of the tokens.
 fn enclosed(tokens: &[Token]) -> Option<&[Token]> {
     let [open, inside @ .., _] = tokens else { return None };
     if !open.is_sym("(") {
@@ -242,7 +242,7 @@ fn enclosed(tokens: &[Token]) -> Option<&[Token]> {
     None
 }
 
-/// How many values commas part here.
+/// Counts the comma-separated values.
 fn count_values(tokens: &[Token]) -> usize {
     let mut depth = 0_usize;
     let mut commas = 0;

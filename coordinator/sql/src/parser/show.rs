@@ -111,7 +111,7 @@ impl Parser<'_> {
 
     pub(super) fn describe(&mut self) -> Result<Statement> {
         self.pos += 1;
-        // A table may be called as one of the words below.
+        // A table may have the same name as one of the keywords below.
         let alone = self.rest().len() == 1;
         if !alone {
             if self.eat_kw("TABLE") || self.eat_kw("VIEW") {

@@ -11,12 +11,12 @@ use crate::syntax::Parser;
 
 const STAGE_OPTIONS: &str = "URL, CONNECTION, FILE_FORMAT, COPY_OPTIONS, COMMENT";
 
-/// EXPIRE of PRESIGN where the statement does not say, and at most, seconds.
+/// The default and the maximum EXPIRE of PRESIGN, in seconds.
 const DEFAULT_PRESIGN: u32 = 3600;
 const MAX_PRESIGN: u32 = 7 * 24 * 3600;
 
 impl<'a> Parser<'a> {
-    /// A folder's URL: bucket and `fs` URLs need the trailing slash.
+    /// Parses a directory URL. Bucket and `fs` URLs need a trailing slash.
     fn stage_url(&mut self) -> Result<String> {
         let token = self.peek();
         let url = match token.map(|token| &token.tok) {
@@ -189,8 +189,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The options that a statement ends with, `NAME = value` each. `take` is called at the value; it answers false for
-    /// an option that the statement does not have.
+    /// Parses the trailing `NAME = value` options of a statement. `take` is called with the cursor at the value, and returns
+    /// false for an unknown option.
     fn options_to_end(
         &mut self,
         statement: &str,

@@ -92,7 +92,7 @@ impl<'a> Parser<'a> {
         Ok(Statement::CreateTable(Box::new(create)))
     }
 
-    /// `(col TYPE …, …)`. Gives what is not supported yet, if something is.
+    /// Parses `(col TYPE …, …)`. Returns a description of an unsupported feature, if it finds one.
     fn column_definitions(&mut self, create: &mut CreateTable) -> Result<Option<String>> {
         self.expect_sym("(")?;
         let (mut unsupported, mut names) = (None, HashSet::new());
@@ -138,7 +138,7 @@ impl<'a> Parser<'a> {
         .then(|| "constraints".into())
     }
 
-    /// To the `,` or `)` at this depth.
+    /// Skips to the next `,` or `)` at this depth.
     fn skip_to_comma(&mut self) -> Result<()> {
         let mut depth = 0usize;
         while let Some(token) = self.peek() {
@@ -165,7 +165,7 @@ impl<'a> Parser<'a> {
         Ok((column, unsupported))
     }
 
-    /// The same, where only the name must stand.
+    /// Parses a column definition in which only the name is required.
     fn column_attributes(&mut self) -> Result<(ColumnChange, Option<String>)> {
         let name = self.name("the name of a column")?.text;
         let attributes = ["NULL", "NOT", "DEFAULT", "COMMENT"];
@@ -294,7 +294,7 @@ impl<'a> Parser<'a> {
         Ok(width)
     }
 
-    /// `(expr, …)` as texts.
+    /// Parses `(expr, …)` and returns the text of each expression.
     fn expression_texts(&mut self) -> Result<Vec<String>> {
         self.expect_sym("(")?;
         let mut texts = Vec::new();
@@ -313,7 +313,7 @@ impl<'a> Parser<'a> {
         Ok(texts)
     }
 
-    /// `NAME = value` of a table; nothing for what every table is.
+    /// Parses a table option, `NAME = value`. Returns `None` if the option states what is true of every table.
     fn table_option(&mut self, known: &[(String, String)]) -> Result<Option<(String, String)>> {
         let token = self.peek();
         let name = self.name("the name of an option")?.text.to_ascii_uppercase();
@@ -491,7 +491,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// How many tokens the expression of a DEFAULT takes.
+/// Returns the number of tokens in a DEFAULT expression.
 fn default_extent(tokens: &[Token]) -> usize {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate() {

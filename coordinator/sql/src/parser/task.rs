@@ -13,7 +13,7 @@ use crate::lexer::{Tok, Token};
 use crate::statement_text;
 use crate::syntax::Parser;
 
-/// The longest text of a task's statements: it is kept with each of its runs.
+/// The maximum size of a task's body, which is stored with each of its runs.
 const MAX_BODY_BYTES: usize = 16 * 1024;
 const MAX_CONDITION_BYTES: usize = 4 * 1024;
 const MAX_INTERVAL_MS: u64 = 366 * 24 * 3600 * 1000;
@@ -23,13 +23,13 @@ const NAMED_OPTIONS: &[&str] =
     &["WAREHOUSE", "SCHEDULE", "SUSPEND_TASK_AFTER_NUM_FAILURES", "ERROR_INTEGRATION", "COMMENT"];
 const WEBHOOK_METHODS: &[&str] = &["POST", "PUT", "GET"];
 
-/// Words of an expression that an operand follows.
+/// Keywords that are followed by an operand in an expression.
 const BEFORE_OPERANDS: &[&str] = &[
     "AND", "OR", "NOT", "IS", "LIKE", "ILIKE", "RLIKE", "REGEXP", "SIMILAR", "TO", "ESCAPE", "BETWEEN",
     "DISTINCT", "FROM", "CASE", "WHEN", "THEN", "ELSE", "DIV", "XOR", "INTERVAL",
 ];
 
-/// A part of a task's text: as written, or what it needs that is not built.
+/// A validated part of a task: its text as written, or the unsupported feature that it uses.
 enum Checked {
     Text(String),
     Unsupported(Statement),
@@ -217,7 +217,7 @@ impl Parser<'_> {
                 _ => GivenName::Exact(self.object_name("the name of a task")?),
             };
             names.push(name);
-            // `AFTER a, COMMENT = …`: the comma may also be that of the options.
+            // In `AFTER a, COMMENT = …` the comma separates options, not task names.
             let more = self.is_sym(",")
                 && !self.peek_at(2).is_some_and(|token| token.is_sym("=") || token.is_sym("=>"));
             if !more {
@@ -259,7 +259,7 @@ impl Parser<'_> {
         let question = statement_text::condition_query(text);
         let wrong = |error: Error| {
             let (line, column) = self.place(first);
-            // Its place is one in the question, not in the statement.
+            // The error's own position refers to the generated query, not to the statement.
             Error::invalid(format!("the condition of WHEN: {}", error.message())).at(line, column)
         };
         match crate::parse(&question).map_err(wrong)? {
@@ -271,7 +271,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Whether `name = …` stands where an operator would have to stand in a condition: it is a setting.
+    /// Whether `name = …` appears where a condition would need an operator, which means that it starts a setting.
     fn begins_setting(&self) -> bool {
         let operand_ended = match self.pos.checked_sub(1).and_then(|at| self.tokens.get(at)).map(|t| &t.tok) {
             Some(Tok::Str(_) | Tok::Number(_) | Tok::Quoted(_) | Tok::Sym(")" | "]")) => true,

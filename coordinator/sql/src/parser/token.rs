@@ -8,11 +8,11 @@ use crate::ast::{CreateToken, Statement};
 use crate::syntax::Parser;
 
 const OPTIONS: &str = "EXPIRES_IN = '90 days' and COMMENT = '…'";
-/// Units of a duration, in seconds. How long a month is depends on the month.
+/// Duration units, in seconds. Months are not included because their length varies.
 const UNITS: [(&str, u64); 5] =
     [("second", 1), ("minute", 60), ("hour", 3_600), ("day", 24 * 3_600), ("week", 7 * 24 * 3_600)];
 
-/// `90 days`.
+/// Parses a duration such as `90 days`.
 fn duration(text: &str) -> Option<Duration> {
     let text = text.trim().to_lowercase();
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);

@@ -6,8 +6,8 @@ use crate::ast::{Statement, TransactionControl};
 use crate::syntax::Parser;
 
 impl Parser<'_> {
-    /// `BEGIN`, `START TRANSACTION`, `COMMIT`, `ROLLBACK`, each with [TRANSACTION | WORK] but for START; by its first
-    /// word, in upper case.
+    /// Parses `START TRANSACTION`, or `BEGIN`, `COMMIT` or `ROLLBACK` with an optional `TRANSACTION` or `WORK`. `word` is the
+    /// first word, in upper case.
     pub(super) fn transaction(&mut self, word: &str) -> Result<Statement> {
         self.pos += 1;
         let control = match word {

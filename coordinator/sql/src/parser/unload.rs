@@ -9,10 +9,10 @@ use crate::syntax::Parser;
 
 const OPTIONS: &str = "FILE_FORMAT, PARTITION BY, SINGLE, MAX_FILE_SIZE, OVERWRITE, INCLUDE_QUERY_ID, USE_RAW_PATH, \
                        DETAILED_OUTPUT, CONNECTION";
-/// MAX_FILE_SIZE where the statement does not say, bytes.
+/// The default MAX_FILE_SIZE, in bytes.
 const DEFAULT_FILE_SIZE: u64 = 64 << 20;
 
-/// The rows as they stand in the statement.
+/// The source of the rows, as written in the statement.
 enum UnloadSource<'a> {
     Table(String),
     Query(&'a [Token]),
@@ -155,7 +155,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Whether the text of these tokens names variables, whose values the tokens have.
+    /// Whether the original text of these tokens refers to variables. The tokens themselves already hold the values.
     fn has_variables(&self, tokens: &[Token]) -> bool {
         tokenize(&self.text_of(tokens))
             .is_ok_and(|tokens| tokens.iter().any(|token| matches!(token.tok, Tok::Variable(_))))
@@ -170,7 +170,7 @@ impl Parser<'_> {
         let source = match rows {
             UnloadSource::Table(name) => name.clone(),
             UnloadSource::Query(tokens) => {
-                // The user's own text first: what is wrong with it is told at its place.
+                // Analyse the user's own text first, so that errors are reported at their original positions.
                 let query =
                     query::analyze_statement(self.text, tokens).map_err(|e| self.at_token(e, from))?;
                 match partition {
@@ -199,7 +199,7 @@ impl Parser<'_> {
     }
 }
 
-/// Options that contradict each other.
+/// Rejects conflicting options.
 fn check(unload: &Unload, sized: bool) -> Result<()> {
     let wrong = |what: &str, hint: &str| Err(Error::invalid(what).hint(hint));
     if unload.single && sized {

@@ -1,4 +1,4 @@
-//! What the dialect has and this build does not: recognised by its first words, answered by name.
+//! Statements of the dialect that are not implemented. They are recognised by their first words and reported by name.
 
 use stevedore_types::Result;
 
@@ -9,7 +9,7 @@ use crate::syntax::Parser;
 /// Kinds of objects that CREATE, ALTER and DROP may name.
 const OBJECTS: &[&str] = &["FUNCTION", "SEQUENCE", "PIPE", "INDEX", "CATALOG", "DICTIONARY", "TAG", "SHARE"];
 
-/// Kinds of objects that have a second word.
+/// Kinds of objects whose names have several words.
 const LONG_OBJECTS: &[&[&str]] = &[
     &["MATERIALIZED", "VIEW"],
     &["AGGREGATING", "INDEX"],
@@ -28,7 +28,7 @@ const LONG_OBJECTS: &[&[&str]] = &[
 ];
 
 impl Parser<'_> {
-    /// `CREATE FUNCTION …` and its like. `None`: the kind is unknown.
+    /// Recognises `CREATE FUNCTION …` and similar statements. Returns `None` if the kind is unknown.
     pub(super) fn unsupported_object(&mut self, verb: &str, kind: &str) -> Option<Statement> {
         if kind == "PROCEDURE" {
             self.skip_rest();
@@ -55,7 +55,7 @@ impl Parser<'_> {
         None
     }
 
-    /// A statement by its first word, in upper case.
+    /// Recognises an unsupported statement by its first word, given in upper case.
     pub(super) fn unsupported(&mut self, word: &str) -> Result<Statement> {
         let more = self.rest().len() > 1;
         let second = |parser: &Self| match parser.peek_at(1).map(|token| &token.tok) {

@@ -1,8 +1,8 @@
-//! The query parser library's dialect, with a limit on the work that one text may cause.
+//! A `sqlparser` dialect that limits the work spent on one text.
 //!
-//! The library reads some beginnings (`CAST(`, `CASE`, …) in two ways, one after the other, so that the
-//! time for a wrong text doubles with each level of nesting. Every attempt at an expression passes here:
-//! beyond the budget each of them fails at once, and the parser unwinds.
+//! The library tries two parses for some prefixes (`CAST(`, `CASE`, …), so the time to reject invalid text doubles with each
+//! level of nesting. Every attempt to parse an expression passes through this dialect. Once the budget is spent, each attempt
+//! fails immediately and the parser unwinds.
 
 use std::any::TypeId;
 use std::cell::Cell;
@@ -12,12 +12,12 @@ use sqlparser::dialect::{Dialect, GenericDialect};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 
-/// Attempts at an expression that any text may take.
+/// The number of expression parse attempts that every text is allowed.
 const BASE_ATTEMPTS: usize = 20_000;
-/// And more for each token: right texts take a few.
+/// Additional attempts per token. Valid text needs only a few.
 const ATTEMPTS_PER_TOKEN: usize = 32;
 
-/// [`GenericDialect`], counting.
+/// [`GenericDialect`] with a counter of attempts.
 #[derive(Debug)]
 pub(super) struct Metered {
     left: Cell<usize>,
@@ -28,7 +28,7 @@ impl Metered {
         Self { left: Cell::new(BASE_ATTEMPTS + ATTEMPTS_PER_TOKEN * tokens) }
     }
 
-    /// Whether the text took more attempts than it may.
+    /// Whether the text exceeded its budget of attempts.
     pub(super) fn is_exhausted(&self) -> bool {
         self.left.get() == 0
     }
@@ -60,7 +60,7 @@ impl Dialect for Metered {
         }
     }
 
-    /// `a DIV b`, which the library has for MySQL alone.
+    /// Parses `a DIV b`, which the library supports only for MySQL.
     fn parse_infix(
         &self,
         parser: &mut Parser<'_>,

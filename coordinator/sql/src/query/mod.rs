@@ -1,8 +1,8 @@
-//! The analysis of queries: which relations they read, and the SQL that a worker runs for them.
+//! Query analysis: finds the relations that a query reads and renders the SQL that a worker runs.
 //!
-//! Comes in: the tokens of a query, of the transform of COPY INTO, of VALUES, of a DEFAULT. Goes out:
-//! [`AnalyzedQuery`] and its like. The tree of the query parser library never leaves this folder.
-//! Fails with positions in the user's text; never shows a generated name in an error.
+//! Takes the tokens of a query, a COPY INTO transform, VALUES or a DEFAULT, and returns an [`AnalyzedQuery`] or a similar type.
+//! The `sqlparser` syntax tree never leaves this module. Errors have positions in the user's text and never contain generated
+//! names.
 
 mod metered;
 mod mutation;
@@ -39,8 +39,8 @@ use crate::ast::AnalyzedQuery;
 use crate::lexer::{Tok, Token};
 use crate::syntax::shown;
 
-/// How deep queries and expressions may nest. The library's own default: its parser tries some
-/// readings twice at each level, so that a larger limit would let small texts take long.
+/// The maximum nesting depth of queries and expressions. This is the library's default. Its parser backtracks at each level, so
+/// a higher limit would let short texts take a long time.
 const MAX_NESTING: usize = 50;
 
 /// Analyses a SELECT, with its CTEs, set operations and ORDER BY, or VALUES.
@@ -54,7 +54,8 @@ pub(crate) fn analyze_statement(text: &str, tokens: &[Token]) -> Result<Analyzed
     Ok(AnalyzedQuery { is_row_by_row, ..finish(&query, rewriter) })
 }
 
-/// Analyses the query of a view, which is to stand within others. Answers also whether it gives the same rows each time.
+/// Analyses the query of a view, which will be embedded in other queries. Also returns whether it yields the same rows every
+/// time.
 pub(crate) fn analyze_view(text: &str, tokens: &[Token]) -> Result<(AnalyzedQuery, bool)> {
     let prepared = Prepared { is_view: true, ..prepare(text, tokens)? };
     let mut query = parse_query(text, tokens, &prepared)?;
@@ -64,7 +65,7 @@ pub(crate) fn analyze_view(text: &str, tokens: &[Token]) -> Result<(AnalyzedQuer
     Ok((finish(&query, rewriter), repeatable::is_repeatable_source(&query)))
 }
 
-/// Analyses the VALUES of an INSERT; gives the width of its rows and their number.
+/// Analyses the VALUES of an INSERT, including the width and the number of its rows.
 pub(crate) fn analyze_values(text: &str, tokens: &[Token]) -> Result<AnalyzedValues> {
     for (i, token) in tokens.iter().enumerate() {
         let before = i.checked_sub(1).and_then(|i| tokens.get(i));
@@ -116,7 +117,7 @@ pub(crate) struct AnalyzedValues {
     pub(crate) places: Vec<Option<usize>>,
 }
 
-/// The number, from 1, of a value that is a parameter and nothing else.
+/// Returns the 1-based parameter number if the value is a bare parameter.
 fn parameter_of(value: &Expr) -> Option<usize> {
     match value {
         Expr::Value(value) => match &value.value {
@@ -159,7 +160,7 @@ fn render_constant(text: &str, tokens: &[Token], subject: &str) -> Result<String
     Ok(expr.to_string())
 }
 
-/// What an expression reads, if it reads anything.
+/// Describes what makes an expression non-constant, if anything does.
 fn read_by(expr: &sqlparser::ast::Expr) -> Option<String> {
     let mut finder = ConstantCheck { found: None };
     let _ = walk(expr, &mut finder);
@@ -260,7 +261,7 @@ fn parse_with<T>(
     }
 }
 
-/// The library's error in our words: its position and «found» come from the user's text.
+/// Converts the library's error to our wording. The position and the "found" token come from the user's text.
 fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserError) -> Error {
     let message = match error {
         ParserError::RecursionLimitExceeded => {

@@ -1,4 +1,4 @@
-//! The query inside DELETE, UPDATE and MERGE INTO: one SELECT over the target, taken to pieces.
+//! The query inside DELETE, UPDATE and MERGE INTO: one SELECT over the target, split into its parts.
 
 use std::ops::ControlFlow;
 
@@ -18,26 +18,26 @@ use super::{at_start, parse_query};
 use crate::ast::{ObjectRef, RelationRef};
 use crate::lexer::Token;
 
-/// What stands for the target in the tokens of such a SELECT.
+/// The placeholder for the target in the tokens of the generated SELECT.
 pub(crate) const TARGET: &str = "__target";
 
-/// What an item of such a SELECT is in the statement.
+/// Describes where an item of the generated SELECT comes from in the statement.
 #[derive(Clone, Copy)]
 pub(crate) struct Item {
     /// The clause that errors name.
     pub(crate) clause: &'static str,
-    /// Whether it is of WHEN NOT MATCHED, where there is no row of the target.
+    /// Whether the item belongs to WHEN NOT MATCHED, which has no target row.
     pub(crate) of_source: bool,
-    /// Where it begins.
+    /// The line and column where the item starts.
     pub(crate) place: (u32, u32),
 }
 
-/// The pieces, rendered.
+/// The rendered parts of the SELECT.
 #[derive(Debug)]
 pub(crate) struct Pieces {
     pub(crate) items: Vec<String>,
     pub(crate) from: String,
-    /// What the target is joined with, as MERGE does: the source, what qualifies its columns, ON.
+    /// The join of a MERGE: the source, the qualifier of its columns, and the ON condition.
     pub(crate) join: Option<(String, String, String)>,
     /// WHERE.
     pub(crate) filter: Option<String>,
@@ -45,12 +45,12 @@ pub(crate) struct Pieces {
     /// The target's relation.
     pub(crate) target: String,
     pub(crate) parameters: usize,
-    /// Whether the sources give the same rows each time they are read.
+    /// Whether the sources return the same rows on every read.
     pub(crate) repeatable: bool,
 }
 
-/// Analyses the SELECT of a statement, whose name errors mention. `alias`: what qualifies the target's columns,
-/// rendered.
+/// Analyses the generated SELECT of a statement. Errors mention the statement's name. `alias` is the rendered qualifier of the
+/// target's columns.
 pub(crate) fn analyze_mutation(
     text: &str,
     tokens: &[Token],
@@ -62,7 +62,7 @@ pub(crate) fn analyze_mutation(
     let mut query = parse_query(text, tokens, &prepared)?;
     if let SetExpr::Select(select) = query.body.as_mut() {
         refuse_aggregates(select, items)?;
-        // Its own items are values, not columns with names.
+        // Only FROM is affected: the SELECT's own items are values, not named columns.
         number_repeats(&mut select.from);
     }
     let mut rewriter = Rewriter::new(prepared);
@@ -107,7 +107,7 @@ pub(crate) fn analyze_mutation(
     })
 }
 
-/// What the target is joined with, and by what.
+/// Returns the relation that the target is joined with, and the join condition.
 fn joined(select: &Select) -> Option<(&TableFactor, &Expr)> {
     let join = select.from.first()?.joins.first()?;
     let (JoinOperator::Join(JoinConstraint::On(on)) | JoinOperator::Inner(JoinConstraint::On(on))) =
@@ -118,7 +118,8 @@ fn joined(select: &Select) -> Option<(&TableFactor, &Expr)> {
     Some((&join.relation, on))
 }
 
-/// An aggregate of the rows that change is of no one row. A window over them is, but cannot pick them.
+/// Rejects aggregates over the changed rows, because they belong to no single row. A window function has a value per row, so it
+/// is allowed in values but not in ON or WHERE.
 fn refuse_aggregates(select: &Select, items: &[Item]) -> Result<()> {
     let search = |tree: &Expr, clause, windows| {
         let mut search = Aggregates { clause, windows, within: 0, found: None };
@@ -139,10 +140,10 @@ fn refuse_aggregates(select: &Select, items: &[Item]) -> Result<()> {
     }
 }
 
-/// Looks for aggregates, and for windows where there may be none, outside of subqueries.
+/// Finds aggregates and disallowed window functions outside subqueries.
 struct Aggregates {
     clause: &'static str,
-    /// Whether windows may be there.
+    /// Whether window functions are allowed.
     windows: bool,
     within: usize,
     found: Option<Error>,
@@ -182,7 +183,7 @@ impl Visitor for Aggregates {
     }
 }
 
-/// Where there is no row of the target, a name without a table is the source's.
+/// Resolves unqualified columns to the source in clauses that have no target row.
 fn of_source_alone(select: &mut Select, items: &[Item], source: &str, target: &str) -> Result<()> {
     for (item, Item { place: (line, column), .. }) in
         select.projection.iter_mut().zip(items).filter(|(_, item)| item.of_source)
@@ -248,7 +249,7 @@ fn alias_of(factor: &TableFactor) -> Option<String> {
     alias.as_ref().map(|alias| alias.name.to_string())
 }
 
-/// What may follow WHERE in a SELECT has no place here.
+/// Rejects the clauses that could follow WHERE in a SELECT.
 fn check(query: &Query, statement: &str) -> Result<()> {
     let refuse = |what: &str| Err(Error::not_supported(format!("{what} in {statement}")));
     let SetExpr::Select(select) = query.body.as_ref() else {

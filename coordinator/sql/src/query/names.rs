@@ -1,7 +1,7 @@
-//! The names of a query's output columns, and names as they are rendered.
+//! Names a query's output columns and renders identifiers.
 //!
-//! An item of the outermost SELECT keeps its alias as written; an expression without one is named by
-//! its own text; a plain column is left to the worker, which knows how the table spells it.
+//! An item of the outermost SELECT keeps its alias as written. An expression without an alias is named after its own text. A
+//! plain column is named by the worker, which knows how the table spells it.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -14,26 +14,25 @@ use sqlparser::ast::{
 use sqlparser::tokenizer::Span;
 use stevedore_walk::walk_mut;
 
-/// A name in double quotes that prints exactly so.
+/// Returns a double-quoted identifier that prints exactly as built here.
 pub(super) fn quoted(name: &str) -> Ident {
-    // The library's own quoting leaves quotes alone that look escaped; a name without a quote style
-    // is printed as it is.
+    // The library does not escape quotes that already look escaped. An identifier without a quote style is printed verbatim.
     Ident { value: format!("\"{}\"", name.replace('"', "\"\"")), quote_style: None, span: Span::empty() }
 }
 
-/// Whether a name is rendered already.
+/// Whether a name is already rendered.
 pub(super) fn is_rendered(ident: &Ident) -> bool {
     ident.quote_style.is_none() && ident.value.starts_with('"')
 }
 
-/// Renders a name for matching in any case: in lower case.
+/// Renders a name in lower case, for case-insensitive matching.
 pub(super) fn fold(ident: &mut Ident) {
     if !is_rendered(ident) {
         *ident = quoted(&ident.value.to_lowercase());
     }
 }
 
-/// The line and column where a name stands.
+/// The line and column of a name.
 pub(super) fn place_of(ident: &Ident) -> (u32, u32) {
     let start = ident.span.start;
     (
@@ -42,7 +41,7 @@ pub(super) fn place_of(ident: &Ident) -> (u32, u32) {
     )
 }
 
-/// Folds an alias and the columns it names; with AS, so that any word may be one.
+/// Lower-cases an alias and its column names. Adds AS, so that any word can be an alias.
 pub(super) fn fold_alias(alias: Option<&mut TableAlias>) {
     if let Some(alias) = alias {
         alias.explicit = true;
@@ -53,7 +52,7 @@ pub(super) fn fold_alias(alias: Option<&mut TableAlias>) {
     }
 }
 
-/// The names in what follows `*`.
+/// Lower-cases the names in the options that follow `*`.
 pub(super) fn fold_wildcard(options: &mut WildcardAdditionalOptions) {
     if let Some(exclude) = &mut options.opt_exclude {
         match exclude {
@@ -85,7 +84,7 @@ pub(super) fn fold_wildcard(options: &mut WildcardAdditionalOptions) {
     }
 }
 
-/// The columns of USING, in joins and in joins inside parentheses.
+/// Lower-cases the USING columns of joins, including parenthesised joins.
 pub(super) fn fold_joins(from: &mut TableWithJoins) {
     for join in &mut from.joins {
         let constraint = match &mut join.join_operator {
@@ -136,7 +135,7 @@ fn outermost_select(query: &mut Query) -> Option<&mut Select> {
     }
 }
 
-/// The column that an expression is: its name, and the whole of it as written.
+/// If the expression is a column, returns its name and its full text as written.
 fn column_of(expr: &Expr) -> Option<(String, String)> {
     let parts: Vec<String> = match expr {
         Expr::Identifier(ident) => vec![ident.value.to_lowercase()],
@@ -146,8 +145,8 @@ fn column_of(expr: &Expr) -> Option<(String, String)> {
     Some((parts.last()?.clone(), parts.join(".")))
 }
 
-/// Gives an alias to every plain column that a SELECT has already, by name or by `*`: the engine takes none twice.
-/// The first repetition of `a` is named `a_2`.
+/// Adds an alias to every plain column that a SELECT already outputs by name or through `*`, because the engine rejects
+/// duplicate columns. The first repetition of `a` is named `a_2`.
 pub(super) fn number_repeats(tree: &mut impl VisitMut) {
     let _ = walk_mut(tree, &mut Repeats);
 }
@@ -158,7 +157,7 @@ impl VisitorMut for Repeats {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
-        // Queries in parentheses are visited by themselves.
+        // Parenthesised queries are visited separately.
         let mut bodies = vec![query.body.as_mut()];
         while let Some(body) = bodies.pop() {
             match body {
@@ -205,7 +204,7 @@ fn number_repeats_of(select: &mut Select) {
     }
 }
 
-/// Whether `*` is every column.
+/// Whether `*` selects every column.
 fn leaves_all(options: &WildcardAdditionalOptions) -> bool {
     options.opt_exclude.is_none() && options.opt_except.is_none() && options.opt_rename.is_none()
 }
@@ -220,8 +219,8 @@ pub(super) fn name_outputs_in_lower_case(query: &mut Query, texts: &[String]) {
     name_outputs(query, &texts.iter().map(|text| text.to_lowercase()).collect::<Vec<_>>());
 }
 
-/// Gives the items of the outermost SELECT their output names, and references to them in ORDER BY,
-/// GROUP BY, HAVING and QUALIFY the same spelling.
+/// Assigns output names to the items of the outermost SELECT, and gives references to them in ORDER BY, GROUP BY, HAVING and
+/// QUALIFY the same spelling.
 pub(super) fn name_outputs(query: &mut Query, texts: &[String]) {
     let Some(select) = outermost_select(query) else { return };
     let texts = if texts.len() == select.projection.len() { texts } else { &[] };
@@ -277,7 +276,7 @@ pub(super) fn name_outputs(query: &mut Query, texts: &[String]) {
     }
 }
 
-/// A name that none before has, by a number after it where needed.
+/// Makes a name unique by appending a number if needed.
 fn unique(name: String, taken: &mut HashSet<String>, columns: &HashSet<String>) -> String {
     let mut candidate = name.clone();
     let mut number = 2usize;
@@ -297,7 +296,7 @@ impl VisitorMut for Spelling {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
-        // Inside a subquery the names are others.
+        // A subquery has its own scope.
         ControlFlow::Break(())
     }
 

@@ -1,25 +1,25 @@
-//! Numbers that neither a BIGINT nor a DOUBLE holds as they are written: they become DECIMAL, so that no digit is lost.
+//! Converts numeric literals that neither BIGINT nor DOUBLE can represent exactly to DECIMAL, so that no digit is lost.
 //!
-//! A number with an exponent is a DOUBLE, whatever its digits.
+//! A number with an exponent is always a DOUBLE.
 
 use sqlparser::ast::{Expr, UnaryOperator, Value, ValueWithSpan, Values};
 use stevedore_types::{Error, Result};
 
 use super::rewrite::{call, string};
 
-/// What a DECIMAL has at most.
+/// The maximum precision of a DECIMAL.
 const MAX_DIGITS: usize = 38;
-/// Any number of so many digits is what its DOUBLE is shown as.
+/// Any number with up to this many digits survives a round trip through DOUBLE.
 const SURE_DIGITS: usize = 15;
 
-/// Digits before and after the point.
+/// The number of digits before and after the decimal point.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Digits {
     whole: usize,
     fraction: usize,
 }
 
-/// A number literal, by itself or behind a minus.
+/// A numeric literal, optionally preceded by a minus sign.
 struct Literal<'a> {
     text: &'a str,
     negative: bool,
@@ -37,7 +37,7 @@ impl<'a> Literal<'a> {
         }
     }
 
-    /// The parts without zeros that say nothing; `None` with an exponent.
+    /// Returns the integer and fractional parts without insignificant zeros, or `None` if there is an exponent.
     fn parts(&self) -> Option<(&'a str, &'a str)> {
         let (whole, fraction) = self.text.split_once('.').unwrap_or((self.text, ""));
         let are_digits = [whole, fraction].iter().all(|part| part.bytes().all(|byte| byte.is_ascii_digit()));
@@ -48,7 +48,7 @@ impl<'a> Literal<'a> {
         self.parts().map(|(whole, fraction)| Digits { whole: whole.len(), fraction: fraction.len() })
     }
 
-    /// Whether a query that takes it as BIGINT or DOUBLE has the number that is written.
+    /// Whether reading the literal as BIGINT or DOUBLE preserves the written value.
     fn is_kept(&self) -> bool {
         let Some((whole, fraction)) = self.parts() else { return true };
         if whole.len() + fraction.len() <= SURE_DIGITS {
@@ -72,14 +72,14 @@ impl<'a> Literal<'a> {
     }
 }
 
-/// The DECIMAL that stands for a literal, if it has to be one and can.
+/// Returns a DECIMAL for the literal, if it needs one and fits in one.
 pub(super) fn exact(expr: &Expr) -> Option<Expr> {
     let literal = Literal::of(expr)?;
     let digits = literal.digits().filter(|digits| digits.whole + digits.fraction <= MAX_DIGITS)?;
     (!literal.is_kept()).then(|| literal.decimal(digits))
 }
 
-/// The same in VALUES: where one number of a column is a DECIMAL the others are as well, or all would become DOUBLE.
+/// Applies the conversion to VALUES. If one number in a column is a DECIMAL, the others must be too, or all would become DOUBLE.
 pub(super) fn make_exact(values: &mut Values) -> Result<()> {
     let columns = values.rows.first().map_or(0, |row| row.len());
     for column in 0..columns {

@@ -1,17 +1,16 @@
-//! The dialect's tokens to tokens that the query parser library understands.
+//! Converts the dialect's tokens to tokens that `sqlparser` understands.
 //!
-//! What the library does not know is replaced by names that are looked up again in the tree:
+//! Syntax that the library does not support is replaced with generated names, which are resolved later in the tree:
 //! - a location after FROM or JOIN becomes `"__stage_<i>"`;
-//! - the type of a cast becomes `__type_<i>`, so that our own types need no grammar there;
+//! - the type of a cast becomes `__type_<i>`, so that the library need not parse our types;
 //! - a path (`:a.b[0]`, `['k']`, `.1`) becomes a cast to `__path_<i>`, which binds as tightly as `::`;
 //! - `{key: value}` becomes `MAP {key: value}`, whose keys may be any expressions;
 //! - `$n` becomes a quoted name, `?` becomes a numbered placeholder.
 //!
-//! `AT (…)` after a table and `WITH …` after a stream are taken out, and found again by where the name before
-//! them stands.
+//! `AT (…)` after a table and `WITH …` after a stream are removed, and matched up later by the position of the preceding name.
 //!
-//! Names that begin so are refused in the text. Also measures how deep the tree will be, because
-//! dropping and printing a tree take stack.
+//! Names with these prefixes are rejected in the user's text. This pass also measures the depth of the tree, because dropping
+//! and printing a tree use stack space.
 
 use sqlparser::tokenizer::{Location, Span, Token as LibToken, TokenWithSpan};
 use stevedore_types::sql_type::SqlType;
@@ -23,7 +22,7 @@ use crate::ast::StageSource;
 use crate::lexer::{Tok, Token, at_of_string};
 use crate::syntax;
 
-/// How deep an expression may become by chaining operators.
+/// The maximum depth that an expression may reach by chaining operators.
 const MAX_CHAIN: usize = 1000;
 /// How many elements a path may have.
 const MAX_PATH: usize = 100;
@@ -31,16 +30,16 @@ const MAX_PATH: usize = 100;
 pub(super) const STAGE: &str = "__stage_";
 pub(super) const TYPE: &str = "__type_";
 pub(super) const PATH: &str = "__path_";
-/// Names that begin so are ours.
+/// Prefixes that are reserved for generated names.
 const RESERVED: &[&str] =
     &[STAGE, TYPE, PATH, TARGET, "__rel_", "__cast", "__try_cast", "__variant_get", "__col_"];
 
-/// Tokens for the library, and what its names stand for.
+/// The tokens for the library, and the meanings of the generated names.
 #[derive(Debug, Default)]
 pub(super) struct Prepared {
     pub(super) tokens: Vec<TokenWithSpan>,
     pub(super) types: Vec<SqlType>,
-    /// JSON arrays.
+    /// Each path as a JSON array.
     pub(super) paths: Vec<String>,
     pub(super) stages: Vec<StageSource>,
     pub(super) suffixes: Vec<FoundSuffix>,
@@ -49,20 +48,20 @@ pub(super) struct Prepared {
     pub(super) is_view: bool,
     /// The texts of the items of the outermost SELECT.
     pub(super) items: Vec<String>,
-    /// Where each token stands: line, column, byte range.
+    /// The position of each token: line, column and byte range.
     pub(super) places: Vec<(u64, u64, std::ops::Range<usize>)>,
 }
 
-/// What the walk knows about one level of parentheses.
+/// The state for one level of parentheses.
 #[derive(Debug, Default)]
 struct Frame {
     saw_select: bool,
     in_from: bool,
-    /// A relation may stand here.
+    /// A relation may appear here.
     expecting: bool,
-    /// Inside CAST( … ) and its like, AS is followed by a type.
+    /// Inside CAST( … ) and similar functions, AS is followed by a type.
     cast: bool,
-    /// How deep the expression here is by now, and was at most.
+    /// The current depth of the expression at this level; `deepest` is the maximum so far.
     depth: usize,
     deepest: usize,
 }
@@ -70,19 +69,19 @@ struct Frame {
 struct Walk<'a> {
     text: &'a str,
     tokens: &'a [Token],
-    /// Where the parameters begin, in the order of the text.
+    /// The start offsets of the parameters, in text order.
     given: Vec<usize>,
     pos: usize,
     frames: Vec<Frame>,
     frame: Frame,
-    /// Whether what stands before is an operand that `:` or `[` can follow.
+    /// Whether the previous token ends an operand that `:` or `[` can follow.
     operand: bool,
     out: Prepared,
-    /// Parentheses that the whole query stands in.
+    /// The number of parentheses that enclose the whole query.
     base: usize,
-    /// Parentheses, brackets and braces that are open.
+    /// The number of open parentheses, brackets and braces.
     nesting: usize,
-    /// Maps that are open.
+    /// The open map literals.
     maps: Vec<MapLiteral>,
     /// Where the current item of the outermost SELECT began.
     item: ItemState,
@@ -93,7 +92,7 @@ struct Walk<'a> {
 struct MapLiteral {
     /// [`Walk::nesting`] inside of it.
     nesting: usize,
-    /// The key of the current entry has ended, so that `:` is that of a path.
+    /// The key of the current entry has ended, so a `:` starts a path.
     in_value: bool,
 }
 
@@ -227,7 +226,7 @@ impl<'a> Walk<'a> {
             }
             Tok::Param => {
                 self.out.parameters += 1;
-                // Clauses may stand in another order here than the user wrote them.
+                // The clauses may have been reordered, so number parameters by their position in the user's text.
                 let before = self.given.partition_point(|start| *start < token.start);
                 let name = format!("${}", before + 1);
                 self.operand(token, LibToken::Placeholder(name));
@@ -272,7 +271,7 @@ impl<'a> Walk<'a> {
 
     fn check_reserved(&self, token: &Token, name: &str) -> Result<()> {
         let lower = name.to_ascii_lowercase();
-        // A token of no length is not the user's.
+        // Zero-length tokens are generated, not written by the user.
         if token.start < token.end && RESERVED.iter().any(|prefix| lower.starts_with(prefix)) {
             return Err(place(Error::invalid(format!("the name '{name}' is reserved")), Some(token)));
         }
@@ -338,7 +337,7 @@ impl<'a> Walk<'a> {
                     }
                 }
                 "UNION" | "EXCEPT" | "INTERSECT" | "MINUS" => {
-                    // `* EXCEPT (a)` is no set operation.
+                    // `* EXCEPT (a)` is not a set operation.
                     let wildcard = self.token(1).is_some_and(|next| next.is_sym("("))
                         && self
                             .pos
@@ -350,7 +349,7 @@ impl<'a> Walk<'a> {
                         if at_base {
                             self.end_item();
                         }
-                        // Each makes the tree one deeper, whatever stands between them.
+                        // Each set operator adds a level to the tree, regardless of its operands.
                         let depth = self.frame.depth.max(self.frame.deepest);
                         self.frame.deepest = depth + 1;
                         self.frame.depth = 0;
@@ -366,7 +365,7 @@ impl<'a> Walk<'a> {
                     self.pos += 1;
                     return self.cast_type();
                 }
-                // Where a relation may stand, WITH begins a query.
+                // Where a relation is expected, WITH starts a query instead.
                 "WITH"
                     if self.frame.in_from
                         && !self.frame.expecting
@@ -392,7 +391,7 @@ impl<'a> Walk<'a> {
             && before(2).is_some_and(|token| token.is_word("IS") || token.is_word("NOT"))
     }
 
-    /// At the type of a cast.
+    /// Replaces the type of a cast, which starts at the cursor.
     fn cast_type(&mut self) -> Result<()> {
         let rest = self.tokens.get(self.pos..).unwrap_or(&[]);
         let Some(first) = rest.first() else {
@@ -410,7 +409,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// At what stands behind the name of a relation and makes so many tokens.
+    /// Records and skips a suffix of `length` tokens after a relation name.
     fn suffix(&mut self, token: &'a Token, suffix: Suffix, length: usize) -> Result<()> {
         let Some((line, column, _)) = self.out.places.last().filter(|_| self.frame.in_from) else {
             let (what, name) = match suffix {
@@ -428,7 +427,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// At `AT (key => value)`.
+    /// Handles `AT (key => value)` at the cursor.
     fn time_travel(&mut self, token: &'a Token) -> Result<()> {
         let value = suffix::inside(self.rest_after(3), "AT (…)", Some(token))?;
         let at = suffix::time_travel(self.text, self.token(2), value)?;
@@ -540,7 +539,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Whether the `:` here stands between the key and the value of a map's entry.
+    /// Whether the `:` here separates the key and the value of a map entry.
     fn ends_key(&mut self) -> bool {
         let nesting = self.nesting;
         match self.maps.last_mut().filter(|map| map.nesting == nesting && !map.in_value) {
@@ -552,7 +551,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// `{d '2024-01-01'}` and its like, which drivers write.
+    /// Whether this is an ODBC literal such as `{d '2024-01-01'}`, which drivers generate.
     fn is_odbc_literal(&self) -> bool {
         let is_kind =
             ["d", "t", "ts", "fn"].iter().any(|kind| self.token(1).is_some_and(|t| t.is_word(kind)));
@@ -593,8 +592,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// `:a.b[0]['k']`, `['k'].a` or `.1`, whose first element is known to stand here. Elements are names, indexes, and
-    /// `{"field": n}` for what is written `.n`.
+    /// Reads a path such as `:a.b[0]['k']`, `['k'].a` or `.1`. The caller has checked that its first element is at the cursor.
+    /// Elements are names, indexes, and `{"field": n}` for `.n`.
     fn path(&mut self, token: &'a Token) -> Result<()> {
         self.deeper(token)?;
         let mut elements: Vec<serde_json::Value> = Vec::new();
@@ -679,7 +678,7 @@ fn library_symbol(symbol: &str) -> Option<LibToken> {
     })
 }
 
-/// Whether a text holds a name that was put in place of something.
+/// Whether a text contains a generated name.
 pub(super) fn mentions_generated(text: &str) -> bool {
     [STAGE, TYPE, PATH].iter().any(|prefix| text.contains(prefix))
 }

@@ -1,8 +1,8 @@
-//! Whether a statement's sources give the same rows each time they are read.
+//! Determines whether a statement's sources return the same rows on every read.
 //!
-//! Comes in: the SELECT of a DELETE, UPDATE or MERGE INTO. Goes out: false, where workers that each look at a share
-//! of the target could see different rows in the sources, or match them differently. Looks at functions and clauses
-//! by name; must never say true of a source that picks rows by chance, or by an order that its text leaves open.
+//! Takes the SELECT of a DELETE, UPDATE or MERGE INTO. Returns false if workers that each process part of the target could see
+//! different source rows or match them differently. The check recognises functions and clauses by name. It must never return
+//! true for a source that picks rows randomly or by an order that the SQL does not fully specify.
 
 use std::ops::ControlFlow;
 
@@ -12,9 +12,9 @@ use sqlparser::ast::{
 };
 use stevedore_walk::walk;
 
-/// Functions with another value each time.
+/// Functions that return a different value on each call.
 const VOLATILE: &[&str] = &["gen_random_uuid", "rand", "random", "randstr", "uuid", "uuid_string"];
-/// Functions of several rows whose value depends on an order that ORDER BY may leave open.
+/// Multi-row functions whose result depends on an order that ORDER BY may not fully specify.
 const ORDERED: &[&str] = &[
     "any_value",
     "approx_median",
@@ -34,18 +34,18 @@ const ORDERED: &[&str] = &[
     "string_agg",
 ];
 
-/// `on`: what the target is joined with its source by, where rows that match nothing count as well.
+/// `on` is the condition that joins the target with the source, for statements in which unmatched rows also matter.
 pub(super) fn is_repeatable(query: &Query, on: Option<&Expr>) -> bool {
     let is_sure = |on: &Expr| walk(on, &mut Search { within: 2 }).is_continue();
     walk(query, &mut Search { within: 0 }).is_continue() && on.is_none_or(is_sure)
 }
 
-/// The same of a query that is a source as a whole.
+/// Like [`is_repeatable`], for a query that is itself a source.
 pub(super) fn is_repeatable_source(query: &Query) -> bool {
     walk(query, &mut Search { within: 1 }).is_continue()
 }
 
-/// Whether a function has another value each time.
+/// Whether a function returns a different value on each call.
 pub(super) fn is_volatile(function: &Function) -> bool {
     is_one_of(function, VOLATILE)
 }
@@ -55,7 +55,7 @@ fn is_one_of(function: &Function, names: &[&str]) -> bool {
         if names.iter().any(|known| name.value.eq_ignore_ascii_case(known)))
 }
 
-/// A frame of so many rows depends on which of equal ones come first.
+/// A frame with a fixed number of rows depends on how ties are ordered.
 fn counts_rows(function: &Function) -> bool {
     match &function.over {
         Some(WindowType::WindowSpec(window)) => {
@@ -66,7 +66,7 @@ fn counts_rows(function: &Function) -> bool {
     }
 }
 
-/// Whether a SELECT keeps some of its rows, whichever come first.
+/// Whether a SELECT keeps only the rows that happen to come first.
 fn picks_rows(body: &SetExpr) -> bool {
     match body {
         SetExpr::Select(select) => select.top.is_some() || matches!(select.distinct, Some(Distinct::On(_))),
@@ -75,17 +75,17 @@ fn picks_rows(body: &SetExpr) -> bool {
     }
 }
 
-/// Looks for what is not repeatable, in queries within the statement's own. In that one stand the values of the rows
-/// that change, each of which is made once.
+/// Finds non-repeatable constructs in subqueries. The top-level query is treated differently, because it computes each value of
+/// a changed row only once.
 struct Search {
-    /// Queries around, the statement's own among them.
+    /// The number of enclosing queries, including the top-level one.
     within: usize,
 }
 
 impl Search {
     fn is_found(&self, function: &Function) -> bool {
         match self.within {
-            // A window over the rows that change looks at all of them.
+            // A window over the changed rows depends on all of them.
             0 | 1 => function.over.is_some(),
             _ => is_volatile(function) || is_one_of(function, ORDERED) || counts_rows(function),
         }

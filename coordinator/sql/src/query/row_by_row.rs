@@ -1,8 +1,8 @@
-//! Whether the rows of a query can be made from the rows of its table one by one.
+//! Determines whether a query can process the rows of its table independently.
 //!
-//! Comes in: the tree of a query. Goes out: true, where the rows that shares of the table's files give are together
-//! those that the whole table gives, in no order. Must never say so of a query that looks at more than one row: what
-//! is not known to be harmless is not.
+//! Takes the tree of a query. Returns true if running it on subsets of the table's files yields the same rows, in any order, as
+//! running it on the whole table. It must never return true for a query that combines rows, so anything not known to be safe
+//! counts as unsafe.
 
 use std::ops::ControlFlow;
 
@@ -11,7 +11,7 @@ use sqlparser::ast::{
 };
 use stevedore_walk::walk;
 
-/// Functions of one row. Any other may be an aggregate, or give several rows.
+/// Known scalar functions. Any other function may be an aggregate or return several rows.
 const FUNCTIONS: &[&str] = &[
     "abs",
     "ceil",

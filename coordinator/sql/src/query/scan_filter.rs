@@ -1,4 +1,4 @@
-//! The part of a query that can be applied to a relation piece by piece, for relations that are too large to send whole.
+//! The part of a query that can be applied to a relation batch by batch, for relations that are too large to send whole.
 //!
 //! The query itself still runs on what remains, so a filter may keep too many rows, but never too few.
 
@@ -20,9 +20,9 @@ use super::row_by_row::is_row_by_row;
 pub struct ScanFilter {
     /// A query that returns those rows of any part of the relation, with all columns; `None`: no row can be ruled out.
     pub sql: Option<String>,
-    /// The query uses no more rows than these.
+    /// The maximum number of rows that the query uses.
     pub limit: Option<u64>,
-    /// Which rows those are depends on an ORDER BY, which `sql` applies with the limit. Otherwise any will do.
+    /// Whether an ORDER BY determines which rows are within the limit; `sql` then applies both. Otherwise any rows will do.
     pub is_top_k: bool,
     /// Conditions `column = 'value'` that all rows must meet.
     pub equalities: Vec<(String, String)>,
@@ -86,7 +86,7 @@ impl Visitor for Search<'_> {
     }
 }
 
-/// `query`: the query whose body the SELECT is, unless it is part of a set operation.
+/// `query` is the query whose body is this SELECT, or `None` if the SELECT is part of a set operation.
 fn filter_of(select: &Select, relation: &TableFactor, query: Option<&Query>) -> ScanFilter {
     let TableFactor::Table { alias, sample: None, .. } = relation else { return ScanFilter::default() };
     if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {

@@ -1,4 +1,4 @@
-//! What may stand between the name of a relation and its alias: `AT (…)` of a table, `WITH …` of a stream.
+//! Clauses between a relation's name and its alias: `AT (…)` for a table and `WITH …` for a stream.
 
 use stevedore_types::{Error, Result};
 
@@ -6,12 +6,12 @@ use super::render_constant;
 use crate::ast::{StreamOptions, TimeTravel};
 use crate::lexer::{Tok, Token};
 
-/// A suffix, where it was found.
+/// A suffix and its position.
 #[derive(Debug)]
 pub(super) struct FoundSuffix {
-    /// Where the last token before it stands: line, column.
+    /// The line and column of the preceding token.
     pub(super) after: (u64, u64),
-    /// Where it stands itself.
+    /// The line and column of the suffix.
     pub(super) place: (u32, u32),
     pub(super) suffix: Suffix,
 }
@@ -23,7 +23,7 @@ pub(super) enum Suffix {
 }
 
 impl Suffix {
-    /// As messages call it.
+    /// The name to use in messages.
     pub(super) fn shown(&self) -> &'static str {
         match self {
             Self::At(_) => "AT (…)",
@@ -46,7 +46,7 @@ fn word_of(token: Option<&Token>) -> Option<String> {
     }
 }
 
-/// The tokens up to the parenthesis that closes; `tokens` begins behind the one that opens.
+/// Returns the tokens up to the matching `)`. `tokens` starts after the `(`.
 pub(crate) fn inside<'a>(tokens: &'a [Token], what: &str, opened: Option<&Token>) -> Result<&'a [Token]> {
     let mut depth = 0usize;
     let end = tokens.iter().position(|token| {
@@ -63,7 +63,7 @@ pub(crate) fn inside<'a>(tokens: &'a [Token], what: &str, opened: Option<&Token>
     }
 }
 
-/// What `key => value` inside of `AT (…)` says.
+/// Parses the `key => value` inside `AT (…)`.
 pub(crate) fn time_travel(text: &str, key: Option<&Token>, value: &[Token]) -> Result<TimeTravel> {
     const EXAMPLES: &str = "write AT (SNAPSHOT => '<id>') or AT (TIMESTAMP => '<time>'::TIMESTAMP)";
     let name = word_of(key).unwrap_or_default();
@@ -87,7 +87,7 @@ pub(crate) fn time_travel(text: &str, key: Option<&Token>, value: &[Token]) -> R
     }
 }
 
-/// Whether `WITH`, which stands before these tokens, says how a stream is read.
+/// Whether the `WITH` before these tokens introduces stream options.
 pub(super) fn reads_stream(after_with: &[Token]) -> bool {
     match after_with {
         [first, ..] if first.is_word("CONSUME") => true,
@@ -100,7 +100,7 @@ pub(super) fn reads_stream(after_with: &[Token]) -> bool {
     }
 }
 
-/// What `WITH …` behind a stream says, and of how many tokens behind WITH it is made.
+/// Parses the `WITH …` options of a stream. Also returns the number of tokens consumed after WITH.
 pub(super) fn stream_options(after_with: &[Token]) -> Result<(StreamOptions, usize)> {
     if after_with.first().is_some_and(|token| token.is_word("CONSUME")) {
         return Ok((StreamOptions { consume: true, max_batch_size: None }, 1));

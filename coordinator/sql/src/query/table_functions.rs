@@ -1,7 +1,7 @@
-//! The arguments of the table functions: which there are, what they may hold.
+//! Validates the arguments of table functions.
 //!
-//! Comes in: a call with constant arguments. Goes out: nothing, or what is wrong with it; who answers the
-//! call finds its arguments as they should be.
+//! Takes a call with constant arguments and returns an error if they are invalid. The code that evaluates the call can then
+//! rely on them.
 
 use stevedore_types::{Error, Result};
 
@@ -10,7 +10,7 @@ use crate::connection::StorageType;
 
 type Arguments = [(Option<String>, FunctionArg)];
 
-/// What an argument holds.
+/// The type of an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Holds {
     Text,
@@ -23,18 +23,18 @@ enum Holds {
     /// `@stage/path` or a URL.
     Location,
     Pattern,
-    /// An integer from 1.
+    /// A positive integer.
     Count,
     /// TRUE or FALSE.
     Bool,
 }
 
 struct Signature {
-    /// Names and what they hold; the first is needed.
+    /// Argument names and types. The first is required.
     arguments: &'static [(&'static str, Holds)],
-    /// Whether the first may be given without its name.
+    /// Whether the first argument may be positional.
     by_place: bool,
-    /// How it is called.
+    /// An example call.
     example: &'static str,
 }
 
@@ -142,7 +142,7 @@ pub(super) fn check(function: &str, arguments: &Arguments) -> Result<()> {
     Err(Error::invalid(format!("{function} needs {needed}")).hint(format!("write {}", signature.example)))
 }
 
-/// All arguments of `task_history` may be left out; two may stand without names.
+/// All arguments of `task_history` are optional, and two may be positional.
 fn check_task_history(arguments: &Arguments) -> Result<()> {
     const EXAMPLE: &str = "task_history(scheduled_time_range_start => '…', scheduled_time_range_end => '…', \
                            result_limit => 100, task_name => '…', error_only => true, root_task_id => '…') or \
@@ -193,7 +193,7 @@ fn check_task_history(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// A part of a name in double quotes, which it may have already.
+/// Double-quotes a part of a name, unless it is already quoted.
 fn in_quotes(part: &str) -> String {
     match part.starts_with('"') && part.ends_with('"') {
         true => part.to_owned(),

@@ -1,4 +1,4 @@
-//! The `(SELECT … FROM location [alias] [WHERE …])` of COPY INTO: what it may be, and its pieces.
+//! Validates the `(SELECT … FROM location [alias] [WHERE …])` of COPY INTO and splits it into its parts.
 
 use std::ops::ControlFlow;
 
@@ -126,7 +126,7 @@ fn refuse(what: impl std::fmt::Display) -> Error {
              a table first")
 }
 
-/// What a function is, where it does not work on one row.
+/// Describes the function for an error message if it is not a scalar function.
 pub(super) fn refused_function(function: &Function) -> Option<String> {
     let name = match function.name.0.last() {
         Some(ObjectNamePart::Identifier(ident)) => ident.value.to_lowercase(),
@@ -145,7 +145,7 @@ pub(super) fn refused_function(function: &Function) -> Option<String> {
     }
 }
 
-/// Whether this is an aggregate of the rows around it.
+/// Whether this function aggregates the rows of the enclosing query.
 pub(super) fn is_aggregate(function: &Function) -> bool {
     matches!(function.name.0.last(), Some(ObjectNamePart::Identifier(name))
         if function.over.is_none() && AGGREGATES.contains(&name.value.to_lowercase().as_str()))
@@ -179,7 +179,7 @@ impl Visitor for TransformChecks {
     }
 }
 
-/// Refuses what a transform may not be, by its name.
+/// Rejects constructs that are not allowed in a transform, naming them in the error.
 fn check(query: &Query) -> Result<()> {
     if query.with.is_some() {
         return Err(refuse("WITH (common table expressions)"));
@@ -255,7 +255,7 @@ fn check_select(select: &Select) -> Result<()> {
     refusals.found.map_or(Ok(()), Err)
 }
 
-/// Analyses the query inside the parentheses of COPY INTO; gives also the options that stand at its location.
+/// Analyses the query inside the parentheses of COPY INTO. Also returns the options given with its location.
 pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(AnalyzedTransform, StageSource)> {
     if !tokens
         .first()
@@ -291,7 +291,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
             };
             let (source, cast) = simple_piece(&expr, alias.as_deref(), &prepared.types);
             pieces.push((source, cast, written));
-            // By position, whatever the expressions are: two of them may be the same.
+            // Name the outputs by position, because two expressions may be identical.
             *item = SelectItem::ExprWithAlias { expr, alias: quoted(&format!("__col_{i}")) };
         }
     } else if let Some(SelectItem::Wildcard(options) | SelectItem::QualifiedWildcard(_, options)) =

@@ -1,7 +1,7 @@
-//! VALUES that hold subqueries.
+//! Rewrites VALUES that contain subqueries.
 //!
-//! Comes in: VALUES. Goes out: the same rows as a union of SELECTs, since workers plan no subquery inside VALUES. Rows
-//! without one stay VALUES. The columns have the names that VALUES gives them.
+//! Workers cannot plan a subquery inside VALUES, so the rows become a union of SELECTs. Rows without a subquery stay in VALUES.
+//! The columns keep the names that VALUES gives them.
 
 use std::ops::ControlFlow;
 
@@ -15,10 +15,10 @@ use stevedore_walk::walk;
 
 use super::names::quoted;
 
-/// Each is a level that planning descends.
+/// Each part adds a level of recursion to planning.
 const MAX_PARTS: usize = 200;
 
-/// The union, where there is a subquery in the values.
+/// Returns the union if the values contain a subquery.
 pub(super) fn union_of(values: &mut Values) -> Result<Option<SetExpr>> {
     if !values.rows.iter().any(|row| has_query(row)) {
         return Ok(None);
@@ -57,7 +57,7 @@ impl Visitor for Queries {
     }
 }
 
-/// SELECT of a row.
+/// Builds the SELECT for one row.
 fn select(row: Vec<Expr>) -> Select {
     let item =
         |(index, expr)| SelectItem::ExprWithAlias { expr, alias: quoted(&format!("column{}", index + 1)) };

@@ -31,29 +31,29 @@ pub(crate) struct Name {
 }
 
 impl Name {
-    /// The name of an object: unquoted ones in lower case.
+    /// Returns the object name, lower-cased unless it is quoted.
     pub(crate) fn object(self) -> String {
         if self.quoted { self.text } else { self.text.to_lowercase() }
     }
 }
 
-/// What an error shows of an unexpected token: nothing that may hold a secret.
+/// Describes an unexpected token for an error message, without revealing anything that may be a secret.
 pub(crate) fn shown(token: &Token, text: &str) -> String {
     match &token.tok {
         Tok::Str(_) | Tok::Hex(_) => "a string".to_owned(),
-        // A quote too many makes names of what was meant as values.
+        // A stray quote can turn a value into a quoted name.
         Tok::Quoted(name) if !is_harmless(name) => "a quoted name".to_owned(),
         Tok::At(at) if at.quoted && !is_harmless(&at.name) => "a quoted stage name".to_owned(),
         _ => format!("'{}'", excerpt(text.get(token.start..token.end).unwrap_or(""))),
     }
 }
 
-/// Whether a name in quotes holds nothing but what names are made of.
+/// Whether a quoted name contains only characters that are common in names.
 fn is_harmless(name: &str) -> bool {
     name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | ' ' | '.' | '-' | '$'))
 }
 
-/// What an error quotes of a piece of text.
+/// Shortens a text to a single-line excerpt for an error message.
 pub(crate) fn excerpt(text: &str) -> String {
     let line: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if line.chars().count() > QUOTED_CHARACTERS {
@@ -85,7 +85,7 @@ impl<'a> Parser<'a> {
         self.pos >= self.tokens.len()
     }
 
-    /// Skips what is left, for statements that are recognised but not built.
+    /// Skips the remaining tokens, for statements that are recognised but not implemented.
     pub(crate) fn skip_rest(&mut self) {
         self.pos = self.tokens.len();
     }
@@ -104,7 +104,7 @@ impl<'a> Parser<'a> {
 
     // --- errors -----------------------------------------------------------------------------------
 
-    /// Where a token, or the end of the statement, stands.
+    /// Returns the line and column of a token, or of the end of the statement.
     pub(crate) fn place(&self, token: Option<&Token>) -> (u32, u32) {
         if let Some(token) = token {
             return (token.line, token.column);
@@ -133,18 +133,18 @@ impl<'a> Parser<'a> {
         Error::invalid(format!("expected {what}, found {found}")).at(line, column)
     }
 
-    /// «expected …, found …» at the next token.
+    /// Builds an "expected …, found …" error at the next token.
     pub(crate) fn expected(&self, what: &str) -> Error {
         self.expected_at(what, self.peek())
     }
 
-    /// Points an error at a token, unless it has a position.
+    /// Sets an error's position to a token, unless it already has one.
     pub(crate) fn at_token(&self, error: Error, token: Option<&Token>) -> Error {
         let (line, column) = self.place(token);
         error.at(line, column)
     }
 
-    // --- words and marks --------------------------------------------------------------------------
+    // --- keywords and symbols ---------------------------------------------------------------------
 
     pub(crate) fn is_kw(&self, word: &str) -> bool {
         self.peek().is_some_and(|token| token.is_word(word))
@@ -160,7 +160,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    /// All of the words, or none.
+    /// Consumes all of the keywords, or none of them.
     pub(crate) fn eat_kws(&mut self, words: &[&str]) -> bool {
         let found = words.iter().enumerate().all(|(i, word)| self.is_kw_at(i, word));
         if found {
@@ -229,7 +229,7 @@ impl<'a> Parser<'a> {
         self.object_name(what)
     }
 
-    /// `(name, …)`, as written; names that stand twice are refused.
+    /// Parses `(name, …)` and returns the names as written. Rejects duplicates.
     pub(crate) fn column_list(&mut self) -> Result<Vec<String>> {
         self.expect_sym("(")?;
         let mut columns: Vec<String> = Vec::new();
@@ -272,7 +272,7 @@ impl<'a> Parser<'a> {
         self.eat_kws(&["IF", "EXISTS"])
     }
 
-    /// `[IF NOT EXISTS]` after `[OR REPLACE]`, which exclude each other.
+    /// Parses `[IF NOT EXISTS]` after `[OR REPLACE]`. The two are mutually exclusive.
     pub(crate) fn create_mode(&mut self, or_replace: bool) -> Result<CreateMode> {
         let token = self.peek();
         let if_not_exists = self.eat_kws(&["IF", "NOT", "EXISTS"]);

@@ -1,5 +1,5 @@
-//! Options: `NAME = value` lists, with or without commas, and what FILE_FORMAT, CONNECTION,
-//! PATTERN, FILES and the copy options mean.
+//! Parses `NAME = value` lists, with or without commas, and interprets FILE_FORMAT, CONNECTION, PATTERN, FILES and the copy
+//! options.
 
 use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
 use stevedore_types::secret::Secret;
@@ -13,14 +13,14 @@ use crate::ast::{
 use crate::connection::{ConnectionOptions, StorageType};
 use crate::lexer::{AtPath, Tok, Token, at_of_string};
 
-/// The most files that MAX_FILES may ask for.
+/// The maximum value of MAX_FILES.
 const MAX_MAX_FILES: u64 = 15_000;
-/// The most files that SCHEMA_EVOLUTION may look at.
+/// The maximum number of files that SCHEMA_EVOLUTION may sample.
 const MAX_SAMPLE_FILES: u64 = 10_000;
-/// The most records.
+/// The maximum number of records that SCHEMA_EVOLUTION may sample.
 const MAX_SAMPLE_RECORDS: u64 = 10_000_000;
 
-/// What the copy options of a table are called.
+/// The names of the options of COPY INTO a table.
 const COPY_OPTIONS: &str = "ON_ERROR, FORCE, PURGE, MAX_FILES, RETURN_FAILED_ONLY, COLUMN_MATCH_MODE, \
                             DISABLE_VARIANT_CHECK, LOSSLESS, SCHEMA_EVOLUTION, HIVE_PARTITIONING";
 
@@ -30,7 +30,7 @@ pub(crate) struct OptionPair<'a> {
     /// In upper case.
     pub(crate) name: String,
     pub(crate) value: OptionValue,
-    /// Whether a value in quotes (`"…"`) names an object exactly.
+    /// Whether the value was double-quoted, so that it names an object exactly.
     pub(crate) exact: bool,
     pub(crate) token: &'a Token,
 }
@@ -44,7 +44,7 @@ impl<'a> Parser<'a> {
             .then(|| name.to_ascii_uppercase())
     }
 
-    /// Past `=` or `=>`.
+    /// Consumes `=` or `=>`.
     pub(crate) fn expect_equals(&mut self) -> Result<()> {
         if self.eat_sym("=") || self.eat_sym("=>") { Ok(()) } else { Err(self.expected("'='")) }
     }
@@ -87,7 +87,7 @@ impl<'a> Parser<'a> {
         Ok((value, false))
     }
 
-    /// `('a', 'b')`, also empty; a comma may stand behind the last.
+    /// Parses `('a', 'b')`. The list may be empty or have a trailing comma.
     pub(crate) fn string_list(&mut self) -> Result<Vec<String>> {
         self.expect_sym("(")?;
         let mut list = Vec::new();
@@ -109,7 +109,7 @@ impl<'a> Parser<'a> {
         Ok(pairs)
     }
 
-    /// `NAME = value [,] …`, as far as it goes.
+    /// Parses `NAME = value [,] …` for as long as options follow.
     pub(crate) fn open_option_list(&mut self) -> Result<Vec<OptionPair<'a>>> {
         let mut pairs: Vec<OptionPair<'a>> = Vec::new();
         while let Some(token) = self.peek().filter(|token| !token.is_sym(")")) {
@@ -120,7 +120,7 @@ impl<'a> Parser<'a> {
             self.expect_equals()?;
             let (value, exact) = self.option_value()?;
             pairs.push(OptionPair { name: name.to_ascii_uppercase(), value, exact, token });
-            // Inside parentheses a comma may stand behind the last.
+            // A trailing comma is allowed inside parentheses.
             if self.eat_sym(",") && self.at_end() {
                 return Err(self.expected("the name of an option"));
             }
@@ -128,7 +128,7 @@ impl<'a> Parser<'a> {
         Ok(pairs)
     }
 
-    /// Refuses an option that stands twice.
+    /// Rejects a duplicate option.
     pub(crate) fn once<T>(
         &self,
         slot: &mut Option<T>,
@@ -164,7 +164,7 @@ impl<'a> Parser<'a> {
         Ok(FileFormatRef::Inline(Box::new(self.inline_file_format(&pairs, open)?)))
     }
 
-    /// The format of `TYPE = … options`; an error points at the option that it names.
+    /// Builds the format for `TYPE = … options`. An error points at the option that it names.
     pub(crate) fn inline_file_format(
         &self,
         pairs: &[OptionPair<'a>],
@@ -178,13 +178,13 @@ impl<'a> Parser<'a> {
                 .split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
                 .map(str::to_owned)
                 .collect();
-            // The last one, so that «given twice» points at the second.
+            // Search from the end, so that "given twice" points at the second occurrence.
             let culprit = pairs.iter().rev().find(|pair| words.contains(&pair.name));
             self.at_token(error, culprit.map(|pair| pair.token).or(otherwise))
         })
     }
 
-    /// What FILE_FORMAT is in the parentheses after a location: a name, or as elsewhere.
+    /// Parses FILE_FORMAT in the parentheses after a location, where a plain name is also allowed.
     pub(crate) fn file_format_argument(&mut self) -> Result<FileFormatRef> {
         match self.peek().map(|token| &token.tok) {
             Some(Tok::Sym("(")) => self.file_format(),
@@ -202,7 +202,7 @@ impl<'a> Parser<'a> {
 
     // --- CONNECTION -------------------------------------------------------------------------------
 
-    /// `(CONNECTION_NAME = 'x')` or `(key = 'value' …)`, the storage type not known.
+    /// Parses `(CONNECTION_NAME = 'x')` or `(key = 'value' …)` without knowing the storage type.
     pub(crate) fn connection_spec(&mut self) -> Result<(ConnectionSpec, Option<&'a Token>)> {
         let open = self.peek();
         let pairs = self.option_list()?;
@@ -233,7 +233,7 @@ impl<'a> Parser<'a> {
             .collect()
     }
 
-    /// The connection of a URI, or an error when the keys are not those of its storage type.
+    /// Returns the connection of a URI, or an error if the keys are not valid for its storage type.
     pub(crate) fn connection_of(
         &self,
         spec: ConnectionSpec,
@@ -286,7 +286,7 @@ impl<'a> Parser<'a> {
         Ok(LocationRef::Uri { url: text.to_owned(), connection: None })
     }
 
-    /// Gives a location its CONNECTION.
+    /// Attaches a CONNECTION to a location.
     pub(crate) fn attach_connection(
         &self,
         location: &mut LocationRef,
@@ -335,14 +335,14 @@ impl<'a> Parser<'a> {
 
     // --- copy options -----------------------------------------------------------------------------
 
-    /// Takes one copy option, its `=` already read.
+    /// Parses one copy option whose `=` has already been consumed.
     pub(crate) fn copy_option(
         &mut self,
         options: &mut CopyOptions,
         name: &str,
         token: Option<&'a Token>,
     ) -> Result<()> {
-        // It says that there is no limit. Databend's older drivers send it with each COPY.
+        // SIZE_LIMIT = 0 means no limit. Databend's older drivers send it with every COPY.
         if name == "SIZE_LIMIT"
             && self.peek().is_some_and(|value| matches!(&value.tok, Tok::Number(n) | Tok::Str(n) if n == "0"))
         {
@@ -497,7 +497,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// ON_ERROR in any case.
+/// Parses the value of ON_ERROR, ignoring case.
 fn on_error(text: &str) -> Result<OnError> {
     let lower = text.to_ascii_lowercase();
     let wrong = || {
@@ -537,7 +537,7 @@ fn on_error(text: &str) -> Result<OnError> {
 impl Parser<'_> {
     // --- connections and file formats as objects --------------------------------------------------
 
-    /// CREATE CONNECTION, after these words.
+    /// After CREATE CONNECTION.
     pub(crate) fn create_connection(&mut self, or_replace: bool) -> Result<crate::ast::Statement> {
         let mode = self.create_mode(or_replace)?;
         let name_token = self.peek();
@@ -561,7 +561,7 @@ impl Parser<'_> {
         let mut keys = Vec::new();
         for pair in pairs.iter().filter(|pair| pair.name != "STORAGE_TYPE") {
             keys.extend(self.secret_pairs(std::slice::from_ref(pair))?);
-            // One key at a time more, so that an error points at the key that brought it.
+            // Validate after adding each key, so that an error points at the key that caused it.
             ConnectionOptions::of_keys(storage_type, keys.iter().cloned())
                 .map_err(|e| self.at_token(e, Some(pair.token)))?;
         }
@@ -570,7 +570,7 @@ impl Parser<'_> {
         Ok(crate::ast::Statement::CreateConnection { name, mode, options })
     }
 
-    /// CREATE FILE FORMAT, after these words.
+    /// After CREATE FILE FORMAT.
     pub(crate) fn create_file_format(&mut self, or_replace: bool) -> Result<crate::ast::Statement> {
         let mode = self.create_mode(or_replace)?;
         let token = self.peek();

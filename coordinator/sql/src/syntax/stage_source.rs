@@ -1,4 +1,4 @@
-//! A stage or URL with its options, where a query has a table.
+//! A stage or URL with its options, used as a table in a query.
 
 use stevedore_types::{Error, Result};
 
@@ -6,7 +6,7 @@ use super::Parser;
 use crate::ast::StageSource;
 use crate::lexer::Token;
 
-/// Reads `location [( NAME => value, … )]` at the start of the tokens of a query; gives how many it took.
+/// Parses `location [( NAME => value, … )]` at the start of the tokens. Also returns the number of tokens consumed.
 pub(crate) fn read_stage_source(text: &str, tokens: &[Token]) -> Result<(StageSource, usize)> {
     let mut parser = Parser { text, tokens, pos: 0 };
     let source = parser.stage_source()?;

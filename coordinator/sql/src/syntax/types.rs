@@ -8,7 +8,7 @@ use crate::lexer::{Tok, Token};
 /// How deep the parentheses of a type may nest.
 const MAX_TYPE_DEPTH: usize = 16;
 
-/// How many tokens a type takes: `WORD [PRECISION] [( … )] [UNSIGNED]`. `None`: no type stands here.
+/// Returns the number of tokens in a type, `WORD [PRECISION] [( … )] [UNSIGNED]`, or `None` if no type starts here.
 pub(crate) fn type_extent(tokens: &[Token]) -> Option<usize> {
     let Some(Tok::Word(word)) = tokens.first().map(|token| &token.tok) else { return None };
     let mut length = 1;
@@ -40,7 +40,7 @@ pub(crate) fn type_extent(tokens: &[Token]) -> Option<usize> {
     Some(length)
 }
 
-/// Reads a type at the start of the tokens; gives its length too.
+/// Parses a type at the start of the tokens. Also returns the number of tokens consumed.
 pub(crate) fn read_type(text: &str, tokens: &[Token]) -> Result<(SqlType, usize)> {
     let place = |error: Error| match tokens.first() {
         Some(token) => error.at(token.line, token.column),

@@ -1,4 +1,4 @@
-//! Spellings of statements that scripts written for Databend have.
+//! Statement forms that appear in scripts written for Databend.
 
 use stevedore_sql::ast::{ObjectRef, RelationTarget, Statement, TaskSchedule};
 use stevedore_sql::variables::{Variables, text_literal};
@@ -119,7 +119,7 @@ fn paths_go_by_name_by_key_and_by_place() {
         let rendered = rendered(sql);
         assert!(rendered.contains(&format!("'{path}')")), "{sql}: {rendered}");
     }
-    // Subscripts are the engine's; what is named behind them is a field.
+    // The engine handles subscripts. A name after a subscript is a field.
     assert!(rendered("SELECT a[1].b FROM t").contains("__variant_get(\"a\"[1], '[\"b\"]')"));
     assert!(rendered("SELECT a[1].5 FROM t").contains("__variant_get(\"a\"[1], '[{\"field\":5}]')"));
     assert!(rendered("SELECT f(a).b FROM t").contains("__variant_get(f(\"a\"), '[\"b\"]')"));

@@ -1,4 +1,4 @@
-//! DELETE, UPDATE and MERGE INTO: what they say, taken to pieces.
+//! Parsing of DELETE, UPDATE and MERGE INTO into their parts.
 
 use stevedore_sql::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, RelationTarget, Statement};
 use stevedore_sql::parse;
@@ -25,7 +25,7 @@ fn a_delete_is_a_query_over_its_target() {
         filter.as_deref(),
         Some(r#""t"."a" IN (SELECT "a" FROM "__rel_1" AS "t") AND __variant_get("b", '["k"]') = $1"#)
     );
-    // The target is a relation of its own, also where the same table is read.
+    // The target is a separate relation, even if the statement also reads the same table.
     assert!(matches!(&delete.relations[0].target, RelationTarget::Target(t) if t.to_string() == "d.t"));
     assert!(matches!(&delete.relations[1].target, RelationTarget::Table(t) if t.to_string() == "d.t"));
     assert_eq!(mutation("DELETE FROM t AS \"X\"").alias, r#""x""#);
@@ -61,7 +61,7 @@ fn a_merge_keeps_its_clauses_in_order() {
     let Change::Merge { source, source_alias, on, clauses } = merge.change else { panic!() };
     assert_eq!(source, r#"(SELECT "k", "v" FROM "__rel_1" AS "u") AS "s""#);
     assert_eq!((source_alias.as_str(), merge.target.as_str()), (r#""s""#, "__rel_0"));
-    // Parameters are numbered as they stand in the statement.
+    // Parameters are numbered in the order in which they appear in the statement.
     assert_eq!(on, r#""t"."k" = "s"."k" AND "s"."v" > $1"#);
     let clause =
         |condition: Option<&str>, action| MergeClause { condition: condition.map(Into::into), action };
@@ -89,7 +89,7 @@ fn what_is_not_matched_sees_the_source_alone() {
          WHEN NOT MATCHED AND k > 1 AND id IN (SELECT id FROM x) THEN INSERT (id, v) VALUES (id, v:n + U.k)",
     );
     let Change::Merge { clauses, .. } = merge.change else { panic!() };
-    // Names in subqueries may be the subquery's own.
+    // Names in a subquery may refer to its own columns.
     assert_eq!(
         clauses[1].condition.as_deref(),
         Some(r#"("u"."k" > 1 AND "u"."id" IN (SELECT "id" FROM "__rel_0" AS "x"))"#)

@@ -41,7 +41,7 @@ fn rendering_follows_the_contract() {
         ("SELECT t.a, db.t.b, u.* FROM db.t, u", {
             r#"SELECT "t"."a", "t"."b", "u".* FROM "__rel_0" AS "t", "__rel_1" AS "u""#
         }),
-        // The engine takes no column twice.
+        // The engine rejects duplicate columns.
         ("SELECT t.a, t.* FROM db.t", r#"SELECT "t"."a" AS "a_2", "t".* FROM "__rel_0" AS "t""#),
         ("SELECT *, A, b FROM t", r#"SELECT *, "a" AS "a_2", "b" AS "b_2" FROM "__rel_0" AS "t""#),
         ("SELECT * EXCLUDE (a), a FROM t", r#"SELECT * EXCLUDE ("a"), "a" FROM "__rel_0" AS "t""#),
@@ -119,7 +119,7 @@ fn rendering_follows_the_contract() {
              \"s\" FROM \"__rel_0\" AS \"t\"",
         ),
         ("VALUES (1, 'a'), (2, NULL)", "VALUES (1, 'a'), (2, NULL)"),
-        // Workers plan no subquery inside VALUES.
+        // Workers cannot plan a subquery inside VALUES.
         ("VALUES (1), (2), ((SELECT 3) + 1), (4)", {
             r#"VALUES (1), (2) UNION ALL SELECT (SELECT 3) + 1 AS "column1" UNION ALL VALUES (4)"#
         }),
@@ -422,7 +422,7 @@ fn depth_and_length_are_limited_with_clear_errors() {
     assert!(parse(&format!("SELECT {}1", "- ".repeat(500))).is_err());
     let types = format!("SELECT a::{}INT{}", "ARRAY(".repeat(100), ")".repeat(100));
     assert!(parse(&types).is_err());
-    // What is long without being deep is fine.
+    // Long but shallow expressions are accepted.
     let list = (0..20_000).map(|n| n.to_string()).collect::<Vec<_>>().join(", ");
     assert!(parse(&format!("SELECT a FROM t WHERE a IN ({list})")).is_ok());
     assert!(parse(&format!("SELECT 1{}", " + 1".repeat(900))).is_ok());
@@ -446,7 +446,7 @@ fn a_table_is_read_as_it_was_at_a_snapshot_or_a_time() {
     };
     let expected = "__cast('2024-01-01', 'TIMESTAMP') - (INTERVAL '1 hour')";
     assert_eq!(at, TimeTravel::Timestamp(expected.into()));
-    // The same table at two points is two relations; at the same point, and without one, it is one each.
+    // A table at two points in time is two relations. References with the same point, or with none, share one relation.
     let sql = "SELECT * FROM t AT (SNAPSHOT => '1') a JOIN t AT (SNAPSHOT => '2') b ON a.x = b.x, \
                (SELECT * FROM t AT (SNAPSHOT => '1') UNION ALL SELECT * FROM t) c";
     assert_eq!(tables(sql), ["t at Snapshot(\"1\")", "t at Snapshot(\"2\")", "t"], "{}", rendered(sql));
@@ -510,7 +510,7 @@ fn a_stream_is_read_as_with_says() {
         rendered("SELECT s.a, change$action FROM s WITH CONSUME WHERE change$is_update"),
         r#"SELECT "s"."a", "change$action" FROM "__rel_0" AS "s" WHERE "change$is_update""#
     );
-    // A WITH of another kind is left alone.
+    // Other uses of WITH are unchanged.
     assert_eq!(tables("WITH consume AS (SELECT 1) SELECT * FROM consume, t"), ["t"]);
     assert_eq!(
         tables("SELECT * FROM (WITH consume AS (SELECT 1 FROM u) SELECT * FROM consume, t) x"),
@@ -666,7 +666,7 @@ fn functions_become_what_the_engine_knows() {
     }
 }
 
-/// Functions whose names are words of the grammar elsewhere.
+/// Functions whose names are keywords in other contexts.
 #[test]
 fn functions_may_have_the_names_of_keywords() {
     for call in [

@@ -1,4 +1,4 @@
-//! Nothing that can be typed makes the parser panic, hang or show a secret.
+//! No input makes the parser panic, hang or reveal a secret.
 
 use proptest::prelude::*;
 use stevedore_sql::ast::Statement;
@@ -209,7 +209,7 @@ proptest! {
         junk in "\\PC{0,10}",
     ) {
         let text = format!("CREATE CONNECTION c {junk} {key} = '{secret}' {junk}");
-        // In a comment or a string that the junk opens, the option is none.
+        // If the junk opens a comment or a string, the text after it is not an option.
         if !junk.contains("--") && !junk.contains("/*") && !junk.contains(['\'', '"', '`', '$']) {
             prop_assert!(!mask_secrets(&text).contains(&secret), "{}", mask_secrets(&text));
         }

@@ -1,4 +1,4 @@
-//! Every statement of the dialect but queries: what it says, and what is said about mistakes.
+//! Parse results and error messages for every statement of the dialect except queries.
 
 use stevedore_sql::ast::{
     AlterTaskAction, ColumnMatchMode, ConnectionRef, ConnectionSpec, CopyInto, CopyOptions, CopySource,

@@ -1,5 +1,5 @@
-//! The expressions of a query: columns by name and by position, fields of VARIANT, casts and functions, as the worker
-//! knows them.
+//! Rewrites expressions into the form that workers understand: columns by name and by position, VARIANT fields, casts and
+//! functions.
 
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
@@ -21,7 +21,7 @@ use crate::query::prepare::{PATH, TYPE};
 use crate::query::{numbers, table_functions};
 
 impl Rewriter {
-    /// Tells each stage relation which of its columns are read by position.
+    /// Records in each stage relation which of its columns are read by position.
     pub(in crate::query) fn assign_positions(&mut self) -> Result<()> {
         for (qualifier, number, (line, column)) in std::mem::take(&mut self.positions) {
             let mut found = false;
@@ -52,7 +52,7 @@ impl Rewriter {
         Ok(())
     }
 
-    /// What must be changed of an expression before its operands are.
+    /// Applies the changes that must happen before an expression's operands are rewritten.
     pub(super) fn before_operands(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(decimal) = numbers::exact(expr) {
             *expr = decimal;
@@ -76,7 +76,7 @@ impl Rewriter {
         Ok(())
     }
 
-    /// Rewrites an expression whose operands are rewritten.
+    /// Rewrites an expression after its operands have been rewritten.
     pub(super) fn expression(&mut self, expr: &mut Expr) -> Result<()> {
         match expr {
             Expr::Identifier(ident) if !is_rendered(ident) => {
@@ -149,7 +149,8 @@ impl Rewriter {
         let mut parts = parts;
         let is_qualifier =
             |ident: &Ident, names: &HashSet<String>| names.contains(&ident.value.to_lowercase());
-        // `db.t.c` and `catalog.db.t.c` where t is no column of db: tables go by their own name.
+        // Strip the prefix from `db.t.c` and `catalog.db.t.c`, unless `t` is a column of `db`. Tables are aliased to their bare
+        // names.
         let is_table = |at: usize| parts.get(at).is_some_and(|part| is_qualifier(part, &self.qualifiers));
         let before = (0..parts.len().saturating_sub(1).min(3)).find(|at| is_table(*at));
         parts.drain(..before.unwrap_or(0));
@@ -191,7 +192,7 @@ impl Rewriter {
         Ok(call(function, vec![expr, string(&ty.to_string())]))
     }
 
-    /// `STREAM_STATUS('s')` in an expression: what the table function gives.
+    /// Rewrites `STREAM_STATUS('s')` in an expression to a subquery on the table function.
     fn stream_status(&mut self, function: &Function) -> Result<Expr> {
         let FunctionArguments::List(list) = &function.args else {
             return Err(Error::invalid("stream_status takes the name of a stream in quotes"));
@@ -200,7 +201,7 @@ impl Rewriter {
         table_functions::check(STREAM_STATUS, &arguments)?;
         let name = STREAM_STATUS.to_owned();
         let index = self.add_relation(RelationTarget::Function(TableFunction { name, arguments }));
-        // As it is printed: nothing in it is to be rewritten.
+        // Use the final text, so that nothing in it is rewritten again.
         let text = format!("(SELECT \"has_data\" FROM \"__rel_{index}\")");
         Ok(Expr::Value(ValueWithSpan { value: Value::Placeholder(text), span: Span::empty() }))
     }
@@ -215,7 +216,7 @@ impl Rewriter {
     }
 }
 
-/// Whether an expression is a query of one constant, as in `OVER (ORDER BY (SELECT NULL))`: an order of no order.
+/// Whether an expression is a query of one constant, as in `OVER (ORDER BY (SELECT NULL))`, which imposes no order.
 fn is_constant_query(expr: &Expr) -> bool {
     let Expr::Subquery(query) = expr else { return false };
     let SetExpr::Select(select) = query.body.as_ref() else { return false };
@@ -227,7 +228,7 @@ fn is_stream_status(function: &Function) -> bool {
     matches!(function.name.0.as_slice(), [ObjectNamePart::Identifier(name)] if is_status_name(&name.value))
 }
 
-/// Whether a function in an expression tells of a stream whether it has changes.
+/// Whether this is the name of a scalar function that reports whether a stream has changes.
 pub(in crate::query) fn is_status_name(name: &str) -> bool {
     [STREAM_STATUS, "system$stream_has_data", "system$stream_status"]
         .iter()
@@ -278,7 +279,7 @@ pub(in crate::query) fn position_of(name: &str) -> Option<u32> {
     name.strip_prefix('$').filter(|digits| digits.bytes().all(|b| b.is_ascii_digit()))?.parse().ok()
 }
 
-/// Makes the names at the head of `a.b[1]` one compound name.
+/// Merges the leading names of `a.b[1]` into one compound name.
 fn merge_root(root: &mut Expr, chain: &mut Vec<AccessExpr>) {
     let Expr::Identifier(first) = root else { return };
     let names =
@@ -295,7 +296,8 @@ fn merge_root(root: &mut Expr, chain: &mut Vec<AccessExpr>) {
     *root = Expr::CompoundIdentifier(parts);
 }
 
-/// What follows an operand, one access inside of the other: the engine knows subscripts, names are fields.
+/// Rewrites the access chain after an operand into nested accesses. Subscripts are left to the engine, and names become field
+/// lookups.
 fn elements(root: &mut Expr, chain: &mut Vec<AccessExpr>) -> Result<Expr> {
     let mut value = std::mem::replace(root, Expr::Identifier(Ident::new("")));
     for access in chain.drain(..) {
@@ -323,8 +325,7 @@ fn elements(root: &mut Expr, chain: &mut Vec<AccessExpr>) -> Result<Expr> {
 
 /// A string literal that prints in standard SQL.
 pub(super) fn literal(text: &str) -> Value {
-    // As with names, the library's quoting cannot be relied on where quotes are inside; a placeholder
-    // is printed as it is.
+    // As with names, the library does not reliably escape embedded quotes. A placeholder is printed verbatim.
     if text.contains('\'') {
         Value::Placeholder(format!("'{}'", text.replace('\'', "''")))
     } else {

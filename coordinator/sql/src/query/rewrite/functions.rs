@@ -1,8 +1,8 @@
-//! Functions that are something else to the engine: conditions that are CASE, other names, units of time written as
-//! words, aggregates under a condition.
+//! Rewrites functions that the engine expresses differently: conditionals that become CASE, alternative names, time units
+//! written as keywords, and conditional aggregates.
 //!
-//! Comes in: a call as it was written. Goes out: the call, or the expression, that the engine knows. Which functions
-//! there are and what types they take is the worker's to say.
+//! Takes a call as written and returns the equivalent call or expression for the engine. The worker decides which functions
+//! exist and which types they accept.
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
@@ -41,7 +41,7 @@ const OTHER_AGGREGATE_NAMES: &[(&str, &str)] = &[
     ("variance_samp", "var_samp"),
 ];
 
-/// Functions whose argument at a place is a unit of time, which may be written as a word.
+/// Functions with a time unit argument that may be written as a keyword, and the index of that argument.
 const UNIT_ARGUMENTS: &[(&str, usize)] = &[
     ("date_add", 0),
     ("date_between", 0),
@@ -64,7 +64,7 @@ const UNIT_ARGUMENTS: &[(&str, usize)] = &[
     ("timestampdiff", 0),
 ];
 
-/// The other functions of [`replacement`].
+/// The other functions that [`replacement`] handles.
 const SCALARS: &[&str] =
     &["if", "iff", "is_not_null", "is_null", "isnotnull", "isnull", "mod", "to_decimal", "try_to_decimal"];
 const AGGREGATES: &[&str] = &[
@@ -83,14 +83,14 @@ const AGGREGATES: &[&str] = &[
     "uniq",
 ];
 
-/// The names that are rewritten here, each with whether it is an aggregate's.
+/// Returns the names of the functions that are rewritten here. The flag marks aggregates.
 pub(crate) fn rewritten_functions() -> impl Iterator<Item = (&'static str, bool)> {
     let scalars = OTHER_NAMES.iter().map(|(name, _)| name).chain(SCALARS);
     let aggregates = OTHER_AGGREGATE_NAMES.iter().map(|(name, _)| name).chain(AGGREGATES);
     scalars.map(|name| (*name, false)).chain(aggregates.map(|name| (*name, true)))
 }
 
-/// Names of functions are rendered without quotes: one with other characters would be read as SQL by the worker.
+/// Function names are rendered without quotes, so the worker would parse a name with special characters as SQL.
 pub(super) fn check_name(function: &Function) -> Result<()> {
     let mut parts = function.name.0.iter().filter_map(ObjectNamePart::as_ident);
     let Some(odd) = parts.find(|part| part.value.starts_with('$') || !part.value.chars().all(is_name_part))
@@ -102,10 +102,11 @@ pub(super) fn check_name(function: &Function) -> Result<()> {
     Err(error.hint("system.functions lists them").at(line, column))
 }
 
-/// Adds the text that the [`replacement`] of a call repeats: `decode` has a copy of its value for each search.
+/// Adds the size of the text that the [`replacement`] of a call duplicates to `bytes`. `decode` copies its value for each
+/// search.
 ///
 /// # Errors
-/// Resource exhausted once the statement has grown by its own maximum length.
+/// Resource exhausted, once the copies exceed the maximum statement length.
 pub(super) fn count_copies(function: &Function, bytes: &mut usize) -> Result<()> {
     let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
         (function.name.0.as_slice(), &function.args)
@@ -126,7 +127,7 @@ pub(super) fn count_copies(function: &Function, bytes: &mut usize) -> Result<()>
     Err(error.hint("compute that value in a subquery").at(line, column))
 }
 
-/// What the engine is to compute instead of a call, whose arguments are as they were written.
+/// Returns the expression that replaces a call whose arguments have not been rewritten yet.
 ///
 /// # Errors
 /// Invalid input, for a wrong number of arguments.
@@ -195,7 +196,7 @@ fn push_argument(function: &mut Function, argument: Expr) {
     }
 }
 
-/// The arguments of a call; others than expressions are left out, and then their number is wrong.
+/// Returns the arguments of a call. Those that are not plain expressions are skipped, which makes the argument count wrong.
 fn arguments(function: &Function) -> Vec<Expr> {
     let FunctionArguments::List(list) = &function.args else { return Vec::new() };
     list.args
@@ -225,7 +226,7 @@ fn two(name: &str, function: &Function) -> Result<(Expr, Expr)> {
     }
 }
 
-/// CASE, of which only the branch that is taken is computed.
+/// Builds a CASE, which evaluates only the selected branch.
 fn case(conditions: Vec<CaseWhen>, otherwise: Option<Expr>) -> Expr {
     Expr::Case {
         case_token: AttachedToken::empty(),
@@ -254,7 +255,7 @@ fn conditional(name: &str, arguments: Vec<Expr>) -> Result<Expr> {
     }
 }
 
-/// `decode(value, search, result, …[, otherwise])`: NULL finds NULL.
+/// `decode(value, search, result, …[, otherwise])`. NULL matches NULL.
 fn decode(arguments: Vec<Expr>) -> Result<Expr> {
     let mut rest = arguments.into_iter();
     let value = rest.next().ok_or_else(|| wrong_arguments("decode(value, search, result, …)"))?;
@@ -290,7 +291,7 @@ fn decimal(name: &str, function: &Function) -> Result<Expr> {
     Ok(call(cast, vec![value, string(&ty.to_string())]))
 }
 
-/// An aggregate of the rows for which a condition is true; without a value it counts them.
+/// Builds an aggregate over the rows that satisfy a condition. Without a value, it counts them.
 fn conditioned(
     plain: &str,
     value: Option<Expr>,
@@ -319,7 +320,7 @@ fn distinct_count(name: &str, function: &mut Function) -> Result<Option<Expr>> {
     Ok(None)
 }
 
-/// `arg_max(value, by)`: the value of the row where the other is largest; rows where that is NULL come last.
+/// `arg_max(value, by)`: `value` from the row with the largest `by`. Rows where `by` is NULL sort last.
 fn extreme(name: &str, function: &mut Function, smallest: bool) -> Result<Option<Expr>> {
     let (value, by) = two(name, function)?;
     rename(function, "first_value");
@@ -348,7 +349,7 @@ fn quantile(name: &str, function: &mut Function) -> Result<Option<Expr>> {
     Ok(None)
 }
 
-/// `date_trunc(MONTH, x)`: the unit is a word, which the engine wants as a string.
+/// `date_trunc(MONTH, x)`: converts the unit keyword to the string that the engine expects.
 fn unit_argument(name: &str, function: &mut Function) {
     let Some((_, place)) = UNIT_ARGUMENTS.iter().find(|(known, _)| *known == name) else { return };
     let FunctionArguments::List(list) = &mut function.args else { return };

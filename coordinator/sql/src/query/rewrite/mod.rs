@@ -1,7 +1,7 @@
-//! The rewriting of a query's tree into what a worker runs; [`crate::render`] says what that is.
+//! Rewrites a query's tree into the SQL that a worker runs, as specified in [`crate::render`].
 //!
-//! Here is the walk, and what queries and SELECTs become; tables and table functions become relations in
-//! [`relations`], columns and casts are in [`expressions`], functions in [`functions`].
+//! This module walks the tree and rewrites queries and SELECTs. [`relations`] handles tables and table functions,
+//! [`expressions`] handles columns and casts, and [`functions`] handles function calls.
 
 mod expressions;
 mod functions;
@@ -33,28 +33,28 @@ pub(super) struct Rewriter {
     types: Vec<SqlType>,
     paths: Vec<String>,
     stages: Vec<Option<StageSource>>,
-    /// Those whose table was not met yet.
+    /// Suffixes whose table has not been visited yet.
     suffixes: Vec<FoundSuffix>,
     pub(super) parameters: usize,
     pub(super) relations: Vec<RelationRef>,
-    /// What stands for the table that the statement changes, until it is met.
+    /// The table that the statement changes. Taken when its placeholder is visited.
     pub(super) target: Option<ObjectRef>,
     /// The relation of that table.
     pub(super) target_relation: Option<String>,
-    /// Whether the query reads from a function of the engine's.
+    /// Whether the query reads from one of the engine's table functions.
     pub(super) reads_elsewhere: bool,
-    /// What qualifies columns anywhere in the query, in lower case.
+    /// All column qualifiers in the query, in lower case.
     qualifiers: HashSet<String>,
-    /// Queries around the place of the walk.
+    /// The queries that enclose the current node.
     scopes: Vec<Scope>,
     /// Aliases of stage relations, in lower case, with the relation's index.
     stage_aliases: Vec<(Option<String>, usize)>,
-    /// `$n` as met: qualifier, number, the place.
+    /// Each `$n` found: its qualifier, number and position in the text.
     positions: Vec<(Option<String>, u32, (u32, u32))>,
     /// Columns read by name, in order of appearance.
     pub(super) columns: Vec<String>,
     is_view: bool,
-    /// How much text the rewritten functions have repeated.
+    /// How much text the function rewrites have duplicated.
     copied_bytes: usize,
     error: Option<Error>,
 }
@@ -63,7 +63,7 @@ pub(super) struct Rewriter {
 struct Scope {
     ctes: Vec<String>,
     recursive: bool,
-    /// Queries directly inside that the walk has entered: the first ones are the CTEs' bodies.
+    /// How many direct subqueries have been entered. The first ones are the bodies of the CTEs.
     entered: usize,
 }
 
@@ -90,7 +90,7 @@ impl Rewriter {
         }
     }
 
-    /// Learns which names qualify columns.
+    /// Collects the names that qualify columns.
     pub(super) fn collect_names(&mut self, query: &Query) {
         let _ = walk(query, &mut Qualifiers { names: &mut self.qualifiers });
     }
@@ -105,7 +105,7 @@ impl Rewriter {
         }
     }
 
-    /// Refuses an `AT (…)` or `WITH …` that follows something else than a name.
+    /// Rejects an `AT (…)` or `WITH …` that does not follow a name.
     pub(super) fn check_suffixes(&self) -> Result<()> {
         let Some(found) = self.suffixes.first() else { return Ok(()) };
         let of = match found.suffix {
@@ -130,14 +130,14 @@ impl Rewriter {
             let visible = if i == innermost || scope.entered > scope.ctes.len() {
                 scope.ctes.len()
             } else {
-                // Inside the body of a CTE: those before it, and itself where recursive.
+                // The body of a CTE sees the earlier CTEs, and itself if it is recursive.
                 scope.entered.saturating_sub(usize::from(!scope.recursive))
             };
             scope.ctes.iter().take(visible).any(|cte| cte == name)
         })
     }
 
-    /// The engine refuses a name of WITH that a query around has too, and a view may stand in any query.
+    /// The engine rejects a CTE name that an enclosing query also defines, and a view may be embedded in any query.
     fn cte_name(&self, name: &str) -> Ident {
         quoted(&format!("{}{}", if self.is_view { "__with_" } else { "" }, name.to_lowercase()))
     }
@@ -157,9 +157,9 @@ impl Rewriter {
                 scope.ctes.push(cte.alias.name.value.to_lowercase());
                 cte.alias.name = self.cte_name(&cte.alias.name.value);
                 fold_alias(Some(&mut cte.alias));
-                // Written with AS, the name of a WITH would not parse again.
+                // With an explicit AS, the rendered CTE name would not parse.
                 cte.alias.explicit = false;
-                // A hint for other engines.
+                // MATERIALIZED is a hint for other engines.
                 cte.materialized = None;
             }
         }
@@ -185,7 +185,7 @@ impl Rewriter {
     }
 
     fn set_expression(&mut self, body: &mut SetExpr) -> Result<()> {
-        // Chains of set operations lean to the left: a loop there, recursion to the right only.
+        // Chains of set operations are left-deep, so loop on the left and recurse only on the right.
         let mut body = body;
         loop {
             match body {

@@ -26,11 +26,11 @@ const OWN_FUNCTIONS: &[&str] = &[
     STREAM_STATUS,
     "system.snapshots",
 ];
-/// Whether a stream has changes: a table function, and a function in expressions.
+/// Reports whether a stream has changes. Available as a table function and as a scalar function.
 pub(in crate::query) const STREAM_STATUS: &str = "stream_status";
-/// Table functions that the dialect has and nobody answers yet.
+/// Table functions of the dialect that are not implemented yet.
 const LATER_FUNCTIONS: &[&str] = &["flatten", "fuse_snapshot", "fuse_segment", "fuse_block"];
-/// Other names of table functions.
+/// Aliases of table functions.
 const OTHER_NAMES: &[(&str, &str)] = &[
     ("numbers_mt", NUMBERS),
     ("system$stream_has_data", STREAM_STATUS),
@@ -200,7 +200,7 @@ impl Rewriter {
         Ok(())
     }
 
-    /// A table function: ours becomes a relation, the engine's stays. Gives its name.
+    /// Rewrites a table function and returns its name. Ours become relations, and the engine's are kept.
     fn function(&mut self, name: &mut ObjectName, args: &mut Option<TableFunctionArgs>) -> Result<String> {
         let (ident, function) = match name.0.as_slice() {
             [ObjectNamePart::Identifier(ident)] => (ident.clone(), ident.value.to_lowercase()),
@@ -245,7 +245,7 @@ impl Rewriter {
         Ok(function)
     }
 
-    /// The arguments of a function of ours.
+    /// Converts the arguments of one of our table functions to constants.
     pub(super) fn constants(
         &mut self,
         function: &str,
@@ -280,13 +280,13 @@ impl Rewriter {
         Ok(arguments)
     }
 
-    /// A time that depends on nothing but when it is evaluated.
+    /// Renders a timestamp expression, which may depend only on the time of evaluation.
     fn time(&mut self, function: &str, key: &str, mut expr: Expr) -> Result<FunctionArg> {
         self.run(&mut expr)?;
-        // Looked at when units of time are no names any more: `dateadd(hour, …)`.
+        // Check after rewriting, when time units such as `hour` in `dateadd(hour, …)` no longer look like columns.
         match read_by(&expr) {
             None => Ok(FunctionArg::Time(expr.to_string())),
-            // Names are in quotes by now, whether they were written so or not.
+            // All names are quoted by now, whether or not the user quoted them.
             Some(what) => Err(Error::invalid(format!("{key} of {function} contains {}", what.replace('"', "")))
                 .hint("use only constants, and functions and arithmetic on constants, as in now() - INTERVAL \
                      '1 hour'")),
@@ -304,7 +304,7 @@ impl Rewriter {
         index
     }
 
-    /// What stands behind a name, before its alias.
+    /// Takes the suffix between a name and its alias.
     fn suffix_of(&mut self, name: &Ident) -> Option<FoundSuffix> {
         let start = name.span.start;
         let found = self.suffixes.iter().position(|found| found.after == (start.line, start.column))?;
@@ -324,7 +324,7 @@ fn name_numbers(alias: &mut Option<TableAlias>) {
     }
 }
 
-/// A time that is written as `TO_TIMESTAMP('…')` or with a cast, as the text in it.
+/// Unwraps a timestamp written as `TO_TIMESTAMP('…')` or as a cast to the string inside.
 fn without_timestamp(expr: Expr) -> Expr {
     match expr {
         Expr::Function(function) if function.name.to_string().eq_ignore_ascii_case("to_timestamp") => {

@@ -1,6 +1,6 @@
-//! Subqueries that the engine does not plan as they are written: EXISTS as a value, and `(a, b) IN (SELECT …)`.
+//! Rewrites subqueries that the engine cannot plan as written: EXISTS as a value, and `(a, b) IN (SELECT …)`.
 //!
-//! Comes in: a query whose parts are rewritten already. Goes out: the same query with forms that the engine plans.
+//! Takes a query whose parts are already rewritten, and converts these subqueries to forms that the engine can plan.
 
 use std::ops::ControlFlow;
 
@@ -15,10 +15,10 @@ use stevedore_walk::walk_mut;
 use super::call;
 use crate::query::names::quoted;
 
-/// How many values `(a, b, …) IN (SELECT …)` may compare: each makes the tree one deeper.
+/// The maximum number of values that `(a, b, …) IN (SELECT …)` may compare. Each adds a level to the tree.
 const MAX_VALUES: usize = 100;
 
-/// Rewrites the SELECTs of one query, without the queries within them.
+/// Rewrites the SELECTs of one query, but not its nested queries.
 pub(super) fn rewrite(query: &mut Query) -> Result<()> {
     let mut bodies = vec![query.body.as_mut()];
     while let Some(body) = bodies.pop() {
@@ -54,7 +54,8 @@ fn select_from(item: &str, rows: &mut Query, alias: &str, filter: Option<Expr>) 
     Err(Error::internal("a subquery cannot be rewritten"))
 }
 
-/// A query that counts the rows of another. The engine finds columns of the query around only in a plain SELECT, so that stays one.
+/// Builds a query that counts the rows of another. The engine resolves correlated columns only in a plain SELECT, so a plain
+/// SELECT is not wrapped.
 fn count_of(rows: &mut Query) -> Result<Box<Query>> {
     let is_plain = |item: &SelectItem| {
         matches!(
@@ -83,7 +84,8 @@ fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
     Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) }
 }
 
-/// `(a, b) IN (…)` becomes EXISTS, which gives false where IN gives NULL. So only below AND and OR of a WHERE, which takes both alike.
+/// Rewrites `(a, b) IN (…)` to EXISTS, which returns false where IN returns NULL. This is done only under AND and OR in a WHERE
+/// clause, where false and NULL are equivalent.
 fn rows_in(condition: &mut Expr) -> Result<()> {
     match condition {
         Expr::Nested(inner) => rows_in(inner)?,
@@ -115,7 +117,7 @@ fn rows_in(condition: &mut Expr) -> Result<()> {
 
 /// EXISTS among the items of a SELECT becomes a count.
 struct ExistsAsValue {
-    /// Subqueries around the place of the walk.
+    /// The number of subqueries that enclose the current node.
     within: usize,
 }
 
