@@ -1,5 +1,5 @@
-//! What a kind of store has to be able to do. Paths are whole (from the top of the bucket or file
-//! system) and were checked by [`super::Store`].
+//! The operations that each kind of store implements. Paths are absolute (from the top of the bucket or file system) and have
+//! been checked by [`super::Store`].
 
 use std::fmt;
 use std::ops::Range;
@@ -17,80 +17,80 @@ use super::CachedRange;
 
 #[async_trait]
 pub(crate) trait Backend: fmt::Debug + Send + Sync + 'static {
-    /// Whether the operator allows this place, as far as that can be told without the network.
+    /// Checks that the operator allows this path, as far as that can be determined without network access.
     fn check_allowed(&self, _path: &str) -> Result<()> {
         Ok(())
     }
 
-    /// Everything whose path begins with `prefix`, in the order of the store, page by page.
+    /// Lists all files whose path starts with `prefix`, page by page, in the store's order.
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>>;
 
-    /// One file's current version.
+    /// Returns the current version of a file.
     async fn head(&self, path: &str) -> Result<FileEntry>;
 
-    /// The file for reading, pinned to a version.
+    /// Opens a file for reading, pinned to a version.
     async fn open(&self, path: &str, version: &FileVersion) -> Result<Arc<dyn BackendFile>>;
 
-    /// Small files, whole. `None` where the store has no shorter way than to open each.
+    /// Reads small files whole. Returns `None` if the store has no faster way than opening each one.
     async fn read_at_once(&self, _files: Vec<(String, FileVersion)>) -> Option<Vec<Result<Bytes>>> {
         None
     }
 
-    /// Why nothing can be written or deleted here; only asked where it cannot.
+    /// The error for writes and deletes. Only called on read-only stores.
     fn read_only(&self) -> Error {
         Error::not_supported("writing to locations of this kind")
     }
 
-    /// Writes a file in one step; `new` refuses to replace one.
+    /// Writes a file in one step. With `new`, fails if the file already exists.
     async fn put(&self, _path: &str, _bytes: Bytes, _new: bool) -> Result<()> {
         Err(self.read_only())
     }
 
-    /// Writes a file in pieces; it appears only when the writer is finished.
+    /// Writes a file in chunks. The file becomes visible only when the writer is finished.
     async fn writer(&self, _path: &str) -> Result<Box<dyn BackendWriter>> {
         Err(self.read_only())
     }
 
-    /// Gives a file another name, replacing one that has it.
+    /// Renames a file, replacing any existing file with the new name.
     async fn rename(&self, _from: &str, _to: &str) -> Result<()> {
         Err(self.read_only())
     }
 
-    /// Deletes a file; one that is gone already is fine.
+    /// Deletes a file. A missing file is not an error.
     async fn delete(&self, _path: &str) -> Result<()> {
         Err(self.read_only())
     }
 
-    /// A URL that anyone may use for a while.
+    /// Returns a time-limited URL that needs no credentials.
     async fn presign(&self, _upload: bool, _path: &str, _expires: Duration) -> Result<Presigned> {
         Err(Error::not_supported("PRESIGN in locations of this kind"))
     }
 }
 
-/// A URL that anyone may use for a while, in one way.
+/// A time-limited URL for either downloading or uploading that needs no credentials.
 #[derive(Debug)]
 pub struct Presigned {
-    /// Whoever has it reaches the file.
+    /// Anyone who has this URL can access the file.
     pub url: Secret<String>,
     /// Headers that the request must carry.
     pub headers: Vec<(&'static str, &'static str)>,
 }
 
-/// A file pinned to one version. Every read fails with a conflict once the version is gone.
+/// A file pinned to one version. Every read fails with a conflict once that version no longer exists.
 #[async_trait]
 pub(crate) trait BackendFile: fmt::Debug + Send + Sync + 'static {
-    /// Whether ranges read apart are known to be of one version.
+    /// Whether separately read ranges are guaranteed to come from the same version.
     fn can_split(&self) -> bool;
 
-    /// The bytes of a range that lies within the file.
+    /// Reads a range, which must be within the file.
     async fn read(&self, range: Range<u64>) -> Result<Bytes>;
 
-    /// Such a range, if the system has it in memory.
+    /// Returns the range if it is in the page cache.
     fn cached(&self, _range: Range<u64>) -> Option<CachedRange> {
         None
     }
 
-    /// The whole file in one pass.
+    /// Streams the whole file in one pass.
     async fn stream(&self) -> Result<BoxStream<'static, Result<Bytes>>>;
 }
 

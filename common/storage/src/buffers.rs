@@ -1,16 +1,15 @@
-//! Buffers that are used again.
+//! A pool of reusable buffers.
 //!
-//! Memory that is new to a process costs a fault for every page, which is more than it costs to fill one
-//! with a file that the system has cached. Allocators give large buffers back to the system at once, or keep
-//! many times what is in use in the corners of their arenas; so those that are needed over and over are kept
-//! here: a bounded number of bytes, in sizes that double.
+//! Newly allocated memory costs one page fault per page, which is more than copying a page from the page cache. Allocators
+//! either return large buffers to the system immediately, or retain many times the memory in use in their arenas. So frequently
+//! needed buffers are pooled here, in size classes that double, up to a bounded number of bytes.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// Keeps buffers of one size or of several. Cheap to clone; clones share what is kept.
+/// Pools buffers of one or more sizes. Cheap to clone; clones share the pool.
 #[derive(Debug, Clone)]
 pub struct BufferPool(Arc<SizeClasses>);
 
@@ -22,21 +21,21 @@ struct SizeClasses {
     free: Mutex<Free>,
 }
 
-/// What nobody uses.
+/// The idle buffers.
 #[derive(Debug)]
 struct Free {
-    /// By size: the smallest, twice that, and so on.
+    /// Indexed by size class: the smallest size, twice that, and so on.
     buffers: Vec<Vec<Vec<u8>>>,
     bytes: usize,
 }
 
 impl BufferPool {
-    /// Buffers of `buffer_bytes`, of which so many are kept while nobody uses them.
+    /// Creates a pool of buffers of `buffer_bytes` that retains at most `kept` idle buffers.
     pub fn new(buffer_bytes: usize, kept: usize) -> Self {
         Self::of_sizes(buffer_bytes, 1, buffer_bytes.saturating_mul(kept))
     }
 
-    /// Buffers of so many sizes, each twice the one before; `kept_bytes` are kept while nobody uses them.
+    /// Creates a pool with `sizes` size classes, each twice the previous one, that retains at most `kept_bytes` of idle buffers.
     pub fn of_sizes(smallest: usize, sizes: usize, kept_bytes: usize) -> Self {
         let free = Mutex::new(Free { buffers: vec![Vec::new(); sizes], bytes: 0 });
         Self(Arc::new(SizeClasses { smallest: smallest.max(1), sizes, kept_bytes, free }))
@@ -47,14 +46,15 @@ impl BufferPool {
         self.0.smallest
     }
 
-    /// An empty buffer with room for `bytes`, which is the pool's if that would fill more than half of one.
+    /// Returns an empty buffer with capacity for `bytes`. It is pooled if `bytes` fills more than half of one of the pool's
+    /// sizes.
     pub fn take(&self, bytes: usize) -> PooledBuffer {
         let mut buffer = self.take_or(bytes, Vec::with_capacity);
         buffer.bytes.clear();
         buffer
     }
 
-    /// The same with a length of `bytes`, all of which must be overwritten: they may be those of its last use.
+    /// Like `take`, but the buffer has length `bytes`. The caller must overwrite all of it: it may hold data from its last use.
     pub(crate) fn take_to_overwrite(&self, bytes: usize) -> PooledBuffer {
         let mut buffer = self.take_or(bytes, |size| vec![0; size]);
         buffer.bytes.resize(bytes, 0);
@@ -77,7 +77,7 @@ impl BufferPool {
 }
 
 impl SizeClasses {
-    /// The shelf for a buffer with room for `bytes`, and the size of those on it.
+    /// Returns the index and buffer size of the size class for `bytes`.
     fn shelf_of(&self, bytes: usize) -> Option<(usize, usize)> {
         let shelf = bytes.div_ceil(self.smallest).next_power_of_two().trailing_zeros() as usize;
         let size = self.size_of(shelf)?;
@@ -99,21 +99,21 @@ impl SizeClasses {
     }
 }
 
-/// A buffer that goes back to its pool when it is dropped.
+/// A buffer that returns to its pool when dropped.
 #[derive(Debug)]
 pub struct PooledBuffer {
     bytes: Vec<u8>,
-    /// The pool, and the shelf in it.
+    /// The pool and the index of the size class.
     home: Option<(BufferPool, usize)>,
 }
 
 impl PooledBuffer {
-    /// The buffer to fill. What grows beyond its room is not the pool's any more.
+    /// The buffer to fill. If it grows beyond its capacity, it is not returned to the pool.
     pub fn vec(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
 
-    /// What it was filled with, to be shared; the buffer goes back with the last part of it.
+    /// Converts the contents to shared `Bytes`. The buffer returns to the pool when the last reference to it is dropped.
     pub fn freeze(mut self) -> Bytes {
         match self.home {
             Some(_) => Bytes::from_owner(self),
@@ -155,7 +155,7 @@ mod tests {
         drop(part);
         let mut again = pool.take(1000);
         assert!(again.vec().is_empty() && again.vec().as_ptr() == at);
-        // One is kept, whatever comes back.
+        // Only one buffer is retained, however many are returned.
         drop((other, again));
         assert_eq!(pool.0.free.lock().bytes, 1000);
     }
@@ -178,7 +178,7 @@ mod tests {
     fn sizes_double_and_what_is_kept_is_bounded_over_all_of_them() {
         let pool = BufferPool::of_sizes(1000, 3, 5000);
         let room_of = |bytes| pool.take(bytes).vec().capacity();
-        // Those that are kept have been used before.
+        // Each retained buffer is reused by the next request for its size class.
         assert_eq!([501, 1000, 1001, 2000, 2001, 4000].map(room_of), [1000, 1000, 2000, 2000, 4000, 4000]);
         assert_eq!(pool.0.free.lock().bytes, 3000);
         assert_eq!((room_of(500), room_of(4001)), (500, 4001));

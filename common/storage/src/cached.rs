@@ -1,7 +1,8 @@
-//! Local files that the system has in memory.
+//! Local files that are in the page cache.
 //!
-//! Reading them ahead hides no wait, and costs buffers that have left the CPU's caches when their turn comes. They are better read
-//! by the thread that needs them, as it does. All other files are read ahead: a mounted folder may be as slow as an object store.
+//! Reading them ahead hides no latency, and the buffers have left the CPU caches by the time they are used. It is faster to
+//! read them on demand, on the thread that needs them. All other files are read ahead, because a mounted directory may be as
+//! slow as an object store.
 
 use std::fs::File;
 use std::ops::Range;
@@ -12,7 +13,7 @@ use stevedore_types::error::{Error, Result};
 
 use super::fs::FsFile;
 
-/// Bytes of a range that are tried, evenly apart.
+/// Number of evenly spaced bytes that are probed in a range.
 const PROBES: u64 = 8;
 
 /// A range of a pinned file that was found in the page cache.
@@ -30,10 +31,10 @@ impl CachedRange {
         is_cached.then(|| Self { file: file.clone(), range })
     }
 
-    /// The bytes of a part of it, by their places in the file. Blocks where the system has to fetch some after all.
+    /// Reads part of the range, given as file offsets. Blocks if some of it turns out not to be cached.
     ///
     /// # Errors
-    /// Conflict if the file changed; what the system says.
+    /// Conflict if the file changed; I/O errors.
     pub fn read(&self, part: Range<u64>) -> Result<Bytes> {
         if part.start < self.range.start || part.end > self.range.end {
             return Err(Error::internal(format!("byte range {part:?} is outside the cached range {:?}", self.range)));
@@ -51,7 +52,7 @@ fn is_cached(file: &File, position: u64) -> bool {
     preadv2(file, &mut [std::io::IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT) == Ok(1)
 }
 
-/// Other systems do not tell.
+/// Other operating systems do not report this.
 #[cfg(not(target_os = "linux"))]
 fn is_cached(_: &File, _: u64) -> bool {
     false

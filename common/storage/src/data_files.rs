@@ -1,5 +1,5 @@
-//! The data files of a location: its listing without marker and hidden files ([`is_hidden`]) and without those that no
-//! request can name, and what a user should know of which files that are.
+//! Lists the data files of a location. Skips marker and hidden files ([`is_hidden`]) and files whose names cannot be used in a
+//! request, and produces notes that tell the user which files were selected or skipped.
 
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -10,27 +10,27 @@ use stevedore_types::storage_type::StorageType;
 
 use super::{FileTally, ListOptions, Store};
 
-/// The files below a prefix that hold data, as the store lists them.
+/// The data files under a prefix, in the order in which the store lists them.
 pub struct DataFiles {
     listing: BoxStream<'static, Result<FileEntry>>,
     rule: Rule,
 }
 
-/// Which listed files are taken.
+/// Decides which listed files are selected.
 #[derive(Debug)]
 struct Rule {
     storage_type: StorageType,
     prefix: String,
-    /// Each file was named.
+    /// Every file was named explicitly.
     explicit: bool,
-    /// There is a PATTERN, whose writer knows that the path is a prefix.
+    /// A PATTERN was given, so the user knows that the path is a prefix.
     has_pattern: bool,
     hidden: FileTally,
-    /// Files that no request can name.
+    /// Files whose names cannot be used in a request.
     unnameable: FileTally,
     /// The prefix is the path of a file.
     is_file: bool,
-    /// Other files that were taken.
+    /// Selected files other than the one that the prefix names exactly.
     others: FileTally,
 }
 
@@ -103,10 +103,10 @@ impl Rule {
 }
 
 impl DataFiles {
-    /// The next file.
+    /// Returns the next file.
     ///
     /// # Errors
-    /// What the store says; not supported for the directory of a table, unless FILES or PATTERN selects the files.
+    /// Store errors; not supported for the directory of a table, unless FILES or PATTERN selects the files.
     pub async fn next(&mut self) -> Result<Option<FileEntry>> {
         while let Some(file) = self.listing.next().await.transpose()? {
             if !self.rule.explicit && !self.rule.has_pattern {
@@ -119,18 +119,18 @@ impl DataFiles {
         Ok(None)
     }
 
-    /// What a user should know of the files so far, who knows the file at a path by `name_of`.
+    /// Returns notes for the user about the files listed so far. `name_of` maps a path to the name that the user knows.
     pub fn notes(&self, name_of: impl Fn(&str) -> String) -> Vec<String> {
         self.rule.notes(name_of)
     }
 }
 
 impl Store {
-    /// The data files below a raw prefix; as [`Store::list`] but for marker and hidden files that are not named.
+    /// Lists the data files under a raw prefix. Like [`Store::list`], but skips marker and hidden files unless they are named.
     pub fn list_data(&self, prefix: &str, options: ListOptions) -> DataFiles {
         let storage_type = self.root().storage_type();
         let rule = Rule {
-            // The globs of a URL name files too.
+            // Globs in a URL also count as explicit names.
             explicit: options.files.is_some() || storage_type.is_http(),
             has_pattern: options.pattern.is_some(),
             ..Rule::new(storage_type, prefix)

@@ -1,10 +1,9 @@
-//! The egress policy: which addresses a store may be reached at, and the HTTP client that keeps to it.
+//! The egress policy, which restricts the addresses of stores, and the HTTP client that enforces it.
 //!
-//! Names are resolved by a resolver of ours that drops addresses the policy refuses, so what is
-//! connected to is what was checked; hosts written as addresses are checked before every request.
-//! Proxies from the environment are not used, since they would resolve names behind our back.
-//! Connections that fail are tried three times within about ten seconds, then given up. A store that says it is
-//! busy is asked again at its pace (`retry.rs`). An upload has as long as a slow line needs for it.
+//! A custom resolver drops addresses that the policy blocks, so the client connects only to addresses that were checked. Hosts
+//! given as IP addresses are checked before every request. Proxy settings in the environment are ignored, because a proxy would
+//! resolve names without these checks. A connection is attempted three times within about ten seconds. Requests to a busy store
+//! are retried at the pace it asks for (`retry.rs`). Upload timeouts grow with the size, to allow for slow links.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -32,23 +31,23 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const TIMEOUT: Timeouts = Timeouts { answer: READ_TIMEOUT, slowest_line: 32 << 10 };
 const CONNECT_ATTEMPTS: u32 = 3;
 
-/// How long a request of `object_store` may take.
+/// Timeouts for `object_store` requests.
 #[derive(Debug, Clone, Copy)]
 struct Timeouts {
-    /// From the end of a request to its answer, and between two pieces of that.
+    /// Maximum time from the end of a request to its response, and between two chunks of the response.
     answer: Duration,
-    /// Uploads have a second more for so many bytes.
+    /// Uploads get one extra second per this many bytes.
     slowest_line: usize,
 }
 
-/// Which addresses network stores may be reached at.
+/// Restricts the addresses at which network stores may be reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EgressPolicy {
     /// Whether loopback, private, link-local and similar addresses are allowed.
     pub allow_private_network: bool,
 }
 
-/// The policy said no. Kept as a type so that it is found again inside a library's error.
+/// The policy blocked a host. A separate type, so that it can be found in the source chain of a library's error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EgressRefused {
     pub(crate) host: String,
@@ -88,7 +87,7 @@ impl StdError for ConnectFailed {
     }
 }
 
-/// A store was busy for as long as we wait.
+/// A store was still busy when the retry budget ran out.
 #[derive(Debug)]
 pub(crate) struct StillBusy {
     pub(crate) status: http::StatusCode,
@@ -109,7 +108,7 @@ impl EgressPolicy {
         self.allow_private_network || is_public(ip)
     }
 
-    /// Checks a host as it stands in a URL. A name passes here and is checked when it is resolved.
+    /// Checks a host as written in a URL. Host names pass here and are checked when they are resolved.
     pub(crate) fn check_host(self, host: &str) -> Result<(), EgressRefused> {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         match bare.parse::<IpAddr>() {
@@ -118,8 +117,8 @@ impl EgressPolicy {
         }
     }
 
-    /// Checks the host of a URL as [`EgressPolicy::client`] would meet it. A name passes here and is checked when
-    /// it is resolved.
+    /// Checks the host of a URL before it is used with [`EgressPolicy::client`]. Host names pass here and are checked when they
+    /// are resolved.
     ///
     /// # Errors
     /// Permission denied.
@@ -127,8 +126,8 @@ impl EgressPolicy {
         Ok(self.check_host(url.host_str().unwrap_or_default())?)
     }
 
-    /// A client that keeps to the policy and follows no redirect by itself. Hosts written as addresses are the
-    /// caller's to check: [`EgressPolicy::check_url`].
+    /// Builds a client that enforces the policy and does not follow redirects. The caller must check hosts given as IP
+    /// addresses with [`EgressPolicy::check_url`].
     ///
     /// # Errors
     /// Internal, if the client cannot be built.
@@ -136,10 +135,10 @@ impl EgressPolicy {
         self.client_with(|builder| builder.read_timeout(READ_TIMEOUT))
     }
 
-    /// A client that trusts the CAs of a PEM file as well as those of the machine.
+    /// Builds a client that trusts the CAs in a PEM file in addition to the system's.
     ///
     /// # Errors
-    /// Invalid input, if these are no certificates; internal, if the client cannot be built.
+    /// Invalid input, if `authorities` does not contain valid certificates; internal, if the client cannot be built.
     pub fn client_trusting(self, authorities: &[u8]) -> Result<reqwest::Client> {
         let authorities = reqwest::Certificate::from_pem_bundle(authorities)
             .map_err(|e| Error::invalid(format!("the certificates cannot be read: {}", root_cause(&e))))?;
@@ -156,7 +155,7 @@ impl EgressPolicy {
         self,
         more: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
     ) -> Result<reqwest::Client> {
-        // Fails only if the process has a provider already.
+        // Fails only if the process already has a provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let builder = reqwest::Client::builder()
             .dns_resolver(Arc::new(PolicyResolver(self)))
@@ -195,7 +194,7 @@ fn is_public_v4(ip: Ipv4Addr) -> bool {
 
 fn is_public_v6(ip: Ipv6Addr) -> bool {
     let s = ip.segments();
-    // An IPv4 address inside an IPv6 one is judged as what it is.
+    // An IPv4 address embedded in an IPv6 address is checked as IPv4.
     let embedded = |high: u16, low: u16| {
         let ([a, b], [c, d]) = (high.to_be_bytes(), low.to_be_bytes());
         is_public_v4(Ipv4Addr::new(a, b, c, d))
@@ -240,11 +239,11 @@ impl Resolve for PolicyResolver {
     }
 }
 
-/// Gives `object_store` clients that keep to the policy.
+/// Provides `object_store` with clients that enforce the policy.
 #[derive(Debug)]
 pub(crate) struct PolicyConnector {
     policy: EgressPolicy,
-    /// Sent where a request has none.
+    /// Default for requests without an Accept-Encoding header.
     accept_encoding: HeaderValue,
 }
 
@@ -253,7 +252,7 @@ impl PolicyConnector {
         Self { policy, accept_encoding: HeaderValue::from_static("identity") }
     }
 
-    /// For a store that would decompress on the way what it holds as gzip.
+    /// For stores that would otherwise decompress gzip-encoded objects when serving them.
     pub(crate) fn with_gzip(self) -> Self {
         Self { accept_encoding: HeaderValue::from_static("gzip"), ..self }
     }
@@ -272,7 +271,7 @@ struct PolicyService {
     policy: EgressPolicy,
     patience: Timeouts,
     client: reqwest::Client,
-    /// Made for the first large upload: each client reads the machine's certificates.
+    /// Created lazily for the first large upload, because each client loads the system's certificates.
     uploads: OnceLock<reqwest::Client>,
     accept_encoding: HeaderValue,
 }
@@ -283,7 +282,7 @@ impl PolicyService {
         Ok(Self { policy, patience, client, uploads: OnceLock::new(), accept_encoding })
     }
 
-    /// Nothing is read while a body is sent: no time limit for that.
+    /// Returns the client for uploads. It has no read timeout, because nothing is read while a body is being sent.
     fn uploads(&self) -> Result<&reqwest::Client, HttpError> {
         if let Some(client) = self.uploads.get() {
             return Ok(client);
@@ -293,7 +292,7 @@ impl PolicyService {
         Ok(self.uploads.get_or_init(|| client))
     }
 
-    /// Sends a request, and measures how long the answer takes to begin.
+    /// Sends a request and records the time until the response starts.
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (method, started) = (request.method().to_string(), std::time::Instant::now());
         let answer = self.send_in_time(request).await;
@@ -320,7 +319,7 @@ impl PolicyService {
     }
 }
 
-/// An answer to a request for a listing, with the names as the library can take them.
+/// Rewrites the names in a listing response so that `object_store` accepts them.
 async fn listed(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
     let (mut head, body) = answer.into_parts();
     let body = listing::checked(body.bytes().await?);
@@ -333,7 +332,7 @@ async fn listed(answer: HttpResponse) -> Result<HttpResponse, HttpError> {
 impl HttpService for PolicyService {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = request.uri().host().unwrap_or_default();
-        // `Unknown` is the kind that the library above does not try again.
+        // `object_store` does not retry errors of kind `Unknown`.
         self.policy.check_host(host).map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
         let is_listing = listing::is_asked_for(request.method(), request.uri().query());
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert_with(|| self.accept_encoding.clone());
@@ -353,7 +352,7 @@ impl HttpService for PolicyService {
                 }
                 Ok(answer) => {
                     let failure = Failure::of(answer.status(), answer.headers(), chrono::Utc::now());
-                    // What is broken is the library's to try again.
+                    // `object_store` itself retries other transient failures.
                     let Some(busy @ Failure::Busy { .. }) = failure else {
                         let is_listed = is_listing && answer.status().is_success();
                         return if is_listed { listed(answer).await } else { Ok(answer) };
@@ -372,7 +371,7 @@ impl HttpService for PolicyService {
     }
 }
 
-/// A pause before another attempt, with jitter.
+/// Returns the delay before the next attempt, with jitter.
 pub(crate) fn backoff(attempt: u32) -> Duration {
     let ceiling = 100u64 << attempt.min(5);
     Duration::from_millis(rand::rng().random_range(ceiling / 2..=ceiling))
@@ -394,7 +393,7 @@ pub(crate) fn find_source<'a, T: StdError + 'static>(e: &'a (dyn StdError + 'sta
     None
 }
 
-/// The innermost text of a chain of sources: what really happened.
+/// Returns the message of the innermost error in a source chain.
 pub fn root_cause(e: &(dyn StdError + 'static)) -> String {
     let mut at = e;
     while let Some(source) = at.source() {
@@ -471,8 +470,8 @@ mod tests {
         assert!(error.contains("no certificate in it"), "{error}");
     }
 
-    /// Sends so many bytes to a server that takes its time over each piece, and more for its answer than a small request
-    /// is given.
+    /// Uploads `bytes` bytes to a server that reads each chunk slowly, and so responds later than the timeout for small
+    /// requests allows.
     async fn upload(patience: Timeouts, bytes: usize) -> Result<http::StatusCode, HttpErrorKind> {
         let answer = |request: axum::extract::Request| async {
             let mut pieces = request.into_body().into_data_stream();
@@ -501,7 +500,7 @@ mod tests {
     async fn an_upload_over_a_slow_line_has_time_for_its_size() {
         let patience = Timeouts { answer: Duration::from_millis(100), slowest_line: 32 << 10 };
         assert_eq!(upload(patience, 2 << 20).await.unwrap(), http::StatusCode::OK);
-        // What is small has no more time than any other request.
+        // A small upload has the same timeout as any other request.
         assert_eq!(upload(patience, 1 << 10).await.unwrap_err(), HttpErrorKind::Timeout);
     }
 

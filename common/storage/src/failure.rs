@@ -1,17 +1,17 @@
-//! What a store's failure means to a user: one message that names the file, the bucket and the
-//! endpoint, says what to do, and repeats no secret.
+//! Turns store failures into user-facing errors. Each message names the file, the bucket and the endpoint, suggests a remedy,
+//! and contains no secret.
 
 use stevedore_types::error::{Error, Result};
 
 use super::egress::{ConnectFailed, EgressRefused, StillBusy, find_source, root_cause};
 use super::object::listing::CutOff;
 
-/// How messages speak of a store.
+/// Describes a store in messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreLabel {
-    /// `bucket 'b' at 'http://minio:9000'`.
+    /// For example, `bucket 'b' at 'http://minio:9000'`.
     pub(crate) place: String,
-    /// The keys of its connections that hold credentials.
+    /// The names of the connection options that hold credentials.
     pub(crate) keys: &'static str,
 }
 
@@ -23,7 +23,7 @@ impl StoreLabel {
         format!("check {} and the permissions of the connection", self.keys)
     }
 
-    /// What the error of `object_store` means. `path` is empty where the whole store is meant.
+    /// Translates an `object_store` error. `path` is empty if the operation was on the whole store.
     pub(crate) fn explain(&self, error: object_store::Error, path: &str) -> Error {
         use object_store::Error as E;
         let place = &self.place;
@@ -70,7 +70,7 @@ impl StoreLabel {
             E::NotFound { .. } if path.is_empty() => Error::not_found(format!("{place} does not exist")),
             E::NotFound { .. } => Error::not_found(format!("file '{path}' does not exist in {place}")),
             E::PermissionDenied { .. } | E::Unauthenticated { .. } => credentials(reason_of(&cause)),
-            // Failures of a listing and of a deletion have no kind of their own.
+            // Listing and deletion failures have no specific error variant.
             _ if matches!(status, Some(401 | 403)) || code == "AccessDenied" => {
                 credentials(reason_of(&cause))
             }
@@ -83,7 +83,7 @@ impl StoreLabel {
             }
             E::InvalidPath { source } => Error::not_supported(format!("a file name in {place}: {source}"))
                 .hint("rename the file, or choose a prefix that excludes it"),
-            // A short or over-long range is an error of the library's own: the file has shrunk.
+            // The library itself rejects a range that is short or too long. It means that the file has shrunk.
             _ if status == Some(416)
                 || cause.starts_with("Requested ")
                 || cause.starts_with("Wanted range") =>
@@ -100,13 +100,13 @@ impl StoreLabel {
         }
     }
 
-    /// [`StoreLabel::explain`] on a result.
+    /// Applies [`StoreLabel::explain`] to the error of a result.
     pub(crate) fn ok<T>(&self, result: object_store::Result<T>, path: &str) -> Result<T> {
         result.map_err(|e| self.explain(e, path))
     }
 }
 
-/// An error of ours on its way through `object_store`.
+/// Carries one of our errors through `object_store`.
 #[derive(Debug)]
 pub(crate) struct Explained(pub(crate) Error);
 
@@ -124,27 +124,27 @@ impl Explained {
     }
 }
 
-/// The status of the answer that a request has failed with. The library keeps the type that has it to itself; its text
-/// begins with it, whatever the names are.
+/// Returns the HTTP status of a failed request. The library's error type is private, so this parses the start of its message,
+/// which does not depend on file names.
 pub(crate) fn status_of(error: &object_store::Error) -> Option<u16> {
     let cause = root_cause(error);
     let status = cause.strip_prefix("Server returned non-2xx status code: ")?;
     status.get(..3)?.parse().ok()
 }
 
-/// What a store calls the failure: in XML, or at the end of what the library says of a deletion.
+/// Extracts the store's error code from the XML body, or from the end of the library's message for a failed deletion.
 fn code_of(cause: &str) -> &str {
     let of_deletion = || cause.strip_suffix(')')?.rsplit_once(" (code: ").map(|(_, code)| code);
     xml_text(cause, "Code").or_else(of_deletion).unwrap_or_default()
 }
 
-/// The error of a file that is no longer the version that was listed.
+/// The error for a file that has changed since it was listed.
 pub(crate) fn changed(path: &str) -> Error {
     Error::conflict(format!("file '{path}' changed while it was read"))
         .hint("load files only once they are complete, or give changed files new names")
 }
 
-/// A server's answer with the XML around its code left out, and cut.
+/// Strips the XML from a server's response, keeping its error code, and truncates the rest.
 fn without_markup(text: &str) -> String {
     let code = xml_text(text, "Code");
     let plain = text.split('<').next().unwrap_or(text).trim_end_matches([' ', ':']);
@@ -155,7 +155,7 @@ fn without_markup(text: &str) -> String {
     }
 }
 
-/// The text of the first element of a name, as it stands.
+/// Returns the raw text of the first element called `name`.
 pub(crate) fn xml_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     rest.split_once(&format!("</{name}>")).map(|(text, _)| text)

@@ -1,18 +1,18 @@
-//! A count of files with the first few as examples, for the notes of a load.
+//! Counts files and keeps the first few as examples, for the notes of a load.
 
-/// Names that a note gives as examples.
+/// Maximum number of example names in a note.
 const EXAMPLES: usize = 3;
-/// Characters of such a name.
+/// Example names are truncated to this many characters.
 const EXAMPLE_CHARS: usize = 40;
 
-/// What a note says of skipped files that were loaded with errors.
+/// The note for skipped files that were previously loaded with errors.
 pub const SKIPPED_PARTIAL: &str =
     "skipped, although only partially loaded before (copy_history shows the errors)";
-/// What a note says of skipped files that have other content than was loaded.
+/// The note for skipped files whose content has changed since they were loaded.
 pub const SKIPPED_CHANGED: &str =
     "skipped, although changed since the last load (COPY with FORCE = TRUE adds all rows again)";
 
-/// How many files there are, and the paths of the first.
+/// A file count and the paths of the first few files.
 #[derive(Debug, Default)]
 pub struct FileTally {
     files: usize,
@@ -20,7 +20,6 @@ pub struct FileTally {
 }
 
 impl FileTally {
-    /// Counts a file.
     pub fn add(&mut self, path: &str) {
         self.files += 1;
         if self.first.len() < EXAMPLES {
@@ -28,7 +27,6 @@ impl FileTally {
         }
     }
 
-    /// The number of files.
     pub fn count(&self) -> usize {
         self.files
     }
@@ -43,7 +41,7 @@ impl FileTally {
         (self.files > 0).then(|| format!("{} {} {what}: {}", self.files, self.noun(), self.examples(name_of)))
     }
 
-    /// `'a', 'b', 'c', …`, with the names that `name_of` gives the paths.
+    /// Formats the examples as `'a', 'b', 'c', …`. `name_of` maps each path to its display name.
     pub fn examples(&self, name_of: impl Fn(&str) -> String) -> String {
         let quoted = |path: &String| {
             let name = name_of(path);

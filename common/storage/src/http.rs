@@ -1,9 +1,9 @@
-//! Files on web servers: no listing, explicit names only, read only.
+//! Read-only access to files on web servers. There is no listing, so files must be named explicitly.
 //!
-//! Size, etag and time come from HEAD (or from a one-byte GET where HEAD is not served). Where a server makes the file as
-//! it sends it, and so tells no size, the bytes are counted once, when the file is listed. Servers that
-//! answer ranges under a strong etag are read in pieces; all others in one pass. Redirects are
-//! followed by hand, at most five, each checked against the egress policy.
+//! Size, etag and modification time come from HEAD, or from a one-byte GET if HEAD is not supported. If a server generates the
+//! file on the fly and reports no size, the bytes are counted once, when the file is listed. Files are read in ranges if the
+//! server supports them and sends a strong etag, and otherwise in one pass. Up to five redirects are followed manually, each
+//! checked against the egress policy.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,14 +27,14 @@ use super::failure::{StoreLabel, changed};
 use super::web::{WebClient, WebRequest, content_length, content_range, header, text};
 
 const HEAD_CONCURRENCY: usize = 8;
-/// The largest file whose bytes are counted.
+/// Maximum size of a file whose size is determined by counting its bytes.
 const MAX_COUNTED: u64 = 64 << 30;
 
-/// What a server tells of a file.
+/// The metadata that a server reports for a file.
 enum FileHeaders {
-    /// Its version, and whether ranges of it are served.
+    /// The version, and whether range requests are supported.
     All(FileVersion, bool),
-    /// All but its size; the answer goes on with its content.
+    /// No size was reported. The response body is the file's content.
     NoSize(Response),
 }
 
@@ -66,7 +66,7 @@ impl HttpBackend {
         self.web.refused(status, shown(path))
     }
 
-    /// The version of a file, and whether ranges of it are served.
+    /// Returns the version of a file, and whether range requests are supported.
     async fn probe(&self, path: &str) -> Result<(FileVersion, bool)> {
         match self.told(path).await? {
             FileHeaders::All(version, ranges) => Ok((version, ranges)),
@@ -96,7 +96,7 @@ impl HttpBackend {
     async fn told(&self, path: &str) -> Result<FileHeaders> {
         let response = self.send(Method::HEAD, path, HeaderMap::new()).await?;
         let status = response.status();
-        // Some servers say 0 to HEAD, whatever the file holds.
+        // Some servers report size 0 for HEAD, regardless of the content.
         if status.is_success()
             && let Some(size) = content_length(response.headers()).filter(|size| *size > 0)
         {
@@ -108,7 +108,7 @@ impl HttpBackend {
         if matches!(status, StatusCode::NOT_FOUND | StatusCode::GONE | StatusCode::UNAUTHORIZED) {
             return Err(self.refused(status, path));
         }
-        // HEAD is not served, or does not tell the size: ask for one byte.
+        // HEAD is not supported or reports no size, so request one byte.
         let mut headers = HeaderMap::new();
         headers.insert(RANGE, reqwest::header::HeaderValue::from_static("bytes=0-0"));
         let response = self.send(Method::GET, path, headers).await?;
@@ -139,7 +139,7 @@ fn url_of(root: &Location, path: &str) -> Result<Url> {
         .map_err(|e| Error::invalid(format!("invalid URL '{root}{}': {e}", shown(path))))
 }
 
-/// A path without its query, which may hold a signature.
+/// Strips the query, which may contain a signature, from a path.
 fn shown(path: &str) -> &str {
     path.split('?').next().unwrap_or(path)
 }
@@ -148,7 +148,7 @@ fn serves_ranges(headers: &HeaderMap) -> bool {
     text(headers, ACCEPT_RANGES.as_str()).is_some_and(|units| units.eq_ignore_ascii_case("bytes"))
 }
 
-/// A weak etag does not promise the same bytes, so it is no validator.
+/// A weak etag does not guarantee identical bytes, so it cannot be used as a validator.
 fn strong_etag(headers: &HeaderMap) -> Option<String> {
     let etag = text(headers, ETAG.as_str())?.trim();
     Some(etag.strip_prefix('"')?.strip_suffix('"')?.to_owned()).filter(|etag| !etag.is_empty())
@@ -203,7 +203,7 @@ impl Backend for HttpBackend {
         let ranges = match self.told(path).await? {
             FileHeaders::All(now, ranges) if now.same_content(version) => ranges,
             FileHeaders::All(..) => return Err(changed(shown(path))),
-            // Whoever reads it counts.
+            // The size is checked while the file is read.
             FileHeaders::NoSize(_) => false,
         };
         Ok(Arc::new(HttpFile {

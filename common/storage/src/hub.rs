@@ -1,9 +1,9 @@
-//! Repositories of the Hugging Face Hub, and of servers that speak its API: datasets and models, read only.
+//! Read-only access to dataset and model repositories on the Hugging Face Hub and on servers that implement its API.
 //!
-//! A listing is of one commit, page by page. A file's etag is the hash of its content, as the Hub has it (SHA-256
-//! for large files, the git blob otherwise), so a file is the same one in every commit that did not touch it. When
-//! it is opened, its content must still be that of the listing; it is then read from the very commit that was
-//! looked at, whatever becomes of the branch. The token goes to the Hub and not to where it redirects.
+//! A listing covers one commit and is fetched page by page. A file's etag is the Hub's hash of its content (SHA-256 for large
+//! files, otherwise the git blob hash), so the file keeps its identity across commits that do not touch it. When a file is
+//! opened, its content must still match the listing. It is then read from the exact commit that was checked, even if the branch
+//! moves. The token is sent only to the Hub, not to redirect targets.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::failure::{StoreLabel, changed};
 use super::object::endpoint_of;
 use super::web::{Follow, ImmutableFile, WebClient, WebRequest, header, text};
 
-/// A page of a listing, or what is told of a commit.
+/// Size limit for a listing page or a commit's metadata.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 const PAGE: &str = "1000";
 
@@ -40,7 +40,7 @@ pub(crate) struct HubBackend {
     token: Option<reqwest::header::HeaderValue>,
 }
 
-/// A file or folder of a tree.
+/// A file or directory in a repository tree.
 #[derive(Debug, Deserialize)]
 struct TreeEntry {
     #[serde(rename = "type")]
@@ -95,7 +95,7 @@ impl HubBackend {
         Ok(Self { web, endpoint, kind, repository, revision, token })
     }
 
-    /// A URL below the endpoint; the segments are encoded.
+    /// Builds a URL under the endpoint, percent-encoding the segments.
     fn url<'a>(&self, segments: impl IntoIterator<Item = &'a str>) -> Result<Url> {
         let mut url = self.endpoint.clone();
         url.path_segments_mut()
@@ -124,7 +124,7 @@ impl HubBackend {
         request
     }
 
-    /// An answer that is a success. `path` is empty for the repository itself.
+    /// Sends a request and fails unless it succeeds. `path` is empty for the repository itself.
     async fn send(&self, request: &WebRequest, path: &str) -> Result<Response> {
         let name = if path.is_empty() { &self.repository } else { path };
         let response = self.web.send(request, name).await?;
@@ -140,7 +140,7 @@ impl HubBackend {
             Some("GatedRepo") => Error::denied(format!("{place} is gated"))
                 .hint("request access on the repository's page, and set TOKEN of the connection to a token of \
                      that account"),
-            // The Hub tells nobody whether a private repository exists.
+            // The Hub does not reveal whether a private repository exists.
             Some("RepoNotFound") => Error::not_found(format!("{place} does not exist, or is private"))
                 .hint(self.web.label().keys_hint()),
             _ if path.is_empty() && status.as_u16() == 401 => {
@@ -161,14 +161,14 @@ impl HubBackend {
         })
     }
 
-    /// The commit that the revision is now.
+    /// Resolves the revision to its current commit.
     async fn commit(&self) -> Result<String> {
         let response =
             self.send(&self.request(Method::GET, self.api("revision", &self.revision, "")?), "").await?;
         Ok(self.json::<Commit>(response, &self.repository).await?.sha)
     }
 
-    /// The files below a folder, and where the next page is.
+    /// Returns one page of the files under a directory, and the URL of the next page.
     async fn page(&self, url: Url, folder: &str) -> Result<(Vec<FileEntry>, Option<Url>)> {
         let response = match self.send(&self.request(Method::GET, url.clone()), folder).await {
             Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound && !folder.is_empty() => {
@@ -188,7 +188,7 @@ impl HubBackend {
     }
 }
 
-/// The file of a tree; `None` for a folder.
+/// Converts a tree entry to a file. Returns `None` for a directory.
 fn entry(found: TreeEntry) -> Option<FileEntry> {
     if found.kind != "file" {
         return None;
@@ -199,7 +199,7 @@ fn entry(found: TreeEntry) -> Option<FileEntry> {
     };
     Some(FileEntry {
         path: found.path,
-        // Of times a tree says nothing.
+        // Tree entries have no timestamps.
         version: FileVersion { size, etag: Some(etag), version: None, last_modified_ms: 0 },
     })
 }
@@ -280,7 +280,7 @@ impl Backend for HubBackend {
         if version.etag.as_deref().is_some_and(|listed| listed != etag) {
             return Err(changed(path));
         }
-        // Each look at the Hub counts against a limit: what it redirects to is asked for the content.
+        // Every request to the Hub counts against a rate limit, so fetch the content directly from the redirect target.
         let signed = Some(response.headers()).filter(|_| response.status().is_redirection());
         let signed = signed.and_then(|headers| request.url.join(text(headers, LOCATION.as_str())?).ok());
         let signed = signed.filter(|url| url.scheme() == "https" || url.scheme() == request.url.scheme());

@@ -1,7 +1,7 @@
-//! The `iceberg` crate's storage traits over a [`Store`]: one storage stack serves everything.
+//! Implements the `iceberg` crate's storage traits on a [`Store`], so that all I/O uses one storage stack.
 //!
-//! The traits want to be serialisable; the handles are not, and a secret never is: what is
-//! deserialised is an unconnected shell whose every use is an error.
+//! The traits require serialisation, but handles cannot be serialised and secrets must never be. A deserialised value is
+//! therefore unconnected, and every operation on it fails.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::{PinnedFile, Store, StoreWriter};
 
 type Result<T> = std::result::Result<T, iceberg::Error>;
 
-/// A `FileIO` over a store. Paths are absolute URIs below the store's root, as [`Store::uri`] makes them.
+/// Returns a `FileIO` for a store. Paths are absolute URIs under the store's root, as returned by [`Store::uri`].
 pub fn file_io(store: &Store) -> FileIO {
     FileIOBuilder::new(Arc::new(StoreFactory { store: Some(store.clone()) })).build()
 }

@@ -1,11 +1,10 @@
-//! Object stores: building one from a resolved location, listing, pinned reads, writes, and the
-//! adapter that lets the `iceberg` crate use the same stack.
+//! Object stores: construction from a resolved location, listing, pinned reads, writes, and the adapter that lets the `iceberg`
+//! crate use the same stack.
 //!
-//! Comes in: a [`StorageSpec`] (root, parameters, secrets, policy) and paths below its root, which
-//! were joined in [`stevedore_types::location`]. Goes out: a [`Store`], cheap to clone. Every path is checked
-//! again before it reaches a store; nothing is read or written above the root. Errors name the file,
-//! the store and what to do, and never a secret. Requests that fail on the way are tried again with
-//! jitter, within a budget of seconds.
+//! Takes a [`StorageSpec`] (root, parameters, secrets, policy) and returns a [`Store`], which is cheap to clone. Paths are
+//! relative to the root and were joined in [`stevedore_types::location`]. Every path is checked again before it reaches a
+//! store, so nothing outside the root is read or written. Errors name the file, the store and a remedy, and never contain a
+//! secret. Transient failures are retried with jitter, within a time budget.
 
 mod backend;
 pub mod buffers;
@@ -64,34 +63,33 @@ use stevedore_types::secret::Secret;
 use stevedore_types::storage_type::StorageType;
 pub use warehouse::Warehouse;
 
-/// What the operator allows a store to reach.
+/// The operator's restrictions on what a store may access.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StoragePolicy {
     /// Whether network stores may be at loopback, private and link-local addresses.
     pub allow_private_network: bool,
-    /// The folders that `fs://` may read and write below.
+    /// The directories under which `fs://` may read and write.
     pub allowed_fs_roots: Vec<PathBuf>,
     /// Whether S3 connections without keys use the identity of the machine.
     pub allow_ambient_credentials: bool,
 }
 
 impl StoragePolicy {
-    /// The part that concerns the network.
+    /// Returns the network part of the policy.
     pub fn egress(&self) -> EgressPolicy {
         EgressPolicy { allow_private_network: self.allow_private_network }
     }
 }
 
-/// All that is needed to build a store.
+/// Everything needed to build a store.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StorageSpec {
-    /// The root: a folder, or the whole of a bucket, file system or host.
+    /// A directory, or a whole bucket, file system or host.
     pub root: Location,
     /// `endpoint_url`, `region`, … in lower case.
     pub params: BTreeMap<String, String>,
     /// `access_key_id`, `secret_access_key`, … in lower case.
     pub secrets: BTreeMap<String, Secret<String>>,
-    /// What is allowed.
     pub policy: StoragePolicy,
 }
 
@@ -112,10 +110,10 @@ impl StorageSpec {
         Self { root, params: BTreeMap::new(), secrets: BTreeMap::new(), policy }
     }
 
-    /// A spec from the text of a root (as messages between components carry it).
+    /// Builds a spec from a root in string form, as sent in messages between components.
     ///
     /// # Errors
-    /// As [`Location::parse`]; a root that is not a folder is refused.
+    /// Same as [`Location::parse`]. Also fails if the root is not a directory.
     pub fn from_parts(
         root: &str,
         params: BTreeMap<String, String>,
@@ -129,14 +127,14 @@ impl StorageSpec {
         Ok(Self { root, params, secrets, policy })
     }
 
-    /// The same store with another root in it (an internal stage below the warehouse).
+    /// Returns the spec with a different root in the same store, such as an internal stage under the warehouse.
     #[must_use]
     pub fn at(&self, root: Location) -> Self {
         Self { root, ..self.clone() }
     }
 
-    /// Fills what an S3 spec leaves open from the usual `AWS_*` variables of the process. Only for
-    /// stores of the operator's own, such as the warehouse.
+    /// Fills in missing S3 settings from the standard `AWS_*` environment variables. Use only for the operator's own stores,
+    /// such as the warehouse.
     #[must_use]
     pub fn with_aws_environment(mut self) -> Self {
         if self.root.storage_type() != StorageType::S3 {
@@ -165,13 +163,13 @@ impl StorageSpec {
         self
     }
 
-    /// A parameter or secret; empty ones count as absent.
+    /// Returns a parameter or secret. Empty values count as absent.
     fn value(&self, key: &str) -> Option<String> {
         let secret = self.secrets.get(key).map(|secret| secret.expose().clone());
         secret.or_else(|| self.params.get(key).cloned()).filter(|value| !value.is_empty())
     }
 
-    /// A digest of everything, secrets included, for [`Stores`].
+    /// Hashes the whole spec, including secrets, as the cache key for [`Stores`].
     fn digest(&self) -> [u8; 32] {
         let mut hash = Sha256::new();
         let mut field = |text: &str| {
@@ -198,20 +196,20 @@ impl StorageSpec {
     }
 }
 
-/// Small files that are read at a time, where each is a request.
+/// Number of small files read concurrently on stores that need one request per file.
 const SMALL_FILE_CONCURRENCY: usize = 8;
 
-/// Stores that were built, so that slices of one job share connections. A cache belongs to one runtime.
+/// A cache of stores, so that the slices of a job share connections. Each cache belongs to one runtime.
 #[derive(Debug, Default)]
 pub struct Stores(Mutex<HashMap<[u8; 32], Store>>);
 
 impl Stores {
     const LIMIT: usize = 256;
 
-    /// The store of a spec, built at first use.
+    /// Returns the store for a spec, building it on first use.
     ///
     /// # Errors
-    /// As [`Store::build`].
+    /// Same as [`Store::build`].
     pub fn get(&self, spec: &StorageSpec) -> Result<Store> {
         let key = spec.digest();
         let mut stores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -242,10 +240,10 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
-    /// Builds the store of a spec. Does no I/O beyond looking at the allowed local roots.
+    /// Builds the store for a spec. The only I/O is resolving the allowed local roots.
     ///
     /// # Errors
-    /// Invalid parameters; what the policy refuses; what is not built yet.
+    /// Invalid parameters; a location that the policy blocks; an unsupported feature.
     pub fn build(spec: &StorageSpec) -> Result<Self> {
         if !spec.root.is_folder() {
             return Err(Error::invalid(format!("the root '{}' of a store must be a directory", spec.root)));
@@ -272,7 +270,7 @@ impl Store {
         }
     }
 
-    /// A store in the memory of this process, for tests.
+    /// Creates an in-memory store, for tests.
     pub fn in_memory() -> Self {
         let object = ObjectBackend {
             store: Arc::new(InMemory::new()),
@@ -293,13 +291,13 @@ impl Store {
         &self.root
     }
 
-    /// Whether the operator's policy allows this place, as far as that can be told without the network:
-    /// for local paths, whether they lie below an allowed folder.
+    /// Checks that the operator's policy allows this path, as far as that can be determined without network access. A local
+    /// path must be under an allowed directory.
     pub fn check_allowed(&self, path: &str) -> Result<()> {
         self.backend.check_allowed(&self.full_prefix(path)?)
     }
 
-    /// The same store with another root in the same bucket or file system.
+    /// Returns the store with a different root in the same bucket or file system.
     ///
     /// # Errors
     /// Internal, if the location is in another store.
@@ -310,10 +308,9 @@ impl Store {
         Ok(Self { root: Arc::new(root), ..self.clone() })
     }
 
-    /// `object_store`'s view for libraries that want one, rooted at the top of the bucket or of the
-    /// file system: its paths are those of [`Store::object_path`]. It does not check allowed roots, so it
-    /// is only for files of our own. `None` where the
-    /// library does not serve the store, or its region is asked for at the first use.
+    /// Returns the underlying `ObjectStore` for libraries that need one. It is rooted at the top of the bucket or file system
+    /// and takes paths from [`Store::object_path`]. It does not check allowed roots, so use it only for our own files. Returns
+    /// `None` if `object_store` does not support this store, or if the region is detected on first use.
     pub fn object_store(&self) -> Option<Arc<dyn ObjectStore>> {
         match (&self.object, self.root.storage_type()) {
             (Some(object), _) => Some(Arc::clone(&object.store)),
@@ -322,29 +319,29 @@ impl Store {
         }
     }
 
-    /// The path of a file in [`Store::object_store`].
+    /// Returns the path of a file in [`Store::object_store`].
     ///
     /// # Errors
-    /// Invalid input for a path that names no file below the root.
+    /// Invalid input if the path is not a file path under the root.
     pub fn object_path(&self, path: &str) -> Result<object_store::path::Path> {
         let full = self.full_path(path)?;
         object_store::path::Path::parse(&full)
             .map_err(|e| Error::invalid(format!("invalid path '{path}': {e}")))
     }
 
-    /// The absolute URI of the root as Iceberg metadata has it, without a trailing slash: `s3://bucket/wh`,
+    /// Returns the absolute URI of the root as written in Iceberg metadata, without a trailing slash: `s3://bucket/wh`,
     /// `file:///data/wh`.
     pub fn root_uri(&self) -> String {
         let root = self.root.iceberg_uri();
         root.strip_suffix('/').map(str::to_owned).unwrap_or(root)
     }
 
-    /// The absolute URI of a path, as Iceberg metadata has it.
+    /// Returns the absolute URI of a path as written in Iceberg metadata.
     pub fn uri(&self, path: &str) -> String {
         format!("{}{path}", self.root.iceberg_uri())
     }
 
-    /// The path below the root of an absolute URI from Iceberg metadata.
+    /// Converts an absolute URI from Iceberg metadata to a path relative to the root.
     ///
     /// # Errors
     /// Invalid input for a URI outside the root.
@@ -397,7 +394,7 @@ impl Store {
         self.backend.list(full).map_ok(move |entry| this.below_root(entry)).boxed()
     }
 
-    /// One file named in FILES, relative to a raw prefix.
+    /// Resolves a name from FILES relative to a raw prefix.
     fn join_file(&self, prefix: &str, file: &str) -> Result<String> {
         let joined = self.root.join(prefix)?.join_file(file)?;
         joined
@@ -407,25 +404,25 @@ impl Store {
             .ok_or_else(|| Error::internal(format!("'{joined}' left '{}'", self.root)))
     }
 
-    /// The current version of a file.
+    /// Returns the current version of a file.
     ///
     /// # Errors
-    /// Not found, naming the file; what the store says.
+    /// Not found, naming the file; other store errors.
     pub async fn head(&self, path: &str) -> Result<FileEntry> {
         let entry = self.backend.head(&self.full_path(path)?).await?;
         Ok(self.below_root(entry))
     }
 
-    /// A file for reading, pinned to the version that was listed.
+    /// Opens a file for reading, pinned to the version that was listed.
     ///
     /// # Errors
-    /// Conflict if the file is another version already (some stores notice at the first read only).
+    /// Conflict if the file has already changed. Some stores detect this only on the first read.
     pub async fn open(&self, path: &str, version: &FileVersion) -> Result<PinnedFile> {
         let file = self.backend.open(&self.full_path(path)?, version).await?;
         Ok(PinnedFile::new(file, path, version.clone()))
     }
 
-    /// Small files, whole, each pinned to the version that was listed; what became of each, in their order.
+    /// Reads small files whole, each pinned to the version that was listed. Returns one result per file, in order.
     pub async fn read_small(&self, files: Vec<(String, FileVersion)>) -> Vec<Result<Bytes>> {
         let full = files.iter().map(|(path, version)| Ok((self.full_path(path)?, version.clone())));
         if let Ok(full) = full.collect::<Result<Vec<_>>>()
@@ -440,19 +437,13 @@ impl Store {
             .await
     }
 
-    /// A file as it is now: [`Store::head`], then [`Store::open`].
-    ///
-    /// # Errors
-    /// As these.
+    /// Opens the current version of a file: calls [`Store::head`], then [`Store::open`].
     pub async fn open_current(&self, path: &str) -> Result<PinnedFile> {
         let entry = self.head(path).await?;
         self.open(path, &entry.version).await
     }
 
-    /// Writes a whole file, replacing one of that name.
-    ///
-    /// # Errors
-    /// What the store says.
+    /// Writes a whole file, replacing any existing one.
     pub async fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
         self.backend.put(&self.full_path(path)?, bytes, false).await
     }
@@ -460,41 +451,32 @@ impl Store {
     /// Writes a whole file that must not exist yet.
     ///
     /// # Errors
-    /// Already exists; what the store says.
+    /// Already exists; other store errors.
     pub async fn put_new(&self, path: &str, bytes: Bytes) -> Result<()> {
         self.backend.put(&self.full_path(path)?, bytes, true).await
     }
 
-    /// Writes a file piece by piece. It appears, durable, when [`StoreWriter::finish`] returns.
-    ///
-    /// # Errors
-    /// What the store says.
+    /// Writes a file in chunks. It is visible and durable when [`StoreWriter::finish`] returns.
     pub async fn writer(&self, path: &str) -> Result<StoreWriter> {
         Ok(StoreWriter(self.backend.writer(&self.full_path(path)?).await?))
     }
 
-    /// Gives a file another name below the root, replacing one that has it. On object stores it is copied there
-    /// by the store itself, then deleted.
+    /// Renames a file within the root, replacing any existing file with the new name. On object stores this is a server-side
+    /// copy followed by a delete.
     ///
     /// # Errors
-    /// Not found, naming the file; what the store says.
+    /// Not found, naming the file; other store errors.
     pub async fn rename(&self, from: &str, to: &str) -> Result<()> {
         self.backend.rename(&self.full_path(from)?, &self.full_path(to)?).await
     }
 
-    /// Deletes a file. One that is gone already is fine.
-    ///
-    /// # Errors
-    /// What the store says.
+    /// Deletes a file. A missing file is not an error.
     pub async fn delete(&self, path: &str) -> Result<()> {
         self.backend.delete(&self.full_path(path)?).await
     }
 
-    /// Deletes a file if it is still the version given; answers whether it was deleted (or gone already).
-    /// Between the look and the deletion a moment remains in which a replacement would be deleted.
-    ///
-    /// # Errors
-    /// What the store says.
+    /// Deletes a file if it still has the given version. Returns whether it was deleted or was already missing. The check and
+    /// the deletion are not atomic: a file replaced between the two is deleted.
     pub async fn delete_if_unchanged(&self, path: &str, version: &FileVersion) -> Result<bool> {
         match self.head(path).await {
             Ok(entry) if entry.version.same_content(version) => self.delete(path).await.map(|()| true),
@@ -504,10 +486,10 @@ impl Store {
         }
     }
 
-    /// Deletes everything below a folder of ours; answers how many files.
+    /// Deletes everything under one of our own directories. Returns the number of files deleted.
     ///
     /// # Errors
-    /// What the store says; invalid input for an empty or unslashed prefix.
+    /// Store errors; invalid input if the prefix is empty or has no trailing slash.
     pub async fn delete_folder(&self, folder: &str) -> Result<u64> {
         if !folder.ends_with('/') {
             return Err(Error::invalid(format!("'{folder}' is not a directory")));
@@ -523,16 +505,16 @@ impl Store {
             .await
     }
 
-    /// A URL that anyone may use for a while to download or upload a file.
+    /// Returns a time-limited URL with which anyone can download or upload a file.
     ///
     /// # Errors
-    /// Not supported where the store cannot sign, or has no key to sign with.
+    /// Not supported if the store cannot sign URLs or has no signing key.
     pub async fn presign(&self, upload: bool, path: &str, expires: Duration) -> Result<Presigned> {
         self.backend.presign(upload, &self.full_path(path)?, expires).await
     }
 }
 
-/// A file that is being written. Dropping it leaves nothing visible behind.
+/// A file that is being written. Dropping the writer leaves no visible file.
 pub struct StoreWriter(Box<dyn BackendWriter>);
 
 impl fmt::Debug for StoreWriter {
@@ -545,7 +527,7 @@ impl StoreWriter {
     /// Appends bytes.
     ///
     /// # Errors
-    /// What the store says; the file is then lost.
+    /// Store errors, after which the file is lost.
     pub async fn write(&mut self, bytes: Bytes) -> Result<()> {
         self.0.write(bytes).await
     }
@@ -553,15 +535,12 @@ impl StoreWriter {
     /// Makes the file durable and visible.
     ///
     /// # Errors
-    /// What the store says; whether the file appeared is then unknown.
+    /// Store errors, after which it is unknown whether the file exists.
     pub async fn finish(mut self) -> Result<()> {
         self.0.finish().await
     }
 
-    /// Gives the file up and frees what the store holds of it.
-    ///
-    /// # Errors
-    /// What the store says.
+    /// Aborts the write and frees the data that the store has received.
     pub async fn abort(mut self) -> Result<()> {
         self.0.abort().await
     }

@@ -1,4 +1,4 @@
-//! Which files a statement means: PATTERN and FILES, on top of a store's raw listing.
+//! Selects the files of a statement by applying PATTERN and FILES to a store's raw listing.
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
@@ -8,7 +8,8 @@ use stevedore_types::file_identity::FileEntry;
 
 use super::Store;
 
-/// How the names of files begin that are being written. They are listed only by a prefix that begins so itself.
+/// The name prefix of files that are still being written. Listings include them only if the last segment of the requested
+/// prefix also starts with it.
 pub const UNFINISHED: &str = ".stevedore-";
 
 const HEAD_CONCURRENCY: usize = 16;
@@ -19,10 +20,10 @@ const MAX_PATTERN_PROGRAM: usize = 4 << 20;
 pub struct StagePattern(Regex);
 
 impl StagePattern {
-    /// Compiles the text of a PATTERN.
+    /// Compiles a PATTERN.
     ///
     /// # Errors
-    /// Invalid input with what is wrong in the expression.
+    /// Invalid input, describing the error in the expression.
     pub fn new(pattern: &str) -> Result<Self> {
         regex::RegexBuilder::new(&format!("^(?:{pattern})$"))
             .size_limit(MAX_PATTERN_PROGRAM)
@@ -38,14 +39,14 @@ impl StagePattern {
             })
     }
 
-    /// Whether a file with this path after the prefix is meant. After a prefix without a trailing slash
-    /// the rest may begin with one; it may be left out of the expression.
+    /// Whether the pattern matches `rest`, the part of a path after the prefix. If the prefix has no trailing slash, `rest` may
+    /// start with one, which the expression may omit.
     pub fn matches(&self, rest: &str) -> bool {
         self.0.is_match(rest) || rest.strip_prefix('/').is_some_and(|rest| self.0.is_match(rest))
     }
 }
 
-/// What to list below a prefix.
+/// Selects which files under a prefix are listed.
 #[derive(Debug, Clone, Default)]
 pub struct ListOptions {
     /// FILES: explicit names relative to the prefix; each must exist.
@@ -58,9 +59,8 @@ fn last_segment(path: &str) -> &str {
 }
 
 impl Store {
-    /// Streams the files below a raw prefix (relative to the root), in the order of the store (or of
-    /// FILES). HTTP prefixes may hold globs. Nothing that matches is an empty stream, but a name in
-    /// FILES that does not exist is an error.
+    /// Streams the files under a raw prefix (relative to the root), in the order of the store or of FILES. HTTP prefixes may
+    /// contain globs. If nothing matches, the stream is empty, but a name in FILES that does not exist is an error.
     pub fn list(&self, prefix: &str, options: ListOptions) -> BoxStream<'static, Result<FileEntry>> {
         let ListOptions { files, pattern } = options;
         let prefix_len = prefix.len();
@@ -75,7 +75,7 @@ impl Store {
         };
         match pattern {
             Some(pattern) => {
-                // Globs make names that do not begin with the prefix as written: match after the folder.
+                // Globs expand to names that do not start with the literal prefix, so match the part after the directory.
                 let folder = self
                     .root()
                     .join(prefix)

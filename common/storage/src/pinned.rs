@@ -1,5 +1,5 @@
-//! Reading one version of a file: whole or in ranges, with bounded read-ahead, resumed where a
-//! connection broke under the same validator.
+//! Reads one version of a file, whole or in ranges, with bounded read-ahead. After a broken connection, reading resumes with
+//! the same validator.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use super::egress::backoff;
 use super::failure::changed;
 
 const ATTEMPTS: u32 = 4;
-/// Ranges nearer to each other than this are fetched as one.
+/// Ranges closer together than this are fetched in one request.
 const COALESCE_GAP: u64 = 256 << 10;
-/// The largest request that coalescing makes.
+/// Maximum size of a coalesced request.
 const COALESCE_MAX: u64 = 16 << 20;
 const RANGE_CONCURRENCY: usize = 8;
 
 /// How far a sequential read runs ahead of its reader; memory is `chunk_bytes * (ahead + 1)` at most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadAhead {
-    /// Bytes a request.
+    /// Bytes per request.
     pub chunk_bytes: u64,
     /// Requests in flight.
     pub ahead: usize,
@@ -38,8 +38,8 @@ impl Default for ReadAhead {
     }
 }
 
-/// A file pinned to the version that was listed. Every read fails with a conflict that names the file
-/// once the store holds another version.
+/// A file pinned to the version that was listed. Once the store has a different version, every read fails with a conflict that
+/// names the file.
 #[derive(Debug, Clone)]
 pub struct PinnedFile {
     file: Arc<dyn BackendFile>,
@@ -52,7 +52,7 @@ impl PinnedFile {
         Self { file, path: path.into(), version }
     }
 
-    /// The path below the store's root.
+    /// The path relative to the store's root.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -67,21 +67,21 @@ impl PinnedFile {
         &self.version
     }
 
-    /// Whether ranges read apart are known to be of one version. Without it only
-    /// [`PinnedFile::chunks`] of the whole file and [`PinnedFile::read_all`] work.
+    /// Whether separately read ranges are guaranteed to come from the same version. If not, only [`PinnedFile::chunks`] of the
+    /// whole file and [`PinnedFile::read_all`] work.
     pub fn can_split(&self) -> bool {
         self.file.can_split()
     }
 
-    /// A range, if it lies within the file and the system has it in memory.
+    /// Returns the range if it is within the file and in the page cache.
     pub fn cached(&self, range: Range<u64>) -> Option<CachedRange> {
         if range.end <= self.version.size { self.file.cached(range) } else { None }
     }
 
-    /// The bytes of a range.
+    /// Reads a range.
     ///
     /// # Errors
-    /// Conflict if the file changed; bad data for a range outside it; what the store says.
+    /// Conflict if the file changed; bad data if the range is outside the file; store errors.
     pub async fn read_range(&self, range: Range<u64>) -> Result<Bytes> {
         if range.start > range.end || range.end > self.version.size {
             return Err(Error::bad_data(format!(
@@ -120,10 +120,10 @@ impl PinnedFile {
         }
     }
 
-    /// The bytes of several ranges, in their order; near ones are fetched together.
+    /// Reads several ranges and returns them in the given order. Nearby ranges are fetched together.
     ///
     /// # Errors
-    /// As [`PinnedFile::read_range`].
+    /// Same as [`PinnedFile::read_range`].
     pub async fn read_ranges(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         let fetches = coalesce(ranges);
         let this = self.clone();
@@ -153,10 +153,10 @@ impl PinnedFile {
             .collect()
     }
 
-    /// The whole file in memory.
+    /// Reads the whole file into memory.
     ///
     /// # Errors
-    /// Resource exhausted for a file larger than `limit`; otherwise as [`PinnedFile::read_range`].
+    /// Resource exhausted for a file larger than `limit`; otherwise the same as [`PinnedFile::read_range`].
     pub async fn read_all(&self, limit: u64) -> Result<Bytes> {
         if self.size() > limit {
             return Err(Error::exhausted(format!(
@@ -176,8 +176,8 @@ impl PinnedFile {
         Ok(whole.freeze())
     }
 
-    /// The bytes of a range in order, fetched ahead of the reader. Where the file cannot be read in
-    /// pieces, one pass from its start serves any range.
+    /// Streams a range in order, with read-ahead. If the file does not support ranged reads, it is read in one pass from the
+    /// start.
     pub fn chunks(&self, range: Range<u64>, ahead: ReadAhead) -> BoxStream<'static, Result<Bytes>> {
         if range.start >= range.end {
             return futures::stream::empty().boxed();
@@ -200,7 +200,7 @@ impl PinnedFile {
 
     async fn one_pass(&self, range: Range<u64>) -> Result<BoxStream<'static, Result<Bytes>>> {
         let mut attempt = 1;
-        // Only the beginning can be tried again: later the bytes may be of another version.
+        // Only opening the stream can be retried: a later retry could return bytes of another version.
         let body = loop {
             match self.file.stream().await {
                 Err(e) if e.is_retryable() && attempt < ATTEMPTS => {
@@ -271,7 +271,7 @@ mod tests {
         let far = 10 << 20;
         assert_eq!(coalesce(&[5..9, 0..4, far..far + 1, 3..3]), vec![0..9, far..far + 1]);
         assert_eq!(coalesce(&[0..10, 2..4]), vec![0..10]);
-        // Overlapping ranges stay one however large they get, so that each is covered.
+        // Overlapping ranges are merged regardless of size, so that one fetch covers each of them.
         assert_eq!(coalesce(&[0..COALESCE_MAX, 1..COALESCE_MAX + 5]), vec![0..COALESCE_MAX + 5]);
     }
 }

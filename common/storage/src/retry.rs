@@ -1,8 +1,8 @@
-//! When a request that failed is sent again: the decision, apart from sending.
+//! Decides whether and when to retry a failed request. Sends nothing itself.
 //!
-//! A store that is busy (429, 503) is asked again until a budget of time is spent, at the pace that it names in
-//! Retry-After, otherwise with growing pauses. Other failures of the store or the way to it (500, 502, 504, a reset)
-//! are tried a few times only. All pauses have jitter, so that many readers do not come back at once.
+//! Requests to a busy store (429, 503) are retried until a time budget is spent, after the delay in Retry-After or else with
+//! exponential backoff. Other store or network failures (500, 502, 504, a reset) are retried only a few times. All delays have
+//! jitter, so that readers do not all retry at once.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use chrono::{DateTime, Utc};
 use http::{HeaderMap, StatusCode};
 use rand::Rng as _;
 
-/// How long a store may go on being busy.
+/// How long to keep retrying a busy store.
 pub(crate) const BUSY_BUDGET: Duration = Duration::from_secs(90);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 const FAILURES: u32 = 4;
 
-/// What a failure says about trying again.
+/// The kind of a retryable failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The store asks to slow down; perhaps it says for how long.
+    /// The store is throttling requests, and may have said how long to wait.
     Busy { retry_after: Option<Duration> },
-    /// The store, or the way to it, failed.
+    /// The store or the network failed.
     Broken,
 }
 
 impl Failure {
-    /// What a status means; `None` for an answer that stands.
+    /// Classifies a status. Returns `None` if the response is final.
     pub(crate) fn of(status: StatusCode, headers: &HeaderMap, now: DateTime<Utc>) -> Option<Self> {
         match status.as_u16() {
             429 | 503 => Some(Self::Busy { retry_after: retry_after(headers, now) }),
@@ -35,7 +35,7 @@ impl Failure {
     }
 }
 
-/// Retry-After: seconds, or a date. Else RateLimit, whose `t` is the seconds until the limit is counted anew.
+/// Parses Retry-After (seconds or a date). Falls back to RateLimit, whose `t` is the number of seconds until the limit resets.
 fn retry_after(headers: &HeaderMap, now: DateTime<Utc>) -> Option<Duration> {
     let text = |name: &str| headers.get(name)?.to_str().ok();
     let Some(text) = text("retry-after").map(str::trim) else {
@@ -57,8 +57,7 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// The pause before the next attempt; `None` where it is time to give up. `spent` is the time since the first
-    /// attempt.
+    /// Returns the delay before the next attempt, or `None` to give up. `spent` is the time since the first attempt.
     pub(crate) fn pause(&mut self, failure: Failure, spent: Duration) -> Option<Duration> {
         self.failed += 1;
         let ceiling = MAX_PAUSE.min(Duration::from_millis(100 << self.failed.min(10)));
@@ -69,7 +68,7 @@ impl Attempts {
                 (self.broken < FAILURES).then_some(pause)
             }
             Failure::Busy { retry_after } => {
-                // A little later than asked for, so that not everyone comes back in the same moment.
+                // Wait slightly longer than requested, so that clients do not all retry at once.
                 let pause = retry_after.map_or(pause, |asked| asked + pause.min(Duration::from_millis(500)));
                 (spent + pause <= BUSY_BUDGET).then_some(pause)
             }
@@ -100,7 +99,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("ratelimit", "\"resolvers\";r=0;t=41".parse().unwrap());
         assert_eq!(Failure::of(StatusCode::TOO_MANY_REQUESTS, &headers, Utc::now()), busy(41));
-        // A moment that has passed, and nonsense, say nothing.
+        // Dates in the past and invalid values are ignored.
         assert_eq!(answer(503, "Wed, 01 May 2024 09:00:00 GMT"), Some(Failure::Busy { retry_after: None }));
         assert_eq!(answer(503, "soon"), Some(Failure::Busy { retry_after: None }));
         assert_eq!(answer(500, "7"), Some(Failure::Broken));

@@ -1,4 +1,4 @@
-//! The cluster's own storage: table data and internal stages, below one root.
+//! The cluster's own storage: table data and internal stages, under one root.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,12 +22,12 @@ pub struct Warehouse {
 }
 
 impl Warehouse {
-    /// Opens the warehouse at `s3://bucket/path`, `file:///dir`, `fs:///dir` or an absolute path. A local
-    /// folder is made if it is missing. S3 credentials that are not given come from the environment; the
-    /// egress policy does not apply, since the operator names the endpoint.
+    /// Opens the warehouse at `s3://bucket/path`, `file:///dir`, `fs:///dir` or an absolute path. Creates a local directory if
+    /// it is missing. S3 credentials default to those in the environment. The egress policy does not apply, because the
+    /// operator chooses the endpoint.
     ///
     /// # Errors
-    /// Invalid input for other locations; what making the folder says.
+    /// Invalid input for other locations; I/O errors from creating the directory.
     pub fn open(
         root: &str,
         params: BTreeMap<String, String>,
@@ -41,7 +41,7 @@ impl Warehouse {
                 Error::from(e).context(format!("creating the warehouse directory '{}'", folder.display()))
             };
             std::fs::create_dir_all(&folder).map_err(failed)?;
-            // One spelling of the root, whatever links lead to it: it ends up in table metadata.
+            // Resolve links to get one canonical root, because it is stored in table metadata.
             let real = folder.canonicalize().map_err(failed)?;
             let text = real
                 .to_str()
@@ -51,14 +51,14 @@ impl Warehouse {
         }
         let mut spec = StorageSpec { root: location, params, secrets, policy }.with_aws_environment();
         if spec.root.storage_type() == StorageType::S3 {
-            // Never asked for: what writes tables wants the store at once.
+            // Never detect the region lazily: table writers need the store immediately.
             spec.params.entry("region".into()).or_insert_with(|| "us-east-1".into());
         }
         let store = Store::build(&spec)?;
         Ok(Self { spec, store })
     }
 
-    /// All that a worker needs to reach it.
+    /// Everything a worker needs to access the warehouse.
     pub fn spec(&self) -> &StorageSpec {
         &self.spec
     }
@@ -68,7 +68,7 @@ impl Warehouse {
         &self.store
     }
 
-    /// The root as Iceberg metadata has it, without a trailing slash.
+    /// The root as written in Iceberg metadata, without a trailing slash.
     pub fn root_uri(&self) -> String {
         self.store.root_uri()
     }
@@ -78,16 +78,16 @@ impl Warehouse {
         file_io(&self.store)
     }
 
-    /// The location of a new table: `<root>/<database>/<table>-<uuid>`, without a trailing slash. Names
-    /// serve the reader only, so what does not belong in a path is replaced; the uuid makes it unique.
+    /// Returns the location of a new table: `<root>/<database>/<table>-<uuid>`, without a trailing slash. The names are only
+    /// for readability, so characters unsuitable for a path are replaced. The uuid makes the location unique.
     pub fn table_location(&self, database: &str, table: &str, uuid: Uuid) -> String {
         format!("{}/{}/{}-{uuid}", self.root_uri(), segment(database), segment(table))
     }
 
-    /// The store of an internal stage; its paths are relative to the stage.
+    /// Returns the spec of an internal stage. Its paths are relative to the stage.
     ///
     /// # Errors
-    /// Internal, for an id that is no plain segment.
+    /// Internal, if the id is not a plain path segment.
     pub fn stage_spec(&self, stage: impl std::fmt::Display) -> Result<StorageSpec> {
         Ok(self.spec.at(self.spec.root.internal_stage(&stage.to_string())?))
     }

@@ -1,6 +1,6 @@
-//! Requests to web servers: redirects followed by hand under the egress policy, failures on the way tried again.
+//! Sends requests to web servers. Follows redirects manually under the egress policy, and retries transient failures.
 //!
-//! What a token opens is the server it was given for: it is not sent to the host of a redirect elsewhere.
+//! A token is sent only to the server it was configured for, never to another host that a redirect points to.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -28,9 +28,9 @@ const MAX_REDIRECTS: usize = 5;
 /// Which redirects a request follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Follow {
-    /// All; a downgrade to plain http is refused.
+    /// All redirects, except a downgrade to plain http, which is an error.
     All,
-    /// Those on the same host; another one is the answer.
+    /// Only redirects to the same host. Any other redirect is returned as the response.
     SameHost,
 }
 
@@ -50,7 +50,7 @@ impl WebRequest {
     }
 }
 
-/// A server, and how messages speak of it.
+/// A client for one server, with the label that describes the server in messages.
 #[derive(Debug, Clone)]
 pub(crate) struct WebClient {
     client: Client,
@@ -59,7 +59,7 @@ pub(crate) struct WebClient {
 }
 
 impl WebClient {
-    /// A client of the server at `url`.
+    /// Creates a client for the server at `url`.
     pub(crate) fn new(url: &Url, label: StoreLabel, policy: EgressPolicy) -> Result<Self> {
         policy.check_host(url.host_str().unwrap_or_default())?;
         Ok(Self { client: policy.client()?, policy, label })
@@ -69,8 +69,7 @@ impl WebClient {
         &self.label
     }
 
-    /// Sends a request. `name` is what messages call the thing asked for. Answers of any status but those
-    /// that ask for another attempt come back.
+    /// Sends a request. `name` identifies the resource in messages. Returns the response for any status that is not retryable.
     pub(crate) async fn send(&self, request: &WebRequest, name: &str) -> Result<Response> {
         let (started, mut attempts) = (Instant::now(), Attempts::default());
         loop {
@@ -108,7 +107,7 @@ impl WebClient {
                 .client
                 .request(request.method.clone(), url.clone())
                 .headers(headers.clone())
-                // The bytes as stored: sizes and ranges are of them.
+                // Request the bytes as stored, because sizes and ranges refer to them.
                 .header(ACCEPT_ENCODING, "identity")
                 .body(request.body.clone());
             let response = sent.send().await.map_err(|e| self.explain(&e, name))?;
@@ -148,7 +147,7 @@ impl WebClient {
         Error::storage(format!("reading '{name}' from {place} failed: {}", root_cause(e))).retryable(true)
     }
 
-    /// The error of a status that is no success.
+    /// Converts an unsuccessful status to an error.
     pub(crate) fn refused(&self, status: StatusCode, name: &str) -> Error {
         let place = &self.label.place;
         match status {
@@ -164,7 +163,7 @@ impl WebClient {
         }
     }
 
-    /// The body of an answer, which may not be longer than `limit`.
+    /// Reads a response body. Fails if it is longer than `limit`.
     pub(crate) async fn body(&self, response: Response, limit: usize, name: &str) -> Result<Bytes> {
         let mut body = BytesMut::new();
         let mut chunks = response.bytes_stream();
@@ -180,7 +179,7 @@ impl WebClient {
         Ok(body.freeze())
     }
 
-    /// A range of a file of a known size, whose version the request pins.
+    /// Reads a range of a file of known size. The request must pin the version.
     pub(crate) async fn range(
         &self,
         mut request: WebRequest,
@@ -198,7 +197,7 @@ impl WebClient {
                     return Err(changed(name));
                 }
             }
-            // A whole answer to a question for a part: the version is gone.
+            // A full response to a range request means that the version has changed.
             status if status.is_success() => return Err(changed(name)),
             status => return Err(self.refused(status, name)),
         }
@@ -213,7 +212,7 @@ pub(crate) struct ImmutableFile {
     pub(crate) request: WebRequest,
     pub(crate) path: String,
     pub(crate) size: u64,
-    /// Where the server has redirected to, for as long as that is good.
+    /// The cached redirect target, used for as long as it stays valid.
     pub(crate) target: Mutex<Option<Url>>,
 }
 
@@ -228,7 +227,7 @@ impl BackendFile for ImmutableFile {
         if let Some(url) = target {
             let request = WebRequest::new(Method::GET, url);
             match self.web.range(request, range.clone(), self.size, &self.path).await {
-                // It was good for a while only.
+                // The cached target has expired.
                 Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => {
                     *self.target.lock() = None;
                 }
@@ -248,13 +247,12 @@ impl BackendFile for ImmutableFile {
     }
 }
 
-/// A header's value.
 pub(crate) fn header(text: &str) -> Result<reqwest::header::HeaderValue> {
     reqwest::header::HeaderValue::from_str(text)
         .map_err(|_| Error::invalid("a header value contains control characters"))
 }
 
-/// A header's text.
+/// Returns a header's value as a string.
 pub(crate) fn text(headers: &HeaderMap, name: impl AsRef<str>) -> Option<&str> {
     headers.get(HeaderName::from_bytes(name.as_ref().as_bytes()).ok()?)?.to_str().ok()
 }
@@ -263,7 +261,7 @@ pub(crate) fn content_length(headers: &HeaderMap) -> Option<u64> {
     text(headers, "content-length")?.parse().ok()
 }
 
-/// `bytes 0-9/100`: the range and the whole size.
+/// Parses `bytes 0-9/100` into the range and the total size.
 pub(crate) fn content_range(headers: &HeaderMap) -> Option<(Range<u64>, u64)> {
     let (range, size) = text(headers, CONTENT_RANGE.as_str())?.strip_prefix("bytes ")?.split_once('/')?;
     let (start, end) = range.split_once('-')?;
@@ -281,7 +279,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that redirects to what its path says after `to/`, and shows the authorization it is given.
+    /// Starts a server that redirects to the part of the path after `to/`, and otherwise echoes the Authorization header.
     async fn server() -> Url {
         let app = Router::new().fallback(|request: axum::extract::Request| async move {
             let to = request.uri().to_string();
@@ -311,7 +309,8 @@ mod tests {
     #[tokio::test]
     async fn a_redirect_into_a_private_network_is_refused() {
         let url = server().await;
-        // Names are checked when they are resolved; this one may be, so that there is a server to test with.
+        // Names are checked when they are resolved. This client allows the test server's name, so that the server can be
+        // reached.
         let client = OPEN.client().unwrap();
         let web = WebClient { client, policy: EgressPolicy { allow_private_network: false }, label: label() };
         for target in ["http://169.254.169.254/latest/meta-data", "http://[::1]:9/", "http://2130706433/x"] {

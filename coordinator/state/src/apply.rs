@@ -1,8 +1,7 @@
-//! `apply`: from a command and the state before it to the writes, the result and the events.
+//! `apply` takes a command and the state before it, and returns the writes, the result and the events.
 //!
-//! Comes in: commands in log order. Each is first looked up in its proposer's window of results, so
-//! that a retried proposal answers what it answered and changes nothing. What a refused command had
-//! begun to write is thrown away.
+//! Commands arrive in log order. Each is first looked up in its proposer's window of results, so a retried proposal returns its
+//! original result and changes nothing. The partial writes of a refused command are discarded.
 
 use stevedore_types::Result;
 
@@ -16,22 +15,21 @@ use crate::{
     tasks as scheduled_tasks, transactions, worker_groups,
 };
 
-/// What a command did.
+/// The effects of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The writes, to be stored with the applied index in one go.
+    /// Must be stored atomically with the applied index.
     pub batch: WriteBatch,
-    /// The answer to the proposer.
+    /// Returned to the proposer.
     pub result: CommandResult,
-    /// What changed.
     pub events: Vec<Event>,
 }
 
 /// Applies one command.
 ///
 /// # Errors
-/// Storage, if the view cannot be read; internal, if it holds what it should not. Never for a
-/// command that may not happen: that is [`CommandResult::Refused`].
+/// Storage, if the view cannot be read; internal, if the state is corrupt. A command that is not allowed is not an error: it
+/// returns [`CommandResult::Refused`].
 pub fn apply(view: &dyn ReadView, index: u64, envelope: &Envelope) -> Result<Applied> {
     if let Some(result) = dedup::known_result(view, envelope)? {
         return Ok(Applied { batch: WriteBatch::default(), result, events: Vec::new() });

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::catalog::{StageFormat, StageSource};
 use crate::jobs::SliceFile;
 
-/// A table to create. Its first metadata file is written already.
+/// A table to create. Its first metadata file has already been written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTable {
     pub database: String,
@@ -29,68 +29,66 @@ pub struct NewTable {
     pub comment: String,
     /// CREATE TRANSIENT TABLE.
     pub transient: bool,
-    /// Table options.
     pub options: BTreeMap<String, String>,
-    /// An existing one is no error (and the metadata file is the caller's to delete).
+    /// If the table exists, the caller must delete the unused metadata file.
     pub if_not_exists: bool,
-    /// An existing one is dropped, its live loads aborted.
+    /// Drops an existing table of the same name and aborts its live loads.
     pub or_replace: bool,
-    /// What the first snapshot holds, for CREATE TABLE AS.
+    /// The contents of the first snapshot, for CREATE TABLE AS.
     #[serde(default)]
     pub contents: TableContents,
 }
 
-/// What a table holds at a snapshot.
+/// A summary of a table at a snapshot.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableContents {
     /// The current snapshot.
     pub snapshot_id: Option<i64>,
-    /// Rows in all.
+    /// Total rows.
     pub num_rows: u64,
-    /// Bytes of data files in all.
+    /// Total bytes of data files.
     pub data_size: u64,
 }
 
-/// New metadata for a table outside of a job.
+/// A change to a table's metadata outside of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableChange {
     pub table: TableId,
     pub uuid: Uuid,
-    /// The epoch it rests on.
+    /// The epoch that the change is based on.
     pub epoch: u64,
-    /// The metadata it rests on.
+    /// The metadata file that the change is based on.
     pub expected_location: String,
-    /// The metadata file written for it, under a name of its own.
+    /// The new metadata file, which has a unique name.
     pub new_location: String,
-    /// What it does.
     pub kind: TableChangeKind,
-    /// The metadata's current schema afterwards.
+    /// The current schema after the change.
     pub schema_id: i32,
-    /// The metadata's default partition spec afterwards.
+    /// The default partition spec after the change.
     pub spec_id: i32,
-    /// What the table holds afterwards.
+    /// The table's contents after the change.
     pub contents: TableContents,
-    /// The field ids that the new columns got, where there are some.
+    /// The field ids assigned to new columns, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_field_ids: Option<FieldIds>,
 }
 
-/// Field ids that a change hands out outside of a job.
+/// Field ids assigned by a change outside of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FieldIds {
-    /// All reserved ones that the change knew of are at most this one.
+    /// The highest reserved id that the change knew of.
     pub after: i32,
-    /// The last one that it hands out.
+    /// The last id that the change assigns.
     pub last: i32,
 }
 
-/// A column that the files of a load have.
+/// A column found in the files of a load.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedColumn {
     pub name: String,
-    /// The type that holds its values in all files.
+    /// A type that fits its values in all files.
     pub ty: SqlType,
-    /// The table has a column of that name: nothing is reserved.
+    /// The table already has a column of this name, so no id is reserved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exists: bool,
 }
@@ -101,14 +99,14 @@ pub struct WantedColumn {
 pub enum TableChangeKind {
     /// ALTER TABLE: the schema, the comment.
     Alter {
-        /// The comment, where it changes.
+        /// The new comment, if it changes.
         comment: Option<String>,
     },
     /// TRUNCATE: bumps the epoch, aborts live loads, clears the ledger.
     Truncate,
     /// ALTER TABLE SET OPTIONS: merged into the options.
     Options(BTreeMap<String, String>),
-    /// Maintenance that leaves the rows as they are.
+    /// Maintenance that changes no rows.
     Maintenance,
 }
 
@@ -129,12 +127,12 @@ pub enum StageChange {
     UnsetComment,
 }
 
-/// A file as the planner found it.
+/// A file as listed by the planner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedFile {
-    /// The path within the store: what the ledger keys on.
+    /// The path within the store, used as the ledger key.
     pub path: String,
-    /// Relative to the stage or location: what users see.
+    /// The name shown to users, relative to the stage or location.
     pub name: String,
     /// The version listed.
     pub version: FileVersion,
@@ -143,7 +141,7 @@ pub struct ListedFile {
 /// A slice to add.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewSlice {
-    /// Its file tasks; none for a query.
+    /// The file tasks. Empty for a query.
     #[serde(with = "crate::jobs::file_runs")]
     pub files: Vec<SliceFile>,
     /// Input bytes.
@@ -153,18 +151,18 @@ pub struct NewSlice {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobCommit {
     pub job: JobId,
-    /// The tables that flip. Holds the job's table, unless it creates one.
+    /// The tables to update. Includes the job's table, unless the job creates it.
     pub tables: Vec<TableCommit>,
     /// The table that CREATE TABLE AS creates.
     pub new_table: Option<NewTable>,
 }
 
-/// Jobs whose rows are in one new version of their table.
+/// Several jobs whose rows are committed in one new table version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupCommit {
-    /// The jobs, in the order in which their rows came.
+    /// The jobs, in the order in which their rows were added.
     pub jobs: Vec<JobId>,
-    /// The version.
+    /// The new table version.
     pub table: TableCommit,
 }
 
@@ -173,21 +171,21 @@ pub struct GroupCommit {
 pub struct TableCommit {
     pub table: TableId,
     pub uuid: Uuid,
-    /// The epoch that the job rests on.
+    /// The epoch that the job is based on.
     pub epoch: u64,
     /// The metadata that `new_location` was built on.
     pub expected_location: String,
-    /// The metadata file written for it, under a name of its own.
+    /// The new metadata file, which has a unique name.
     pub new_location: String,
-    /// The table's schema that the data files were written with, or compared with at the rebase.
+    /// The table schema that the data files were written with, or were checked against during a rebase.
     pub schema_id: i32,
-    /// The partition spec that they were written with.
+    /// The partition spec that the data files were written with.
     pub spec_id: i32,
-    /// The schema afterwards, where the commit evolves it.
+    /// The new schema, if the commit evolves it.
     pub new_schema_id: Option<i32>,
     /// INSERT OVERWRITE: bumps the epoch and aborts the table's other live loads.
     pub overwrite: bool,
-    /// What the table holds afterwards.
+    /// The table's contents after the commit.
     pub contents: TableContents,
 }
 
@@ -195,8 +193,8 @@ pub struct TableCommit {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobEnding {
-    /// It failed.
+    /// The job failed.
     Aborted(Error),
-    /// A client asked for it.
+    /// A client cancelled the job.
     Cancelled,
 }

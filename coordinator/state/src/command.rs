@@ -1,28 +1,29 @@
-//! Commands: everything that can happen to the replicated state, and the envelope they travel in.
+//! The commands that change the replicated state, and the envelope that carries them.
 //!
-//! A command carries all that its outcome depends on besides the state: times, UUIDs, locations of
-//! metadata files that were written before. It stays under [`MAX_COMMAND_BYTES`]; lists that can be
-//! long (files, slices, reports) travel in chunks. Secrets in it are sealed.
+//! A command contains everything its outcome depends on apart from the state: times, UUIDs, and the locations of metadata files
+//! that have already been written. It must stay under [`MAX_COMMAND_BYTES`], so long lists (files, slices, reports) are sent in
+//! chunks. Secrets in it are encrypted.
 //!
 //! # Changing a command
 //!
-//! Members of two versions apply the same log while a cluster is upgraded, and must come to the same bytes. So nothing
-//! that a release has had ever changes: no name, no field, no effect and no text of a refusal. What is new is of a new
-//! feature level ([`stevedore_types::feature_level`]), which the state gets once every coordinator knows it, and is
-//! neither proposed nor done below.
+//! During an upgrade, members of two versions apply the same log and must produce identical bytes. So nothing that has been
+//! released may ever change: no name, field, effect or refusal message. Anything new belongs to a new feature level
+//! ([`stevedore_types::feature_level`]). The state is raised to that level once every coordinator supports it. Until then, the
+//! new feature is neither proposed nor applied.
 //!
-//! A field is added so, here a `priority` to [`Command::BeginCommit`]:
+//! For example, to add a field `priority` to [`Command::BeginCommit`]:
 //!
-//! 1. It belongs to the open level, `KNOWN_LEVEL` (2). Levels up to `RELEASED_LEVEL` are frozen.
-//! 2. The field has a default that means what was meant without it, and is not written then:
-//!    `#[serde(default, skip_serializing_if = "is_zero")] priority: u32`. The same goes for a new field of a record.
-//! 3. [`Command::level`] no longer compiles: `Self::BeginCommit { job: _, priority } => unless(*priority == 0, 2)`.
-//! 4. Whoever proposes it asks for the level (`Replica::level`) and does at a lower one what was done before. Where that
-//!    only says less, [`Command::at_level`] leaves the field out, for all callers.
-//! 5. An effect that is new without a new command or field asks for the level in apply (`WriteSet::level`).
+//! 1. The field belongs to the open level, `KNOWN_LEVEL` (2). Levels up to `RELEASED_LEVEL` are frozen.
+//! 2. Give it a default that keeps the old behaviour, and do not serialise the default:
+//!    `#[serde(default, skip_serializing_if = "is_zero")] priority: u32`. The same applies to a new field of a record.
+//! 3. Fix [`Command::level`], which no longer compiles:
+//!    `Self::BeginCommit { job: _, priority } => unless(*priority == 0, 2)`.
+//! 4. The proposer checks the level (`Replica::level`) and keeps the old behaviour at lower levels. If omitting the field
+//!    only loses information, [`Command::at_level`] omits it for all callers.
+//! 5. A new effect that has no new command or field must check the level in apply (`WriteSet::level`).
 //!
-//! `tests/released_logs.rs` replays the log of each level and compares the state byte by byte. A level that was not
-//! released yet may still change; its log is then recorded anew.
+//! `tests/released_logs.rs` replays the log of each level and compares the state byte by byte. An unreleased level may still
+//! change, in which case its log is recorded again.
 
 mod level;
 
@@ -52,27 +53,27 @@ use crate::streams::StreamCommand;
 use crate::tasks::TaskCommand;
 use crate::transactions::TransactionCommand;
 
-/// The upper limit of an encoded command.
+/// Maximum size of an encoded command.
 pub const MAX_COMMAND_BYTES: usize = 64 * 1024;
 
-/// What a chunk of files, slices or reports should stay under, so that its command (where strings
-/// are escaped once more) and the records it becomes stay under their limits.
+/// Target maximum size of a chunk of files, slices or reports. It keeps both the command (in which strings are escaped again)
+/// and the resulting records under their limits.
 pub const CHUNK_BYTES: usize = 32 * 1024;
 
-/// A command with who proposed it and when.
+/// A command with its proposer and timestamp.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
     /// The incarnation of the proposing coordinator.
     pub proposer: String,
-    /// Counts the proposer's commands; the same number is the same command.
+    /// The proposer's sequence number. A repeated number means a retry of the same command.
     pub sequence: u64,
-    /// The clock of the coordinator that proposed it.
+    /// The time on the proposing coordinator's clock.
     pub time_ms: UnixMillis,
     pub command: Command,
 }
 
 impl Envelope {
-    /// The bytes that are replicated.
+    /// Encodes the envelope for replication.
     ///
     /// # Errors
     /// Resource exhausted, if the command is longer than [`MAX_COMMAND_BYTES`].
@@ -91,7 +92,7 @@ impl Envelope {
         Ok(bytes)
     }
 
-    /// Reads what [`Envelope::encode`] wrote.
+    /// Decodes the output of [`Envelope::encode`].
     ///
     /// # Errors
     /// Internal, if the bytes are not a command that this version knows.
@@ -101,37 +102,34 @@ impl Envelope {
     }
 }
 
-/// A change of the replicated state.
+/// A change to the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    /// Does nothing: a barrier.
+    /// Does nothing. Used as a barrier.
     Noop,
-    /// Gives the cluster its id and the database `default`. Once.
+    /// Sets the cluster's id and creates the database `default`. Takes effect only once.
     Bootstrap {
-        /// The cluster's id.
         cluster_id: String,
     },
-    /// Raises the feature level, once every coordinator knows it. This command never changes: members of all versions
-    /// must be able to read it.
+    /// Raises the feature level once every coordinator supports it. This command must never change, because members of all
+    /// versions must be able to read it.
     RaiseLevel {
         level: u32,
-        /// The first version of Stevedore that knows it.
+        /// The first version of Stevedore that supports the level.
         version: String,
     },
 
     CreateDatabase {
         name: String,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is dropped with its tables.
+        /// Drops an existing database of the same name, with its tables.
         or_replace: bool,
         comment: String,
     },
     /// DROP DATABASE, with its tables.
     DropDatabase {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
     CreateTable(NewTable),
@@ -139,10 +137,9 @@ pub enum Command {
     DropTable {
         database: String,
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
-    /// UNDROP TABLE: brings back the one dropped last under this name.
+    /// UNDROP TABLE: restores the most recently dropped table of this name.
     UndropTable {
         database: String,
         name: String,
@@ -150,206 +147,189 @@ pub enum Command {
     RenameTable {
         database: String,
         name: String,
-        /// The database afterwards.
         new_database: String,
-        /// The name afterwards.
         new_name: String,
     },
-    /// Flips a table to new metadata outside of a job: ALTER, TRUNCATE, SET OPTIONS, maintenance.
+    /// Points a table to new metadata outside of a job: ALTER, TRUNCATE, SET OPTIONS, maintenance.
     CommitTable(TableChange),
 
     CreateConnection {
         name: String,
         /// STORAGE_TYPE.
         storage_type: String,
-        /// Keys that are not secret.
+        /// Non-secret options.
         params: BTreeMap<String, String>,
-        /// Keys that are.
+        /// Secret options.
         secrets: BTreeMap<String, Sealed>,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is changed.
+        /// Updates an existing connection in place.
         or_replace: bool,
     },
-    /// DROP CONNECTION; refused while a stage names it.
+    /// DROP CONNECTION. Refused while a stage uses the connection.
     DropConnection {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
     CreateStage {
         name: String,
-        /// Where its files are.
         kind: StageKind,
         /// FILE_FORMAT.
         file_format: Option<StageFormat>,
         /// COPY_OPTIONS, as written.
         copy_options: Vec<(String, OptionValue)>,
         comment: String,
-        /// Who creates it.
         creator: String,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is dropped; the new one has another id.
+        /// Drops an existing stage of the same name. The new stage gets a new id.
         or_replace: bool,
     },
     AlterStage {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
-        /// What changes, in order.
+        /// Applied in order.
         changes: Vec<StageChange>,
     },
-    /// DROP STAGE. The files of an internal one are the caller's to delete, by the id in the result.
+    /// DROP STAGE. The caller must delete the files of an internal stage, using the id in the result.
     DropStage {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
     CreateFileFormat {
         name: String,
         format: FileFormat,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is replaced.
         or_replace: bool,
     },
     DropFileFormat {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
 
-    /// Creates a job in phase Claiming, or finds the one with the same idempotency key.
+    /// Creates a job in phase Claiming, or returns the existing job with the same idempotency key.
     CreateJob {
-        /// Its id, made by the proposer.
+        /// Generated by the proposer.
         job: JobId,
-        /// What it is.
         spec: JobSpec,
     },
-    /// The same for rows that come from a query or a client: there are no files to claim, so the job has its one slice
-    /// and is Running.
+    /// Like `CreateJob`, for rows that come from a query or a client. There are no files to claim, so the job starts in phase
+    /// Running with a single slice.
     CreateQueryJob {
-        /// Its id, made by the proposer.
+        /// Generated by the proposer.
         job: JobId,
-        /// What it is.
         spec: JobSpec,
     },
-    /// Claims listed files in the ledger. A chunk can be proposed again (by a new leader, with a new
-    /// listing): a path that the job holds already keeps its index, the chunk's skipped files are
-    /// recorded anew. A new listing that has fewer chunks sends the others empty.
+    /// Claims listed files in the ledger. A chunk can be proposed again, for example by a new leader with a new listing. A path
+    /// that the job has already claimed then keeps its index, and the chunk's record of skipped files is replaced. If the new
+    /// listing has fewer chunks, the remaining ones are sent empty.
     ClaimFiles {
         job: JobId,
-        /// The number of the chunk, from 0 without gaps.
+        /// The chunk number, counted from 0 without gaps.
         chunk: u32,
         /// The files, in listing order.
         files: Vec<ListedFile>,
     },
-    /// Records files of the listing that were found loaded already, or beyond MAX_FILES, and so were not sent to be
-    /// claimed. It is a chunk of the listing as [`Command::ClaimFiles`] has them, and can be proposed again.
+    /// Records listed files that were not sent to be claimed because they are already loaded or exceed MAX_FILES. It counts as
+    /// a chunk of the listing, like [`Command::ClaimFiles`], and can be proposed again.
     SkipFiles {
         job: JobId,
-        /// The number of the chunk.
         chunk: u32,
-        /// How many, with the names of the first ones.
+        /// The number of skipped files, with the first few names.
         skipped: Vec<SkippedFiles>,
     },
-    /// Adds slices `first..`. Proposed again with the same content it changes nothing.
+    /// Adds slices `first..`. Proposing it again with the same content changes nothing.
     PlanSlices {
         job: JobId,
         /// The index of the first slice of this chunk.
         first: SliceIndex,
         slices: Vec<NewSlice>,
     },
-    /// Says which columns the files of a load have that its table lacks, and reserves field ids for them.
-    /// While files are claimed it replaces what was said before. Once every slice is accepted it means that
-    /// the table's columns have changed so that the data files do not fit: the slices are to run again.
+    /// Declares the columns that a load's files have but its table lacks, and reserves field ids for them. During Claiming, it
+    /// replaces any earlier declaration. After every slice is accepted, it means that the table's columns have changed and the
+    /// data files no longer fit, so the slices must run again.
     ReserveColumns {
         job: JobId,
         /// The table's schema that the columns were compared with.
         schema_id: i32,
-        /// The last field id that the metadata of that schema knows.
+        /// The last field id in the metadata that has this schema.
         last_column_id: i32,
         /// The columns, in the order in which they are to be added.
         columns: Vec<WantedColumn>,
     },
-    /// Makes accepted slices pending again, some at a time, from where the last such command stopped.
+    /// Makes a batch of accepted slices pending again, continuing where the previous such command stopped.
     ReopenSlices {
         job: JobId,
-        /// Slices at most.
+        /// Maximum number of slices.
         limit: u32,
     },
-    /// Ends Claiming, if exactly so many files are claimed and planned.
+    /// Ends phase Claiming, provided that the numbers of claimed files and planned slices match.
     SealJob {
         job: JobId,
         /// Claimed files.
         files: u32,
         /// Planned slices.
         slices: u32,
-        /// What the leader has to say about the files that it listed.
+        /// The leader's notes about the files that it listed.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         notes: Vec<String>,
     },
-    /// Hands a slice to a worker under a new attempt.
+    /// Leases a slice to a worker under a new attempt.
     LeaseSlice {
         job: JobId,
         slice: SliceIndex,
         worker: WorkerId,
-        /// The incarnation of its process.
+        /// The incarnation of the worker's process.
         incarnation: String,
-        /// Takes it from whoever holds it.
+        /// Takes the slice from its current holder.
         steal: bool,
     },
-    /// Takes a lease back: the worker is lost, drains, or refused the slice.
+    /// Revokes a lease because the worker is lost, is draining, or rejected the slice.
     ReleaseSlice {
         /// The attempt that ends.
         attempt: AttemptKey,
-        /// Why.
         reason: String,
         /// Whether it counts as a failure of the slice.
         failure: bool,
     },
-    /// A chunk of an attempt's report; the last one accepts the slice.
+    /// Stages a chunk of an attempt's report. The last chunk accepts the slice.
     StageReport {
         attempt: AttemptKey,
-        /// The number of the chunk, from 0.
+        /// The chunk number, counted from 0.
         sequence: u32,
-        /// What became of files.
+        /// The outcome of each file.
         files: Vec<FileReport>,
         /// Iceberg data files as JSON.
         data_files: Vec<String>,
-        /// Locations of data files that the attempt's stand for.
+        /// Locations of the data files that this attempt's files replace.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         removed_files: Vec<String>,
         /// Whether it is the last chunk.
         last: bool,
-        /// The sums over all chunks, with the last one.
+        /// Totals over all chunks, sent with the last one.
         totals: Option<SliceTotals>,
     },
     /// An attempt ended without a report.
     FailSlice {
         attempt: AttemptKey,
-        /// Why.
         error: Error,
-        /// Another attempt cannot succeed: the job is aborted.
+        /// A retry cannot succeed, so the job is aborted.
         permanent: bool,
-        /// The file at fault, if one is.
+        /// The file that caused the failure, if any.
         file: Option<FileReport>,
     },
     /// Running → Committing, once every slice is accepted.
     BeginCommit {
         job: JobId,
     },
-    /// Flips the tables and ends the job, together.
+    /// Atomically points the tables to their new metadata and ends the job.
     CommitJob(JobCommit),
-    /// Running or Committing → Committed or Purging, of jobs that add rows to one table: one flip for all of them.
+    /// Commits several jobs that append to one table, with a single metadata swap. Running or Committing → Committed or Purging.
     CommitJobs(GroupCommit),
-    /// PURGE has dealt with these files of a committed job.
+    /// Records that PURGE has processed these files of a committed job.
     RecordPurged {
         job: JobId,
-        /// The files, each fully loaded, with what was found.
+        /// The files, all fully loaded, each with its outcome.
         files: Vec<(FileIndex, PurgeOutcome)>,
-        /// Why some were not deleted.
+        /// Why some files were not deleted.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         notes: Vec<String>,
     },
@@ -357,38 +337,34 @@ pub enum Command {
     EndPurge {
         job: JobId,
     },
-    /// Aborts or cancels a job that has not committed. One way.
+    /// Aborts or cancels a job that has not committed. Irreversible.
     EndJob {
         job: JobId,
-        /// How.
         end: JobEnding,
     },
 
-    /// Makes the ledger entries of an ended job explicit, some files at a time, from where the last
-    /// such command stopped.
+    /// Finalizes the ledger entries of an ended job in batches, continuing where the previous such command stopped.
     SettleLedger {
         job: JobId,
-        /// Files at most.
+        /// Maximum number of files.
         limit: u32,
     },
-    /// Deletes ledger entries of generations that a TRUNCATE left behind.
+    /// Deletes the ledger entries of generations made obsolete by TRUNCATE.
     SweepLedger {
         table: TableId,
-        /// Entries at most.
+        /// Maximum number of entries.
         limit: u32,
     },
-    /// Deletes the details of settled jobs that ended before a time, oldest first.
+    /// Deletes the details of finalized jobs that ended before `before_ms`, oldest first.
     TrimJobs {
-        /// Ended before this.
         before_ms: UnixMillis,
-        /// Records deleted at most (about).
+        /// Approximate maximum number of records to delete.
         limit: u32,
     },
     /// Adds to the ledger of a job's table.
     ChangeLedger {
         /// A COPY that is still loading.
         job: JobId,
-        /// What is added.
         change: LedgerChange,
     },
     View(ViewCommand),
@@ -402,30 +378,30 @@ pub enum Command {
     Member(MemberCommand),
     /// Users, roles, grants.
     Account(AccountCommand),
-    /// The keys that secrets are sealed with.
+    /// The sealing keys that encrypt secrets.
     Sealing(SealingCommand),
     /// Statements that are not jobs, and their results.
     Statement(StatementCommand),
-    /// A command that creates something, in a cluster that has users.
+    /// Wraps a command that creates an object, in a cluster that has users.
     Owned {
-        /// Whose that is.
+        /// The owner of the new object.
         owner: Grantee,
         command: Box<Command>,
     },
-    /// A worker of this group lives.
+    /// Records that this group has a live worker.
     NoteWorkerGroup {
         group: WorkerGroup,
     },
-    /// Forgets a group that nothing is left of.
+    /// Removes a group that is no longer in use.
     ForgetWorkerGroup {
         group: WorkerGroup,
-        /// Since then at the latest no worker of it lived, as the leader knows it.
+        /// The leader has seen no live worker of this group since this time.
         unseen_since_ms: UnixMillis,
     },
 }
 
 impl Command {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Noop => "noop",
@@ -481,7 +457,7 @@ impl Command {
         }
     }
 
-    /// Whether it may create an object that somebody is to own.
+    /// Whether the command may create an object that needs an owner.
     pub fn creates_an_object(&self) -> bool {
         matches!(
             self,

@@ -1,12 +1,10 @@
-//! Proposal dedup: a window of results per proposer, so that a proposal which is tried again answers
-//! what it answered the first time.
+//! Proposal deduplication. Keeps a window of results per proposer, so that a retried proposal returns its original result.
 //!
-//! A proposer numbers its commands; several may be in flight, be lost, or arrive out of order. The
-//! results of the last [`WINDOW`] numbers are kept. A number below the window can no longer be
-//! judged: it is refused as *outcome unknown*, and the proposer asks the state. Of many proposers
-//! the one that was quiet longest is forgotten; natural keys in the commands (job ids, attempts,
-//! expected locations) keep even its late retries harmless. Statements that clients retry have their
-//! results in [`crate::statements`].
+//! A proposer numbers its commands. Several may be in flight, be lost, or arrive out of order. The results of the last
+//! [`WINDOW`] numbers are kept. A number below the window is refused as *outcome unknown*, and the proposer then has to check
+//! the state. If there are too many proposers, the least recently active one is evicted. Natural keys in the commands (job ids,
+//! attempts, expected locations) keep even its late retries harmless. The results of statements that clients retry are kept in
+//! [`crate::statements`].
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::{Error, Result};
@@ -20,7 +18,7 @@ use crate::write_set::WriteSet;
 /// Results kept per proposer.
 pub(crate) const WINDOW: u64 = 256;
 
-/// Proposers kept.
+/// Maximum number of proposers tracked.
 pub(crate) const PROPOSERS: usize = 32;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -29,7 +27,7 @@ struct Proposer {
     last_index: u64,
 }
 
-/// The result of a command that was applied before, if it was.
+/// Returns the result of a command if it has already been applied.
 pub(crate) fn known_result(view: &dyn ReadView, envelope: &Envelope) -> Result<Option<CommandResult>> {
     let key = keys::proposal_result(&envelope.proposer, envelope.sequence);
     if let Some(result) = keys::read(view, &key)? {
@@ -47,7 +45,7 @@ pub(crate) fn known_result(view: &dyn ReadView, envelope: &Envelope) -> Result<O
     }))
 }
 
-/// Keeps the result of a command.
+/// Stores the result of a command.
 pub(crate) fn remember(
     writes: &mut WriteSet<'_>,
     index: u64,
@@ -61,7 +59,7 @@ pub(crate) fn remember(
     }
     let mut proposer = known.unwrap_or_default();
     if envelope.sequence > proposer.max_sequence {
-        // Results stand between the old lower end of the window and the old upper one.
+        // Stored results exist only between the old bounds of the window.
         let old_start = (proposer.max_sequence.saturating_add(1)).saturating_sub(WINDOW);
         let new_start = envelope.sequence.saturating_add(1).saturating_sub(WINDOW);
         for sequence in old_start..new_start.min(proposer.max_sequence.saturating_add(1)) {

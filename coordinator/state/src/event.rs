@@ -1,19 +1,18 @@
-//! What changed, for those who watch: schedulers, waiting clients, caches. Events carry no content;
-//! the state is the truth.
+//! Change notifications for watchers such as schedulers, waiting clients and caches. Events carry no content: the state is the
+//! source of truth.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::ids::{JobId, SliceIndex, TableId};
 
 use crate::jobs::JobPhase;
 
-/// Something changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
-    /// A job began, moved on, or made progress.
+    /// A job was created, changed phase, or made progress.
     JobChanged {
         job: JobId,
-        /// Its phase now.
+        /// The job's current phase.
         phase: JobPhase,
     },
     /// A slice was added, leased, released or accepted.
@@ -22,10 +21,10 @@ pub enum Event {
     TableChanged { table: TableId },
     /// A database, connection, stage, file format or notification integration changed.
     CatalogChanged,
-    /// A scheduled task changed, or a run of one began or ended.
+    /// A scheduled task changed, or one of its runs started or ended.
     TasksChanged,
-    /// A coordinator joined, was removed, or said where it answers now.
+    /// A coordinator joined, was removed, or reported a new address.
     MembersChanged,
-    /// Secrets are sealed with another key, or an older one is not needed any more.
+    /// The sealing key changed, or an older key was retired.
     SealingKeysChanged,
 }

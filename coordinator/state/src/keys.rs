@@ -1,5 +1,5 @@
-//! The keys of every record: a tag, then big-endian numbers and names, so that a prefix is a range
-//! in the order in which it is read.
+//! The keys of all records. A key is a tag followed by big-endian numbers and names, so that a prefix scan returns records in
+//! the order in which they are needed.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -38,7 +38,7 @@ impl Key {
         self
     }
 
-    /// Newest first.
+    /// Appends a number so that higher (newer) ones sort first.
     pub(crate) fn descending(self, number: u64) -> Self {
         self.u64(u64::MAX - number)
     }
@@ -52,13 +52,13 @@ impl Key {
         self
     }
 
-    /// A name; nothing may follow it, unless it is ended by [`Key::end`].
+    /// Appends a name. Nothing may follow it unless it is terminated with [`Key::end`].
     pub(crate) fn text(mut self, text: &str) -> Self {
         self.0.extend_from_slice(text.as_bytes());
         self
     }
 
-    /// Ends a name that something follows. Names hold no NUL.
+    /// Terminates a name so that more can follow. Names contain no NUL.
     pub(crate) fn end(self) -> Self {
         self.u8(0)
     }
@@ -89,12 +89,12 @@ pub(crate) fn counters() -> Key {
     Key::new(b"Mn")
 }
 
-/// None at level 0.
+/// Absent at level 0.
 pub(crate) fn feature_level() -> Key {
     Key::new(b"Ml")
 }
 
-/// Which keys secrets are sealed with.
+/// The sealing keys in use.
 pub(crate) fn sealing_keys() -> Key {
     Key::new(b"Ms")
 }
@@ -107,7 +107,7 @@ pub(crate) fn worker_group(name: &str) -> Key {
     worker_groups().text(name)
 }
 
-/// Coordinators by id, also those that were removed.
+/// Coordinators by id, including removed ones.
 pub(crate) fn members() -> Key {
     Key::new(b"Mm")
 }
@@ -140,7 +140,7 @@ pub(crate) fn proposal_result(proposer: &str, sequence: u64) -> Key {
 pub(crate) fn statement_result(id: Uuid, user: &str) -> Key {
     Key::new(b"Ps").uuid(id).text(user)
 }
-/// The same by the time at which they were recorded.
+/// Results of statements, indexed by the time at which they were recorded.
 pub(crate) fn statements_by_time() -> Key {
     Key::new(b"Pt")
 }
@@ -164,7 +164,7 @@ pub(crate) fn table_names(database: DatabaseId) -> Key {
 pub(crate) fn table_name(database: DatabaseId, name: &str) -> Key {
     table_names(database).text(name)
 }
-/// Dropped tables of a name, the one created last first.
+/// Dropped tables with a given name, most recently created first.
 pub(crate) fn dropped_tables(database: DatabaseId, name: &str) -> Key {
     Key::new(b"Cx").u64(database.0).text(name).end()
 }
@@ -196,7 +196,7 @@ pub(crate) fn file_format(name: &str) -> Key {
     file_formats().text(name)
 }
 
-// Jobs: the record, the indexes.
+// Jobs: records and indexes.
 pub(crate) fn job(job: JobId) -> Key {
     Key::new(b"Ji").job(job)
 }
@@ -232,21 +232,21 @@ pub(crate) fn histories(table: TableId, generation: u64) -> Key {
 pub(crate) fn history(table: TableId, generation: u64, number: u64) -> Key {
     histories(table, generation).descending(number)
 }
-/// Ended jobs whose ledger entries are not explicit yet.
+/// Ended jobs whose ledger entries are not finalized yet.
 pub(crate) fn unsettled_jobs() -> Key {
     Key::new(b"Ju")
 }
 pub(crate) fn unsettled_job(number: u64) -> Key {
     unsettled_jobs().u64(number)
 }
-/// Settled jobs by the time of their end.
+/// Finalized jobs by end time.
 pub(crate) fn ended_jobs() -> Key {
     Key::new(b"Je")
 }
 pub(crate) fn ended_job(ended_on_ms: i64, number: u64) -> Key {
     ended_jobs().u64(ended_on_ms.max(0).unsigned_abs()).u64(number)
 }
-/// Jobs whose records are gone and whose details are going.
+/// Jobs whose records are deleted and whose details are still being deleted.
 pub(crate) fn trimmed_jobs() -> Key {
     Key::new(b"Jx")
 }
@@ -282,7 +282,7 @@ pub(crate) fn skipped_chunks(job: JobId) -> Key {
 pub(crate) fn skipped_chunk(job: JobId, chunk: u32) -> Key {
     skipped_chunks(job).u32(chunk)
 }
-/// The columns that a load brings.
+/// The columns that a load adds.
 pub(crate) fn job_columns(job: JobId) -> Key {
     job_details(job).u8(b'c')
 }
@@ -314,7 +314,7 @@ pub(crate) fn data_files(job: JobId) -> Key {
 pub(crate) fn data_file(job: JobId, slice: SliceIndex, number: u32) -> Key {
     data_files(job).u32(slice.0).u32(number)
 }
-/// Data files that those of a slice stand for.
+/// Data files that a slice's files replace.
 pub(crate) fn removed_files(job: JobId) -> Key {
     job_details(job).u8(b'r')
 }
@@ -335,12 +335,11 @@ pub(crate) fn ledger_of_generation(table: TableId, generation: u64) -> Key {
 pub(crate) fn ledger_entry(table: TableId, generation: u64, store: u32, path: &str) -> Key {
     ledger_of_generation(table, generation).u32(store).text(path)
 }
-/// What the ledger knows beside its entries. It is kept under the store number 0, which no store has, and so is swept with
-/// its generation.
+/// Auxiliary ledger data. It is stored under the unused store number 0, so that it is swept with its generation.
 fn ledger_annex(table: TableId, generation: u64) -> Key {
     ledger_of_generation(table, generation).u32(0)
 }
-/// The other names of a store.
+/// The aliases of a store.
 pub(crate) fn linked_stores(table: TableId, generation: u64, store: u32) -> Key {
     ledger_annex(table, generation).u8(b'a').u32(store)
 }
@@ -355,7 +354,7 @@ pub(crate) fn rejections(table: TableId, generation: u64) -> Key {
 pub(crate) fn rejection(table: TableId, generation: u64, store: u32, path: &str) -> Key {
     rejections(table, generation).u32(store).text(path)
 }
-/// Tables with entries of generations that are over.
+/// Tables that have ledger entries of obsolete generations.
 pub(crate) fn sweepable_ledgers() -> Key {
     Key::new(b"Lw")
 }
@@ -394,21 +393,21 @@ pub(crate) fn live_task_runs() -> Key {
 pub(crate) fn live_task_run(run: TaskRun) -> Key {
     live_task_runs().u64(run.0)
 }
-/// Runs of the tasks of a name, newest first.
+/// Runs of all tasks with a given name, newest first.
 pub(crate) fn runs_of_name(name: &str) -> Key {
     Key::new(b"Th").text(name).end()
 }
 pub(crate) fn run_of_name(name: &str, run: TaskRun) -> Key {
     runs_of_name(name).descending(run.0)
 }
-/// Runs by the time of their end.
+/// Runs by end time.
 pub(crate) fn ended_task_runs() -> Key {
     Key::new(b"Te")
 }
 pub(crate) fn ended_task_run(ended_on_ms: i64, run: TaskRun) -> Key {
     ended_task_runs().u64(ended_on_ms.max(0).unsigned_abs()).u64(run.0)
 }
-/// A graph that has not ended, by the run that began it.
+/// An unfinished graph, keyed by the run that started it.
 pub(crate) fn task_graph(graph: TaskRun) -> Key {
     Key::new(b"Tg").u64(graph.0)
 }
@@ -446,35 +445,35 @@ pub(crate) fn open_transaction(number: u64) -> Key {
 pub(crate) fn session_transaction(session: &str) -> Key {
     Key::new(b"Xs").text(session)
 }
-/// Ended transactions whose own files were not looked after yet.
+/// Ended transactions whose files have not been cleaned up yet.
 pub(crate) fn unswept_transactions() -> Key {
     Key::new(b"Xu")
 }
 pub(crate) fn unswept_transaction(number: u64) -> Key {
     unswept_transactions().u64(number)
 }
-/// Swept transactions by the time of their end.
+/// Swept transactions by end time.
 pub(crate) fn ended_transactions() -> Key {
     Key::new(b"Xe")
 }
 pub(crate) fn ended_transaction(ended_on_ms: i64, number: u64) -> Key {
     ended_transactions().u64(ended_on_ms.max(0).unsigned_abs()).u64(number)
 }
-/// Its jobs, in the order in which they were created.
+/// A transaction's jobs, in creation order.
 pub(crate) fn transaction_jobs(id: TransactionId) -> Key {
     Key::new(b"Xj").uuid(id.0)
 }
 pub(crate) fn transaction_job(id: TransactionId, index: u32) -> Key {
     transaction_jobs(id).u32(index)
 }
-/// Its own versions of tables.
+/// A transaction's private table versions.
 pub(crate) fn transaction_tables(id: TransactionId) -> Key {
     Key::new(b"Xt").uuid(id.0)
 }
 pub(crate) fn transaction_table(id: TransactionId, table: TableId) -> Key {
     transaction_tables(id).u64(table.0)
 }
-/// Tables as they were when it began, of those that others have changed since.
+/// The versions that tables had when a transaction began, for tables that others have changed since.
 pub(crate) fn kept_versions(id: TransactionId) -> Key {
     Key::new(b"Xp").uuid(id.0)
 }
@@ -495,7 +494,7 @@ pub(crate) fn roles() -> Key {
 pub(crate) fn role(name: &str) -> Key {
     roles().text(name)
 }
-/// The last stamp that a user got.
+/// The last stamp assigned to a user.
 pub(crate) fn account_stamp() -> Key {
     Key::new(b"Un")
 }
@@ -518,7 +517,7 @@ pub(crate) fn grant(object: &Object, to: &Grantee) -> Key {
     };
     grants_on(object).u8(kind).text(name)
 }
-/// By their numbers.
+/// Access tokens by id.
 pub(crate) fn access_tokens() -> Key {
     Key::new(b"Ut")
 }
@@ -529,7 +528,7 @@ pub(crate) fn access_token(id: u64) -> Key {
 pub(crate) fn former_user(name: &str) -> Key {
     Key::new(b"Uf").text(name)
 }
-/// Sessions that were closed, until their tokens have ended.
+/// Closed sessions, kept until their tokens expire.
 pub(crate) fn closed_sessions() -> Key {
     Key::new(b"Ue")
 }
@@ -537,14 +536,14 @@ pub(crate) fn closed_session(session: Uuid) -> Key {
     closed_sessions().uuid(session)
 }
 
-/// The last four bytes of a key, as the number they are.
+/// Decodes the last four bytes of a key as a number.
 pub(crate) fn last_u32(key: &[u8]) -> Result<u32> {
     key.last_chunk::<4>()
         .map(|bytes| u32::from_be_bytes(*bytes))
         .ok_or_else(|| Error::internal("a key of the state is too short"))
 }
 
-/// The last eight bytes of a key, as the number they are.
+/// Decodes the last eight bytes of a key as a number.
 pub(crate) fn last_u64(key: &[u8]) -> Result<u64> {
     key.last_chunk::<8>()
         .map(|bytes| u64::from_be_bytes(*bytes))
@@ -570,7 +569,7 @@ pub(crate) fn encode<T: Serialize>(key: &[u8], record: &T) -> Result<Vec<u8>> {
     })
 }
 
-/// All pairs under a prefix, read in pages. For ranges that are known to be short.
+/// Returns all pairs under a prefix, reading in pages. Use only for ranges that are known to be short.
 pub(crate) fn scan_all(view: &dyn ReadView, prefix: &[u8]) -> Result<Vec<KeyValue>> {
     const PAGE: usize = 1000;
     let mut pairs: Vec<KeyValue> = Vec::new();
@@ -585,7 +584,7 @@ pub(crate) fn scan_all(view: &dyn ReadView, prefix: &[u8]) -> Result<Vec<KeyValu
     }
 }
 
-/// All records under a prefix. For ranges that are known to be short.
+/// Returns all records under a prefix. Use only for ranges that are known to be short.
 pub(crate) fn read_all<T: DeserializeOwned>(view: &dyn ReadView, prefix: &[u8]) -> Result<Vec<T>> {
     scan_all(view, prefix)?.iter().map(|(key, value)| decode(key, value)).collect()
 }

@@ -1,7 +1,8 @@
-//! The feature level of the replicated state: what its members may write into it.
+//! The feature level of the replicated state, which determines what members may write to it.
 //!
-//! Owns: the record of the level, its raising, and the refusal of members that are too old. The leader raises the level
-//! once every coordinator knows it; from then on none that does not can take part, and there is no way back.
+//! Owns the level's record, raising it, and rejecting members that are too old. The leader raises the level once every
+//! coordinator supports it. After that, a coordinator that does not support it cannot take part. The level can never be
+//! lowered.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::feature_level::KNOWN_LEVEL;
@@ -12,11 +13,11 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, Stop, WriteSet};
 
-/// The record. There is none at level 0.
+/// The stored level. Absent at level 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Raised {
     level: u32,
-    /// The first version of Stevedore that knows the level.
+    /// The first version of Stevedore that supports the level.
     version: String,
 }
 
@@ -26,10 +27,10 @@ pub fn feature_level(view: &dyn ReadView) -> Result<u32> {
     Ok(raised.map_or(0, |raised| raised.level))
 }
 
-/// Checks that this version can take part in a state.
+/// Checks that this version supports the state's feature level.
 ///
 /// # Errors
-/// Unsupported, naming the version that can; storage.
+/// Unsupported, naming the required version; storage.
 pub fn require_known_level(view: &dyn ReadView) -> Result<()> {
     match keys::read(view, &keys::feature_level())? {
         Some(Raised { level, version }) if level > KNOWN_LEVEL => Err(too_old(level, &version)),
@@ -45,7 +46,7 @@ fn too_old(level: u32, version: &str) -> Error {
     .hint(format!("start this member with Stevedore {version} or newer, on the data folder as it is"))
 }
 
-/// A member that does not know the level ends here: what follows in the log is not for it.
+/// Raises the level. A member that does not support it stops here, because it cannot apply the rest of the log.
 pub(crate) fn raise(writes: &mut WriteSet<'_>, level: u32, version: &str) -> Outcome<CommandResult> {
     if level > KNOWN_LEVEL {
         return Err(Stop::Failed(too_old(level, version)));

@@ -1,14 +1,12 @@
-//! The replicated state: commands, the pure function that applies them, and the reads.
+//! The replicated state: commands, the pure function that applies them, and read access.
 //!
-//! Owns: what the cluster knows and may not lose (catalog, jobs, ledger) and every rule by which it
-//! changes. Comes in: an [`Envelope`] in log order and a [`ReadView`] of the state before it. Goes
-//! out: an [`Applied`]: the writes, the result, the events. Whoever keeps the store writes the batch
-//! and the applied index in one go.
+//! Owns the cluster's durable data (catalog, jobs, ledger) and every rule by which it changes. Takes an [`Envelope`] in log
+//! order and a [`ReadView`] of the state before it, and returns an [`Applied`] with the writes, the result and the events. The
+//! caller stores the batch and the applied index atomically.
 //!
-//! Must never look at a clock, draw a random number, iterate over a hash map or use floats: every
-//! coordinator applies the same commands and must come to the same bytes. Fails only when the store
-//! cannot be read or holds what it should not; a command that may not happen is *refused*, which is
-//! a result, and changes nothing but the window of results that makes retries safe.
+//! Never reads a clock, generates a random number, iterates over a hash map or uses floats, because every coordinator applies
+//! the same commands and must produce identical bytes. Fails only if the store is unreadable or corrupt. A command that is not
+//! allowed is *refused*. That is a normal result, and changes nothing except the window of results that makes retries safe.
 
 pub mod accounts;
 mod apply;
@@ -47,7 +45,7 @@ pub use view::{ReadView, WriteBatch};
 #[cfg(test)]
 mod tests;
 
-/// Every read of the state in one place.
+/// Re-exports all read functions.
 pub mod read {
     pub use crate::catalog::{
         cluster, connection, connections, database, databases, file_format, file_formats, stage, stages,

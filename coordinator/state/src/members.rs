@@ -1,9 +1,9 @@
-//! The coordinators of the cluster: who they are, where they answer, and who no longer takes part.
+//! Cluster membership: the coordinators, their addresses, and which of them have been removed.
 //!
-//! Owns: ids, which are handed out once, and names, of which one coordinator at a time takes part. A coordinator is known
-//! by its disk (its incarnation): who comes back under its name with another disk is another one, and takes its place.
-//! Who votes is the Raft group's own record; the leader brings it in line with what stands here. Must never forget who
-//! was removed: that is how such a coordinator is told so, however late it comes back.
+//! Owns ids, which are never reused, and names, which are unique among active members. A coordinator is identified by its disk
+//! (its incarnation). One that returns with the same name but a different disk is a new member and replaces the old one. The
+//! Raft group keeps its own list of voters, which the leader reconciles with these records. Removed members are never
+//! forgotten, so that they can be notified no matter how late they return.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
@@ -16,59 +16,54 @@ use crate::result::CommandResult;
 use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
-/// Coordinators that take part, at most.
+/// Maximum number of active coordinators.
 pub const MAX_MEMBERS: usize = 9;
 
-/// A coordinator, as it says of itself.
+/// A coordinator's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     pub name: String,
-    /// The random name of its disk.
+    /// The random identifier of its disk.
     pub incarnation: String,
-    /// Where its cluster port answers.
+    /// The address of its cluster port.
     pub cluster_address: String,
-    /// Where its client port answers.
+    /// The address of its client port.
     pub client_address: String,
 }
 
-/// A coordinator that takes part, or did.
+/// A current or former member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: NodeId,
-    /// What it says of itself.
     pub description: Description,
-    /// When it became known.
     pub joined_on_ms: UnixMillis,
-    /// When it was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed_on_ms: Option<UnixMillis>,
 }
 
-/// What changes the coordinators of the cluster.
+/// A change to the cluster's membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberCommand {
-    /// A coordinator that has no id yet wants to take part. One that has its name does no longer: its disk is lost.
+    /// Adds a coordinator that has no id yet. An existing member of the same name is removed, because its disk is lost.
     Join {
-        /// Who it is.
         description: Description,
-        /// Ids up to this one are taken, as the Raft group knows it.
+        /// The highest id in use, according to the Raft group.
         taken: NodeId,
     },
-    /// A coordinator that takes part says who and where it is.
+    /// Updates the name and addresses of an active member.
     Describe {
         id: NodeId,
-        /// Who it is.
         description: Description,
     },
-    /// A coordinator no longer takes part, and none of its name until it is allowed again.
+    /// Removes a coordinator, and bars its name until it is allowed again.
     Remove { id: NodeId },
-    /// A coordinator of this name may join again.
+    /// Allows a coordinator of this name to join again.
     Allow { name: String },
 }
 
 impl MemberCommand {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Join { .. } => "join_member",
@@ -79,12 +74,12 @@ impl MemberCommand {
     }
 }
 
-/// All coordinators that were ever known, by id.
+/// All current and former members, sorted by id.
 pub fn members(view: &dyn ReadView) -> Result<Vec<Member>> {
     keys::read_all(view, &keys::members())
 }
 
-/// A coordinator by its id, also one that was removed.
+/// Looks up a member by id, including removed ones.
 pub fn member(view: &dyn ReadView, id: NodeId) -> Result<Option<Member>> {
     keys::read(view, &keys::member(id))
 }
@@ -116,7 +111,7 @@ fn join(writes: &mut WriteSet<'_>, description: &Description, taken: NodeId) -> 
         if !takes_part(&member) {
             return refuse(removed(member.id, &member.description.name));
         }
-        // It asks again, perhaps from another address.
+        // This is a retry, possibly from a different address.
         member.description.clone_from(description);
         writes.put(keys::member(member.id), &member)?;
         return Ok(CommandResult::Created { id: member.id.0, created: false });
@@ -189,7 +184,7 @@ fn remove(writes: &mut WriteSet<'_>, id: NodeId) -> Outcome<CommandResult> {
     Ok(CommandResult::Dropped { existed: true })
 }
 
-/// What a coordinator is told that was removed.
+/// The error returned to a coordinator that has been removed.
 pub fn removed(id: NodeId, name: &str) -> Error {
     Error::denied(format!("this coordinator, '{name}', was removed from the cluster as number {id}"))
         .about(name)

@@ -1,4 +1,4 @@
-//! The state in memory: for tests and for the simulation.
+//! An in-memory state, for tests and the simulation.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -25,7 +25,7 @@ impl MemoryState {
         self.applied
     }
 
-    /// The state of a snapshot: the index it was taken at, and its pairs.
+    /// Restores a snapshot from its applied index and its pairs.
     pub fn restore(applied: u64, pairs: impl IntoIterator<Item = KeyValue>) -> Self {
         Self { pairs: pairs.into_iter().collect(), applied }
     }
@@ -47,7 +47,7 @@ impl MemoryState {
     /// Applies a command at the next index and writes its batch.
     ///
     /// # Errors
-    /// Internal, if the state is damaged.
+    /// Internal, if the state is corrupt.
     pub fn apply(&mut self, envelope: &Envelope) -> Result<(CommandResult, Vec<Event>)> {
         let applied = apply(self, self.applied + 1, envelope)?;
         self.write(&applied.batch);

@@ -1,12 +1,12 @@
-//! A view with writes on top that are not in the store yet, so that the steps of one command see
-//! each other, and so that several commands can be applied before their batch is written.
+//! Layers pending writes over a view. This lets the steps of a command see each other's writes, and lets several commands be
+//! applied before their batch is stored.
 
 use bytes::Bytes;
 use stevedore_types::Result;
 
 use crate::view::{KeyValue, ReadView, WriteBatch};
 
-/// A batch over a view.
+/// A write batch layered over a view.
 pub struct Overlay<'a> {
     view: &'a dyn ReadView,
     batch: WriteBatch,
@@ -19,7 +19,7 @@ impl std::fmt::Debug for Overlay<'_> {
 }
 
 impl<'a> Overlay<'a> {
-    /// Nothing over `view`.
+    /// Creates an empty overlay on `view`.
     pub fn new(view: &'a dyn ReadView) -> Self {
         Self { view, batch: WriteBatch::default() }
     }
@@ -39,7 +39,7 @@ impl<'a> Overlay<'a> {
         self.batch.writes.extend(batch.writes);
     }
 
-    /// The writes.
+    /// Returns the pending writes.
     pub fn into_batch(self) -> WriteBatch {
         self.batch
     }
@@ -68,8 +68,8 @@ impl ReadView for Overlay<'_> {
         if written.peek().is_none() {
             return self.view.scan(prefix, after, limit);
         }
-        // Merge the two ordered ranges; where both have a key, the written one counts.
-        // A short range may have many deleted keys before it: they are passed in larger pages.
+        // Merge the two sorted ranges. If both have a key, the pending write wins. Many deleted keys may precede a short range,
+        // so use larger pages to skip them.
         let page_size = limit.max(64);
         let mut merged = Vec::new();
         let mut page: std::collections::VecDeque<KeyValue> = self.view.scan(prefix, after, page_size)?.into();

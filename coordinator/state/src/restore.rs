@@ -1,9 +1,9 @@
-//! The state of a backup, made the beginning of a new cluster.
+//! Turns the state in a backup into the initial state of a new cluster.
 //!
-//! Comes in: the state as it was, and what the warehouse says has happened since. Goes out: batches of writes, for
-//! whoever makes the new cluster's first store; there is no log yet, and nobody else applies them. What was going on is
-//! forgotten, without any of the clean-up that follows an end: it may have come to its end after the backup, and what it
-//! wrote may be in a table. Must never lose a `loaded_by` that the backup has, except where the table was truncated since.
+//! Takes the backed-up state and the later changes found in the warehouse. Returns write batches for the caller that builds the
+//! new cluster's first store. There is no log yet, so no other member applies them. Work in progress is dropped without the
+//! usual cleanup, because it may have finished after the backup and its files may be in a table. Never loses a `loaded_by` from
+//! the backup, unless the table has been truncated since.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
@@ -22,8 +22,8 @@ use crate::view::{ReadView, WriteBatch};
 use crate::write_set::{Counters, Outcome, Stop, WriteSet, next, refuse};
 use crate::{accounts, keys, transactions};
 
-/// Numbers that were handed out after the backup name things that may still be there (the folder of a stage, the rows of
-/// a job): the new cluster's begin so much later.
+/// Counters skip ahead by this much, because ids assigned after the backup may name things that still exist, such as a stage's
+/// directory or a job's rows.
 const GAP: u64 = 1_000_000;
 
 /// A table's newest version.
@@ -35,9 +35,8 @@ pub struct TableVersion {
     pub schema_id: i32,
     /// The metadata's default partition spec.
     pub spec_id: i32,
-    /// The last field id that was handed out in it.
+    /// The last field id assigned in the metadata.
     pub last_field_id: i32,
-    /// What it holds.
     pub contents: TableContents,
 }
 
@@ -46,7 +45,7 @@ pub struct TableVersion {
 pub struct RestoredFile {
     /// The path within the store.
     pub path: String,
-    /// Its number within the job.
+    /// The file's index within the job.
     pub file: FileIndex,
     /// The version that was read.
     pub version: FileVersion,
@@ -54,7 +53,7 @@ pub struct RestoredFile {
     pub rows: u64,
     /// Rows rejected.
     pub errors: u64,
-    /// PURGE was to delete it.
+    /// The load used PURGE on this file.
     pub purged: bool,
 }
 
@@ -63,7 +62,7 @@ pub struct RestoredFile {
 pub struct RestoredLoad<'a> {
     pub table: TableId,
     pub job: JobId,
-    /// Where the files are.
+    /// The store that holds the files.
     pub store: &'a StoreIdentity,
     /// When the job committed.
     pub on_ms: UnixMillis,
@@ -81,7 +80,7 @@ fn written(
     }
 }
 
-/// Makes the state that of a new cluster: without members, and with nothing going on.
+/// Resets the state for a new cluster, removing all members and all work in progress.
 pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         if let Some(mut cluster) = catalog::cluster(writes.view())? {
@@ -101,7 +100,7 @@ pub fn begin(view: &dyn ReadView, now_ms: UnixMillis, cluster_id: &str) -> Resul
             transactions::forget(writes, &transaction)?;
         }
         for id in jobs::live_jobs(writes.view())? {
-            // One that has committed goes on purging.
+            // A committed job continues purging.
             if let Some(job) = jobs::job(writes.view(), id)?.filter(|job| job.phase.is_loading()) {
                 trim::forget_live(writes, &job)?;
             }
@@ -122,7 +121,7 @@ impl Counters {
             file_formats,
             jobs,
             commits,
-            // Nobody outside of the state sees them.
+            // Store numbers are never visible outside the state.
             stores: _,
             streams,
             tasks,
@@ -169,10 +168,10 @@ pub fn move_table(
     })
 }
 
-/// Adds a table that the backup does not know.
+/// Adds a table that is not in the backup.
 ///
 /// # Errors
-/// Already exists, where another one has its name; invalid input.
+/// Already exists, if another table has its name; invalid input.
 pub fn add_table(view: &dyn ReadView, now_ms: UnixMillis, new: &NewTable) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         objects::create_database(writes, &new.database, true, false, "")?;
@@ -181,10 +180,10 @@ pub fn add_table(view: &dyn ReadView, now_ms: UnixMillis, new: &NewTable) -> Res
     })
 }
 
-/// Gives a table the name that it has got since.
+/// Renames a table that was renamed after the backup.
 ///
 /// # Errors
-/// Already exists, where another one has its name.
+/// Already exists, if another table has the new name.
 pub fn rename_table(
     view: &dyn ReadView,
     now_ms: UnixMillis,
@@ -198,7 +197,7 @@ pub fn rename_table(
     })
 }
 
-/// Drops a table that was dropped since.
+/// Drops a table that was dropped after the backup.
 ///
 /// # Errors
 /// Not found; storage.
@@ -209,7 +208,7 @@ pub fn drop_table(view: &dyn ReadView, now_ms: UnixMillis, table: TableId) -> Re
     })
 }
 
-/// Undrops a table that was undropped since, under the name that it has now.
+/// Undrops a table that was undropped after the backup, under its current name.
 ///
 /// # Errors
 /// Not found; already exists, if another table has the name; storage.
@@ -267,7 +266,7 @@ fn make_room(writes: &mut WriteSet<'_>, database: &str, name: &str) -> Outcome<D
     Ok(tables::require_database(writes, database)?.id)
 }
 
-/// Lets all files be loaded again, as TRUNCATE does.
+/// Clears the ledger, as TRUNCATE does, so that all files can be loaded again.
 ///
 /// # Errors
 /// Not found; storage.
@@ -281,7 +280,7 @@ pub fn forget_loads(view: &dyn ReadView, now_ms: UnixMillis, table: TableId) -> 
     })
 }
 
-/// Records files as loaded; a later load of the same path takes the place of an earlier one.
+/// Records files as loaded. A later load of the same path replaces an earlier one.
 ///
 /// # Errors
 /// Not found; storage.
@@ -299,7 +298,7 @@ pub fn record_loads(
             let loaded_on_ms = load.on_ms;
             let loaded_by =
                 LoadedBy { job: load.job, file, version, rows, errors, loaded_on_ms, commit_number, purged };
-            // The claims that the backup may have are of jobs that are over.
+            // Any claims in the backup belong to jobs that have ended.
             let entry = LedgerEntry { loaded_by: Some(loaded_by), claims: Vec::new() };
             writes.put(keys::ledger_entry(table.id, table.ledger_generation, store, &path), &entry)?;
         }
@@ -307,7 +306,7 @@ pub fn record_loads(
     })
 }
 
-/// Moves a stream that was consumed, if it stands where that began.
+/// Replays a consumption, if the stream is still at the offset where it started.
 pub fn move_stream(view: &dyn ReadView, now_ms: UnixMillis, consumed: &StreamMove) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
         let moves = [*consumed];
@@ -318,7 +317,7 @@ pub fn move_stream(view: &dyn ReadView, now_ms: UnixMillis, consumed: &StreamMov
     })
 }
 
-/// A table has got this name since the backup: so the view that had it was dropped or renamed.
+/// A table has taken this name since the backup, so any view that had it must have been dropped or renamed.
 fn drop_former_view(writes: &mut WriteSet<'_>, database: &str, name: &str) -> Outcome<()> {
     if let Some(former) = views::named(writes.view(), database, name)? {
         views::remove(writes, &former);

@@ -1,4 +1,4 @@
-//! What commands answer. A refused command is an answer too: it changed nothing.
+//! The results of commands. A refusal is also a result, and means that nothing changed.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::ids::{Attempt, FileIndex, JobId, SliceIndex, StageId, TableId, TaskRun, TransactionId};
@@ -7,11 +7,11 @@ use uuid::Uuid;
 
 use crate::jobs::{JobColumns, JobPhase};
 
-/// The answer to a command.
+/// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CommandResult {
-    /// Done; nothing to say.
+    /// Succeeded, with nothing to return.
     Done,
     /// Refused: nothing changed.
     Refused(Error),
@@ -19,25 +19,25 @@ pub enum CommandResult {
     Created {
         /// The id of the object, new or existing.
         id: u64,
-        /// False: it existed, under IF NOT EXISTS.
+        /// False if IF NOT EXISTS found an existing object.
         created: bool,
     },
     /// CREATE, UNDROP or RENAME TABLE.
     Table {
         table: TableId,
-        /// False: it existed, under IF NOT EXISTS.
+        /// False if IF NOT EXISTS found an existing table.
         created: bool,
     },
     /// DROP of anything but a stage.
     Dropped {
-        /// False: there was none, under IF EXISTS.
+        /// False if IF EXISTS found nothing to drop.
         existed: bool,
     },
     /// DROP STAGE.
     StageDropped {
-        /// The stage that went; none: there was none, under IF EXISTS.
+        /// The dropped stage. `None` if IF EXISTS found nothing to drop.
         stage: Option<StageId>,
-        /// Whether its files are now to be deleted.
+        /// Whether the caller must now delete the stage's files.
         internal: bool,
     },
     /// CommitTable.
@@ -45,10 +45,10 @@ pub enum CommandResult {
     /// CreateJob.
     JobCreated {
         job: JobId,
-        /// The idempotency key was known: this is the earlier job.
+        /// The idempotency key was already in use, and `job` is the earlier job.
         existing: bool,
     },
-    /// ClaimFiles: one outcome a file, in the command's order.
+    /// ClaimFiles: one outcome per file, in the command's order.
     Claims(Vec<ClaimOutcome>),
     /// PlanSlices.
     Planned {
@@ -66,17 +66,17 @@ pub enum CommandResult {
     Staged {
         /// The slice is accepted.
         accepted: bool,
-        /// The job's phase afterwards: too many errors abort it.
+        /// The job's resulting phase. Too many errors abort the job.
         phase: JobPhase,
     },
-    /// SealJob, ReleaseSlice, FailSlice, BeginCommit, EndPurge, EndJob: where the job stands now.
-    /// EndJob on a committed job answers that it is committed.
+    /// SealJob, ReleaseSlice, FailSlice, BeginCommit, EndPurge, EndJob: the job's current phase. EndJob on a committed job
+    /// reports that it is committed.
     Job { phase: JobPhase },
-    /// FailSlice and ReleaseSlice, when they cut the slice into its files.
+    /// FailSlice and ReleaseSlice, if they split the slice into its files.
     SliceCut {
         /// The first slice that replaces it.
         first: SliceIndex,
-        /// How many do.
+        /// The number of slices that replace it.
         count: u32,
     },
     /// CommitJob.
@@ -87,15 +87,14 @@ pub enum CommandResult {
     Transaction(TransactionOutcome),
     /// Execute and TakeTick of a task.
     TaskRun {
-        /// The run that begins; none: it was skipped.
+        /// The run that was started, or `None` if it was skipped.
         run: Option<TaskRun>,
     },
-    /// ReopenSlices, SettleLedger, SweepLedger, TrimJobs: whether all is done; else propose it again.
+    /// ReopenSlices, SettleLedger, SweepLedger, TrimJobs. Propose the command again until it is done.
     Progress {
-        /// Nothing is left.
         done: bool,
     },
-    /// The statement has run before, with this result. Nothing changed now.
+    /// The statement has already run, with this result. Nothing changed this time.
     Repeated(Box<CommandResult>),
     /// A part of a value that a statement saved for its retries.
     Saved {
@@ -107,10 +106,7 @@ pub enum CommandResult {
 }
 
 impl CommandResult {
-    /// The result, with a refusal as an error.
-    ///
-    /// # Errors
-    /// The refusal.
+    /// Converts a refusal into an error.
     pub fn into_result(self) -> Result<Self> {
         match self {
             Self::Refused(error) => Err(error),
@@ -118,7 +114,7 @@ impl CommandResult {
         }
     }
 
-    /// The bytes that the window of results keeps.
+    /// Encodes the result for the window of results.
     ///
     /// # Errors
     /// Internal, if it cannot be encoded.
@@ -126,30 +122,30 @@ impl CommandResult {
         serde_json::to_vec(self).map_err(|e| Error::internal(format!("a result cannot be encoded: {e}")))
     }
 
-    /// Reads what [`CommandResult::encode`] wrote.
+    /// Decodes the output of [`CommandResult::encode`].
     ///
     /// # Errors
-    /// Internal, if the bytes are no result.
+    /// Internal, if the bytes are not a valid result.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes).map_err(|e| Error::internal(format!("a result cannot be read: {e}")))
     }
 }
 
-/// What became of a listed file.
+/// The outcome of claiming a listed file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClaimOutcome {
-    /// The job holds it, under this index. The same path always answers the same index.
+    /// The job holds the file under this index. The same path always gets the same index.
     Claimed(FileIndex),
-    /// Loaded before, unchanged.
+    /// Already loaded and unchanged.
     AlreadyLoaded,
-    /// Loaded before, with other content: skipped.
+    /// Already loaded, but its content has changed. It is skipped.
     Changed,
-    /// A live job holds it.
+    /// Claimed by a live job.
     ClaimedBy(JobId),
-    /// It has no bytes: recorded, not claimed.
+    /// The file is empty. It is recorded but not claimed.
     Empty,
-    /// MAX_FILES are claimed already.
+    /// MAX_FILES files are already claimed.
     OverMaxFiles,
 }
 
@@ -157,14 +153,14 @@ pub enum ClaimOutcome {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TableCommitOutcome {
-    /// The table is at the new metadata.
+    /// The table points to the new metadata.
     Committed {
-        /// The table's epoch now.
+        /// The table's current epoch.
         epoch: u64,
     },
-    /// Somebody else committed first: rebase on this and propose again.
+    /// Another commit came first. Rebase and propose again.
     Moved {
-        /// The table's metadata now.
+        /// The table's current metadata.
         current_location: String,
     },
 }
@@ -173,9 +169,9 @@ pub enum TableCommitOutcome {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnsOutcome {
-    /// The job's slices are to write these columns.
+    /// The job's slices must write these columns.
     Reserved(JobColumns),
-    /// The table has another schema by now: compare with that one and propose again.
+    /// The table's schema has changed. Compare with the new one and propose again.
     Moved,
 }
 
@@ -183,15 +179,15 @@ pub enum ColumnsOutcome {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CommitOutcome {
-    /// The job is committed, now or before.
+    /// The job is committed, by this command or an earlier one.
     Committed(CommitSummary),
-    /// Somebody else committed to the table first: rebase on this and propose again.
+    /// Another commit to the table came first. Rebase and propose again.
     Moved {
         table: TableId,
-        /// Its metadata now.
+        /// The table's current metadata.
         current_location: String,
     },
-    /// The job is aborted or cancelled, now or before.
+    /// The job is aborted or cancelled, by this command or an earlier one.
     Aborted(Error),
 }
 
@@ -201,42 +197,42 @@ pub enum CommitOutcome {
 pub enum GroupCommitOutcome {
     /// All jobs are committed.
     Committed(Vec<CommitSummary>),
-    /// Somebody else committed to the table first: rebase on this and propose again.
+    /// Another commit to the table came first. Rebase and propose again.
     Moved {
-        /// The table's metadata now.
+        /// The table's current metadata.
         current_location: String,
     },
-    /// Nothing was committed: these jobs have ended, now or before. Propose the others again without their rows.
+    /// Nothing was committed, because these jobs have ended. Propose the other jobs again without these jobs' rows.
     Ended(Vec<JobId>),
 }
 
-/// The outcome of a command on a transaction that was not refused.
+/// The outcome of a transaction command that was not refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TransactionOutcome {
-    /// It is open. Of Begin: the one that the session is in, which may have begun before.
+    /// The transaction is open. For Begin, this is the session's transaction, which may have begun earlier.
     Open(TransactionId),
-    /// Prepare: the job's rows are in the transaction's version of the table, now or before.
+    /// Prepare: the job's rows are in the transaction's version of the table, by this command or an earlier one.
     Prepared {
-        /// The snapshot that brought them.
+        /// The snapshot that added the rows.
         snapshot_id: Option<i64>,
     },
-    /// Prepare, Commit: the table is elsewhere: build on this and propose again.
+    /// Prepare, Commit: the table has different metadata. Rebase and propose again.
     Moved {
         table: TableId,
         /// The metadata to build on.
         current_location: String,
     },
-    /// It is committed, now or before.
+    /// The transaction is committed, by this command or an earlier one.
     Committed,
-    /// It is rolled back, or will be: nothing of it was changed.
+    /// The transaction has been or will be rolled back. None of its changes took effect.
     RolledBack(Error),
 }
 
 /// What a commit did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitSummary {
-    /// The table; none for a job that had nothing to load.
+    /// The table, or `None` for a job that had nothing to load.
     pub table: Option<TableId>,
     /// The snapshot that holds the rows.
     pub snapshot_id: Option<i64>,

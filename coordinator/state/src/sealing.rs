@@ -1,8 +1,8 @@
-//! Which keys the secrets of the cluster are sealed with, and how they come under another one.
+//! Tracks the sealing keys that encrypt the cluster's secrets, and their rotation.
 //!
-//! Owns: the id of the key that seals, and those of older ones that something may still be sealed with. The keys
-//! themselves are the coordinators'. A change begins with [`SealingCommand::Use`]; the leader then seals each secret anew
-//! and retires the older key. Must never retire one that a secret here lies under, or take a secret under a retired one.
+//! Owns the id of the current key and the ids of older keys that may still be in use. The coordinators hold the keys
+//! themselves. A rotation starts with [`SealingCommand::Use`]. The leader then re-encrypts each secret and retires the older
+//! key. Never retires a key that a stored secret is encrypted with, and never accepts a secret encrypted with a retired key.
 
 use std::collections::BTreeSet;
 
@@ -19,41 +19,39 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{keys, tasks};
 
-/// The keys that secrets are sealed with, by their ids.
+/// The ids of the sealing keys in use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealingKeys {
-    /// The one that seals.
+    /// The current key, which encrypts new secrets.
     pub key_id: String,
-    /// Since when it does.
+    /// When it became the current key.
     pub since_ms: UnixMillis,
-    /// Older ones that are still needed.
+    /// Older keys that are still needed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub older: Vec<String>,
 }
 
 impl SealingKeys {
-    /// All of them, first the one that seals.
+    /// All key ids, starting with the current one.
     pub fn all(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.key_id).chain(&self.older)
     }
 }
 
-/// Where a secret stands in the state.
+/// Where a secret is stored in the state.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SecretLocation {
-    /// A key of a connection.
+    /// A secret option of a connection.
     Connection {
-        /// The connection.
         name: String,
-        /// As in `secret_access_key`.
+        /// The option name, such as `secret_access_key`.
         key: String,
     },
-    /// A key of a stage's own.
+    /// A secret option given in a stage's definition.
     Stage {
-        /// The stage.
         name: String,
-        /// As in `secret_access_key`.
+        /// The option name, such as `secret_access_key`.
         key: String,
     },
     /// The URL of a notification integration's webhook.
@@ -73,7 +71,7 @@ impl SecretLocation {
         Self::WebhookHeader { integration: integration.to_owned() }
     }
 
-    /// What the secret is sealed for.
+    /// The owner string that the encrypted secret is bound to.
     pub fn owner(&self) -> String {
         match self {
             Self::Connection { name, key } => format!("{}/{key}", connection_owner(name)),
@@ -83,7 +81,7 @@ impl SecretLocation {
         }
     }
 
-    /// The object that has it, as a user names it.
+    /// The user-facing name of the object that holds the secret.
     pub fn object(&self) -> String {
         match self {
             Self::Connection { name, key: _ } => format!("connection '{name}'"),
@@ -95,41 +93,41 @@ impl SecretLocation {
     }
 }
 
-/// What the secrets of a connection are sealed for, each with its key behind a slash.
+/// The owner prefix for the secrets of a connection. Each secret appends a slash and its option name.
 pub fn connection_owner(name: &str) -> String {
     format!("connection/{name}")
 }
 
-/// The same for those of a stage.
+/// Like [`connection_owner`], for a stage.
 pub fn stage_owner(name: &str) -> String {
     format!("stage/{name}")
 }
 
-/// What changes the keys that secrets are sealed with.
+/// A step of sealing key rotation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SealingCommand {
-    /// From now on this key seals.
+    /// Makes this the current key.
     Use { key_id: String },
-    /// Puts a secret that was sealed anew in its place, unless that has another one by now.
+    /// Replaces a secret with its re-encrypted value, unless the secret has changed in the meantime.
     Reseal {
         place: SecretLocation,
-        /// The nonce of the sealed value that it takes the place of.
+        /// The nonce of the encrypted value to replace.
         nonce: String,
-        /// The secret.
+        /// The re-encrypted secret.
         sealed: Sealed,
     },
-    /// Nothing outside of the catalog is sealed with these older keys any more.
+    /// Declares that nothing outside the catalog is still encrypted with these older keys.
     Retire {
-        /// The key that sealed when that was found.
+        /// The key that was current when this was checked.
         key_id: String,
-        /// Their ids.
+        /// The ids of the keys to retire.
         older: Vec<String>,
     },
 }
 
 impl SealingCommand {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Use { .. } => "use_sealing_key",
@@ -139,12 +137,12 @@ impl SealingCommand {
     }
 }
 
-/// The keys in use; `None` while nobody has said which.
+/// Returns the keys in use, or `None` if none has been set yet.
 pub fn sealing_keys(view: &dyn ReadView) -> Result<Option<SealingKeys>> {
     keys::read(view, &keys::sealing_keys())
 }
 
-/// All secrets, but those in the plans of jobs.
+/// Returns all secrets except those in job plans.
 pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretLocation, Sealed)>> {
     let mut found = Vec::new();
     for connection in catalog::connections(view)? {
@@ -169,7 +167,7 @@ pub fn secrets(view: &dyn ReadView) -> Result<Vec<(SecretLocation, Sealed)>> {
     Ok(found)
 }
 
-/// Refuses secrets under a key that is not in use any more: whoever brings them was told so a moment later.
+/// Refuses secrets encrypted with a key that is no longer in use. The proposer learned of the rotation a moment too late.
 pub(crate) fn check<'a>(writes: &WriteSet<'_>, secrets: impl IntoIterator<Item = &'a Sealed>) -> Outcome<()> {
     let Some(keys) = sealing_keys(writes.view())? else { return Ok(()) };
     let is_in_use = |sealed: &&Sealed| keys.all().any(|key| *key == sealed.key_id);
@@ -260,7 +258,7 @@ fn reseal(writes: &mut WriteSet<'_>, place: &SecretLocation, nonce: &str, sealed
 }
 
 fn retire(writes: &mut WriteSet<'_>, key_id: &str, retired: &[String]) -> Outcome<()> {
-    // Whoever changed the key meanwhile may need them again.
+    // If the key has changed in the meantime, the older keys may be needed again.
     let Some(mut keys) = sealing_keys(writes.view())?.filter(|keys| keys.key_id == key_id) else {
         return Ok(());
     };

@@ -33,12 +33,12 @@ impl StatementKey {
     }
 }
 
-/// A change of the recorded results. For a statement that has a result, `Run` and `Record` change nothing and return
+/// A change to the recorded results. For a statement that already has a result, `Run` and `Record` change nothing and return
 /// [`CommandResult::Repeated`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StatementCommand {
-    /// Applies a command and records its result, unless it lost a race and is to be proposed again.
+    /// Applies a command and records its result, unless it lost a race and must be proposed again.
     Run {
         /// The statement that proposes it.
         statement: StatementKey,

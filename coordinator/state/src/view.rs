@@ -1,8 +1,7 @@
-//! The seam between the pure state machine and the store that keeps it.
+//! The interface between the pure state machine and its storage.
 //!
-//! `apply` reads through a [`ReadView`] and answers with a [`WriteBatch`]; whoever keeps the store
-//! writes the batch and the applied index atomically. Keys are ordered byte strings; every range is
-//! read in key order, so that apply is deterministic.
+//! `apply` reads through a [`ReadView`] and returns a [`WriteBatch`]. The caller stores the batch and the applied index
+//! atomically. Keys are ordered byte strings, and every range is read in key order, so that apply is deterministic.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +25,7 @@ pub trait ReadView: Send + Sync {
     /// Storage, if the store cannot be read.
     fn scan(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<KeyValue>>;
 
-    /// The view that this one shows a part of, if it does.
+    /// Returns the underlying view, if this one is filtered.
     fn whole(&self) -> Option<&dyn ReadView> {
         None
     }

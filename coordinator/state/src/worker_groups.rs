@@ -1,10 +1,10 @@
-//! Worker groups that the cluster knows, in SQL its warehouses.
+//! The cluster's worker groups, which SQL calls warehouses.
 //!
-//! Owns: which names a statement or a task may choose its workers by. A group is known from when its first worker
-//! registers; it stays known while its workers are away, so that a restart of them fails nobody. `default` is always
-//! known and has no record. A group is forgotten once nothing is left of it: the leader says since when no worker of
-//! it was seen, and here it is checked that no task and no live job names it. Must never know which workers live:
-//! sessions are the leader's memory.
+//! Owns the names by which a statement or task may select workers. A group is created when its first worker registers. It
+//! remains while its workers are offline, so that restarting them causes no failures. `default` always exists and has no
+//! record. A group is removed once it is unused: the leader states since when it has seen no worker of the group, and this
+//! module checks that no task or live job refers to it. This module never knows which workers are alive; only the leader's
+//! memory holds worker sessions.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
@@ -16,17 +16,16 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 use crate::{jobs, keys, tasks};
 
-/// Groups beside `default` at most.
+/// Maximum number of groups other than `default`.
 pub const MAX_WORKER_GROUPS: usize = 256;
 
-/// A group that workers have named.
+/// A group that a worker has registered in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownGroup {
-    /// Its name.
     pub group: WorkerGroup,
     /// When its first worker registered.
     pub created_on_ms: UnixMillis,
-    /// When it was last recorded that a worker of it lives.
+    /// When a live worker of the group was last recorded.
     pub seen_ms: UnixMillis,
 }
 
@@ -35,15 +34,15 @@ pub fn worker_group(view: &dyn ReadView, group: &WorkerGroup) -> Result<Option<K
     keys::read(view, &keys::worker_group(group.as_str()))
 }
 
-/// All groups but `default`, by name.
+/// All groups except `default`, sorted by name.
 pub fn worker_groups(view: &dyn ReadView) -> Result<Vec<KnownGroup>> {
     keys::read_all(view, &keys::worker_groups())
 }
 
-/// Checks that a group is known.
+/// Checks that a group exists.
 ///
 /// # Errors
-/// Not found, naming those that are; storage.
+/// Not found, listing the existing groups; storage.
 pub fn require_worker_group(view: &dyn ReadView, group: &WorkerGroup) -> Result<()> {
     match missing(view, group)? {
         Some(error) => Err(error),
@@ -51,7 +50,7 @@ pub fn require_worker_group(view: &dyn ReadView, group: &WorkerGroup) -> Result<
     }
 }
 
-/// What keeps a group from being forgotten, whether or not it has workers: a task or a live job.
+/// Describes a task or live job that prevents the group from being removed, whether or not it has workers.
 pub fn user_of(view: &dyn ReadView, group: &WorkerGroup) -> Result<Option<String>> {
     if let Some(task) = tasks::tasks(view)?.iter().find(|task| task.definition.warehouse == *group) {
         return Ok(Some(format!("task '{}' names it", task.name)));
@@ -77,7 +76,7 @@ fn missing(view: &dyn ReadView, group: &WorkerGroup) -> Result<Option<Error>> {
     ))))
 }
 
-/// Refuses a command that names a group which is not known.
+/// Refuses a command that names an unknown group.
 pub(crate) fn check(writes: &WriteSet<'_>, group: &WorkerGroup) -> Outcome<()> {
     match missing(writes.view(), group)? {
         Some(error) => refuse(error),

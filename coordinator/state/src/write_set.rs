@@ -1,4 +1,4 @@
-//! What the handlers of commands work with: the pending writes and events of one command, and how it is refused.
+//! The context of command handlers: the pending writes and events of one command, and the means to refuse it.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -16,7 +16,7 @@ use crate::view::ReadView;
 /// Why a step of apply stops.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// The command may not happen.
+    /// The command is not allowed.
     Refused(Error),
     /// The state cannot be read.
     Failed(Error),
@@ -41,11 +41,11 @@ pub(crate) struct WriteSet<'a> {
     pub(crate) overlay: Overlay<'a>,
     pub(crate) events: Vec<Event>,
     pub(crate) now_ms: UnixMillis,
-    /// Whose the objects are that the command creates.
+    /// The owner of any objects that the command creates.
     pub(crate) owner: Option<Grantee>,
 }
 
-/// Numbers that are handed out once. All start at 1.
+/// Counters for ids that are never reused. The first id of each is 1.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Counters {
@@ -76,7 +76,7 @@ impl<'a> WriteSet<'a> {
         keys::read(&self.overlay, key)
     }
 
-    /// The feature level: what is newer is not done yet.
+    /// The current feature level. Behaviour of higher levels must not be applied yet.
     pub(crate) fn level(&self) -> Result<u32> {
         level::feature_level(&self.overlay)
     }
@@ -101,7 +101,7 @@ impl<'a> WriteSet<'a> {
         }
     }
 
-    /// Hands out a number.
+    /// Allocates a number from the counters.
     pub(crate) fn count<T: Copy>(&mut self, next: impl FnOnce(&mut Counters) -> T) -> Result<T> {
         let mut counters: Counters = self.read(&keys::counters())?.unwrap_or_default();
         let number = next(&mut counters);
@@ -110,7 +110,7 @@ impl<'a> WriteSet<'a> {
     }
 }
 
-/// Increments a counter and answers its new value.
+/// Increments a counter and returns its new value.
 pub(crate) fn next(counter: &mut u64) -> u64 {
     *counter += 1;
     *counter

@@ -1,10 +1,10 @@
-//! The logs of released versions, replayed: each command is written as it was, and the state comes out byte for byte as
-//! the version that wrote the log had it.
+//! Replays the logs of released versions. Each command must encode to the same bytes, and the resulting state must be
+//! byte-identical to that of the version that wrote the log.
 //!
-//! Where this fails, members of two versions would come to different states during an upgrade. A new effect or field is of
-//! a new feature level: the module `stevedore_state::command` says how. `released_logs/level-<n>.zst` is recorded by
-//! `integration-tests/tests/record_level.rs`. The log of a released level is frozen by its checksum. The log of the open
-//! level is recorded again whenever that level changes.
+//! A failure means that members of two versions would diverge during an upgrade. A new effect or field needs a new feature
+//! level, as described in the module `stevedore_state::command`. `released_logs/level-<n>.zst` is recorded by
+//! `integration-tests/tests/record_level.rs`. The log of a released level is frozen by its checksum. The log of the open level
+//! is recorded again whenever that level changes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -33,7 +33,7 @@ fn replay(level: u32) {
     let mut state = MemoryState::default();
     let mut commands = 0;
     for line in lines.by_ref() {
-        // The last index stands alone.
+        // The last line has only an index.
         let Some((index, command)) = line.split_once(' ') else { break };
         let envelope = Envelope::decode(command.as_bytes()).unwrap();
         let encoded = String::from_utf8(envelope.encode().unwrap()).unwrap();

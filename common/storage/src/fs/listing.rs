@@ -1,4 +1,4 @@
-//! The local files below a prefix, handed over while the rest is still looked at.
+//! Lists local files under a prefix, streaming results while the walk continues.
 
 use std::ffi::OsString;
 use std::fs::{DirEntry, Metadata};
@@ -15,7 +15,7 @@ use super::{FsBackend, explain, protected, version_of};
 use crate::list::UNFINISHED;
 
 const MAX_DEPTH: usize = 128;
-/// Files of a listing that are handed over at a time: each time may wake a thread.
+/// Files are sent in batches of this size, because each send may wake a thread.
 const LIST_BATCH_SIZE: usize = 64;
 
 pub(super) fn list(backend: FsBackend, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
@@ -32,19 +32,19 @@ pub(super) fn list(backend: FsBackend, prefix: String) -> BoxStream<'static, Res
         .boxed()
 }
 
-/// One listing: depth first, names in the order of an object store (a folder sorts as `name/`).
+/// A depth-first walk that yields names in object store order (a directory sorts as `name/`).
 struct Walk<'a> {
     backend: &'a FsBackend,
     prefix: &'a str,
     out: &'a mpsc::Sender<Result<Vec<FileEntry>>>,
 }
 
-/// What a folder holds.
+/// A directory entry.
 enum Child {
-    /// Looked at only in its turn, so that the first files of a large folder come early.
+    /// Its metadata is read lazily, so that the first files of a large directory are returned early.
     File(DirEntry),
     LinkedFile(FileVersion),
-    /// By its real path.
+    /// Holds the canonical path.
     Folder(PathBuf),
 }
 
@@ -54,13 +54,13 @@ impl Walk<'_> {
         let real = match self.backend.resolve(folder.trim_end_matches('/')) {
             Ok(real) => real,
             Err(e) if e.kind() == stevedore_types::ErrorKind::NotFound => return Ok(()),
-            // The folder above a raw prefix may be the one above an allowed root.
+            // The parent directory of a raw prefix may be the parent of an allowed root.
             Err(e) => return Err(e),
         };
         self.folder(&real, folder, &mut vec![real.clone()]).map(|_| ())
     }
 
-    /// Answers whether to go on.
+    /// Returns whether to continue.
     fn folder(&self, real: &Path, name: &str, above: &mut Vec<PathBuf>) -> Result<bool> {
         let mut children: Vec<(String, Child)> = Vec::new();
         let entries = match std::fs::read_dir(real) {
@@ -86,12 +86,12 @@ impl Walk<'_> {
             if has_protected && !self.backend.allowed(&entry.path()) {
                 continue;
             }
-            // A file lies where its folder does, which is allowed: its path need not be resolved.
+            // A regular file is inside its directory, which is allowed, so its path need not be resolved.
             if entry.file_type().is_ok_and(|ty| ty.is_file()) {
                 children.push((path, Child::File(entry)));
                 continue;
             }
-            // Links are followed to where they lead, if that is allowed.
+            // Follow a link only if its target is allowed.
             let Ok(real) = entry.path().canonicalize() else {
                 tracing::warn!(path = %format!("/{path}"), "skipped a deleted file or a broken link while listing");
                 continue;
@@ -131,7 +131,7 @@ impl Walk<'_> {
         Ok(self.hand_over(&mut files))
     }
 
-    /// Goes into a folder. Answers whether to go on.
+    /// Descends into a directory. Returns whether to continue.
     fn below(&self, real: PathBuf, path: &str, above: &mut Vec<PathBuf>) -> Result<bool> {
         if above.contains(&real) {
             tracing::warn!(path = %format!("/{path}"), "skipped a link to one of its own parent directories while listing");
@@ -146,7 +146,7 @@ impl Walk<'_> {
         go_on
     }
 
-    /// Answers whether to go on.
+    /// Returns whether to continue.
     fn hand_over(&self, files: &mut Vec<FileEntry>) -> bool {
         files.is_empty() || self.out.blocking_send(Ok(std::mem::take(files))).is_ok()
     }

@@ -1,9 +1,8 @@
-//! The machine's file system, below the roots that the operator allows.
+//! The local file system, restricted to the roots that the operator allows.
 //!
-//! Every path is resolved (symbolic links and all) before it is used and must lie below an allowed
-//! root; what was opened is checked once more. A listing skips links that lead out, and goes in the
-//! order of an object store. Files are written under a hidden name, made durable, and renamed.
-//! No system call that may block runs on tokio's core threads.
+//! Every path is canonicalized (following symbolic links) before use and must be under an allowed root. The opened file is then
+//! checked again. Listings skip links that point outside the roots, and use object store order. Files are written under a
+//! hidden name, synced, and renamed. No blocking system call runs on tokio's core threads.
 
 mod listing;
 pub(super) mod protected;
@@ -32,7 +31,7 @@ use super::list::UNFINISHED;
 use crate::buffers::BufferPool;
 
 const STREAM_CHUNK: u64 = 1 << 20;
-/// Text is read in pieces of 1 MiB, row groups in larger ones. Shared by all stores, so that what is kept is
+/// Text files are read in 1 MiB chunks, row groups in larger ones. All stores share the pool, so that retained memory is
 /// bounded.
 static READ_BUFFERS: LazyLock<BufferPool> = LazyLock::new(|| BufferPool::of_sizes(1 << 20, 7, 64 << 20));
 
@@ -47,7 +46,7 @@ impl FsBackend {
         if allowed.is_empty() {
             return Err(Error::denied("local files are not allowed on this cluster").hint(hint));
         }
-        // A root that does not exist here allows nothing; others still count.
+        // Ignore roots that do not exist on this machine; the others still apply.
         let roots: Vec<PathBuf> = allowed.iter().filter_map(|root| root.canonicalize().ok()).collect();
         if roots.is_empty() {
             let names: Vec<String> = allowed.iter().map(|root| format!("'{}'", root.display())).collect();
@@ -70,28 +69,28 @@ impl FsBackend {
                  must be allowed by their own path, not through a parent directory")
     }
 
-    /// The real path of something that exists.
+    /// Returns the canonical path of an existing file or directory.
     fn resolve(&self, path: &str) -> Result<PathBuf> {
         let named = Path::new("/").join(path);
         match named.canonicalize() {
             Ok(real) if self.allowed(&real) => Ok(real),
             Ok(_) => Err(self.refused(path)),
             Err(e) => {
-                // Whether a file exists outside the roots is nobody's business.
+                // Do not reveal whether a file outside the roots exists.
                 self.resolve_ancestor(path)?;
                 Err(explain(e, path))
             }
         }
     }
 
-    /// The real path of the nearest folder that exists above `path`.
+    /// Returns the canonical path of the nearest existing ancestor of `path`.
     fn resolve_ancestor(&self, path: &str) -> Result<PathBuf> {
         let named = Path::new("/").join(path);
         let real = named.ancestors().skip(1).find_map(|folder| folder.canonicalize().ok());
         real.filter(|real| self.allowed(real)).ok_or_else(|| self.refused(path))
     }
 
-    /// Where a new file goes, its folders made.
+    /// Creates the parent directories of a new file and returns its resolved path.
     fn prepare(&self, path: &str) -> Result<PathBuf> {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
         self.resolve_ancestor(path)?;
@@ -106,7 +105,7 @@ impl FsBackend {
 
     fn open_now(&self, path: String, version: FileVersion) -> Result<FsFile> {
         let real = self.resolve(&path)?;
-        // Opening a pipe would wait for its other end.
+        // Opening a pipe would block until its other end is opened.
         if !std::fs::metadata(&real).map_err(|e| explain(e, &path))?.is_file() {
             return Err(Error::invalid(format!("'/{path}' is not a regular file")));
         }
@@ -118,7 +117,7 @@ impl FsBackend {
         Ok(FsFile { file: Arc::new(file), path, version })
     }
 
-    /// A folder may have become a link between the check of a path and its opening.
+    /// Checks an opened file again: a directory may have been replaced by a link between checking the path and opening it.
     fn is_within_roots(&self, file: &File) -> bool {
         let opened = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()));
         opened.ok().is_none_or(|opened| self.allowed(&opened))
@@ -130,7 +129,8 @@ impl FsBackend {
         Some(File::from(folder)).filter(|folder| self.is_within_roots(folder))
     }
 
-    /// Reads whole files. Resolving a path costs more than reading a small file, so neighbours share that of their folder.
+    /// Reads whole files. Resolving a path costs more than reading a small file, so consecutive files in one directory resolve
+    /// it only once.
     fn read_whole(&self, files: &[(String, FileVersion)]) -> Vec<Result<Bytes>> {
         let mut last: Option<(&str, Option<File>)> = None;
         let mut read = Vec::with_capacity(files.len());
@@ -140,7 +140,7 @@ impl FsBackend {
             let (_, opened) = last.get_or_insert_with(|| (folder, self.open_folder(folder)));
             read.push(match opened.as_ref().and_then(|folder| read_in(folder, name, version)) {
                 Some(bytes) => Ok(bytes),
-                // This way follows links, and says what is wrong.
+                // The slow path follows links and reports errors.
                 None => self
                     .open_now(path.clone(), version.clone())
                     .and_then(|file| file.read_now(0..version.size)),
@@ -150,7 +150,7 @@ impl FsBackend {
     }
 }
 
-/// A version of a regular file that lies in the folder itself.
+/// Reads the given version of a regular file directly in `folder`.
 fn read_in(folder: &File, name: &str, version: &FileVersion) -> Option<Bytes> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let file = File::from(openat(folder, name, flags, Mode::empty()).ok()?);
@@ -203,7 +203,7 @@ impl Backend for FsBackend {
         match Path::new("/").join(path).canonicalize() {
             Ok(real) if self.allowed(&real) => Ok(()),
             Ok(_) => Err(self.refused(path)),
-            // Not there (yet): then what is above it counts.
+            // The path does not exist (yet), so check its nearest ancestor.
             Err(_) => self.resolve_ancestor(path).map(|_| ()),
         }
     }
@@ -270,7 +270,7 @@ impl Backend for FsBackend {
     async fn delete(&self, path: &str) -> Result<()> {
         let (this, path) = (self.clone(), path.to_owned());
         blocking(move || {
-            // The link itself goes, never what it leads to; so only the folder is resolved.
+            // Delete a link itself, never its target, so resolve only the directory.
             let (folder, name) = path.rsplit_once('/').unwrap_or(("", &path));
             let folder = match this.resolve(folder) {
                 Ok(folder) => folder,
@@ -344,7 +344,7 @@ impl BackendFile for FsFile {
     }
 }
 
-/// A file under its hidden name; removed when dropped before it is finished.
+/// A file being written under a hidden name. It is removed if dropped before it is finished.
 #[derive(Debug)]
 struct Unfinished {
     file: File,
@@ -366,7 +366,8 @@ impl Unfinished {
         self.file.write_all(bytes).map_err(|e| explain(e, &self.path))
     }
 
-    /// File first, then its name, then the folder: what is acknowledged survives a power cut.
+    /// Syncs the file, gives it its final name, then syncs the directory, so that an acknowledged write survives a power
+    /// failure.
     fn finish(mut self, new: bool) -> Result<()> {
         let placed = self.file.sync_all().and_then(|()| {
             if new {

@@ -1,26 +1,26 @@
-//! Content identifiers: the text of a URL, the bytes of a link, the hash of a block.
+//! Content identifiers (CIDs): parses them from URLs and links, and verifies blocks against them.
 
 use std::fmt;
 
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
 use sha2::{Digest, Sha256};
 
-/// Bytes that are themselves the content of a file.
+/// The codec of blocks that are plain file content.
 const RAW: u64 = 0x55;
 const SHA2_256: u64 = 0x12;
-/// The longest digest; one that is its content itself is at most that long.
+/// Maximum digest length. It also limits digests that inline their content.
 const MAX_DIGEST: usize = 128;
-/// The longest text that is looked at.
+/// Maximum length of a string that is parsed as a CID.
 const MAX_TEXT: usize = 256;
 
-/// A CID, as one of version 1.
+/// A CID, normalised to version 1.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Cid(cid::CidGeneric<MAX_DIGEST>);
 
 impl fmt::Display for Cid {
-    /// Always as version 1 in base 32, which also names hosts.
+    /// Always formats as version 1 in base 32, which is also valid in host names.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Two numbers beside the multihash.
+        // Leaves space for two integers in addition to the multihash.
         let mut bytes = [0; MAX_DIGEST + 40];
         let length = self.0.write_bytes(&mut bytes[..]).map_err(|_| fmt::Error)?;
         write!(f, "b{}", BASE32.encode(&bytes[..length]).to_ascii_lowercase())
@@ -34,7 +34,7 @@ impl fmt::Debug for Cid {
 }
 
 impl Cid {
-    /// A CID as it is written: version 0 (`Qm…`), or version 1 in base 32, base 58 or hex.
+    /// Parses a CID string: version 0 (`Qm…`), or version 1 in base 32, base 58 or hex.
     pub(super) fn parse(text: &str) -> Option<Self> {
         if text.len() > MAX_TEXT {
             return None;
@@ -52,19 +52,19 @@ impl Cid {
         (bytes.first() == Some(&1)).then(|| Self::from_bytes(&bytes)).flatten()
     }
 
-    /// A CID as it stands in a link.
+    /// Parses the binary CID of a link.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let cid = cid::CidGeneric::try_from(bytes).ok()?;
-        // What follows one would be no part of it.
+        // Reject trailing bytes.
         (cid.encoded_len() == bytes.len()).then(|| cid.into_v1().ok().map(Self)).flatten()
     }
 
-    /// Whether the block is the content of a file as it stands.
+    /// Whether the block is plain file content.
     pub(super) fn is_raw(&self) -> bool {
         self.0.codec() == RAW
     }
 
-    /// Whether this names that block. Hashes other than SHA-256, which hardly anything uses, cannot be checked.
+    /// Whether this CID matches `block`. Hashes other than SHA-256 are rare and cannot be checked.
     pub(super) fn is_hash_of(&self, block: &[u8]) -> bool {
         let hash = self.0.hash();
         hash.code() != SHA2_256 || Sha256::digest(block).as_slice() == hash.digest()

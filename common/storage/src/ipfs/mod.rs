@@ -1,9 +1,8 @@
-//! Folders of IPFS, through a gateway, read only.
+//! Read-only access to IPFS directories through a gateway.
 //!
-//! A gateway is asked for two things that every one of them serves: the raw block of a CID, from which folders are
-//! listed ([`unixfs`]), and the content of a file by its own CID, whole or in ranges. A file's etag is its CID, so
-//! what is read is what was listed, whatever the gateway does. Blocks are checked against their CID; the content of
-//! files, which the gateway puts together, is not: the gateway is trusted with it.
+//! Uses two requests that every gateway supports: the raw block of a CID, to list directories ([`unixfs`]), and the content of
+//! a file by its own CID, whole or in ranges. A file's etag is its CID, so a read always requests the version that was listed.
+//! Blocks are verified against their CID. File content, which the gateway assembles, is not verified: the gateway is trusted.
 
 mod cid;
 mod unixfs;
@@ -29,7 +28,7 @@ use super::object::{endpoint_of, endpoint_url};
 use super::web::{ImmutableFile, WebClient, WebRequest, content_length, header};
 
 const GATEWAY: &str = "https://ipfs.io";
-/// Blocks are at most 2 MiB where they are exchanged.
+/// Blocks exchanged over IPFS are at most 2 MiB.
 const MAX_BLOCK: usize = 4 << 20;
 const BLOCK_CONCURRENCY: usize = 16;
 
@@ -40,7 +39,7 @@ pub(crate) struct IpfsBackend {
     root: Cid,
 }
 
-/// A file or folder, by name.
+/// A named file or directory.
 #[derive(Debug, Clone)]
 struct IpfsEntry {
     path: String,
@@ -72,7 +71,7 @@ impl IpfsBackend {
         Ok(WebRequest::new(Method::GET, url))
     }
 
-    /// What a CID is. `size` is what a link says of it.
+    /// Resolves a CID to its node. `size` is the size given by the link to it.
     async fn node(&self, cid: &Cid, size: Option<u64>, path: &str) -> Result<Node> {
         match (cid.is_raw(), size) {
             (true, Some(size)) => return Ok(Node::File { size }),
@@ -106,7 +105,7 @@ impl IpfsBackend {
         Node::parse(&block).map_err(|what| wrong(&what))
     }
 
-    /// What a folder holds, in order of the names; the parts of a sharded one are put together.
+    /// Returns the entries of a directory, sorted by name. Merges the shards of a sharded directory.
     async fn children(&self, folder: &IpfsEntry) -> Result<Vec<IpfsEntry>> {
         let mut children = Vec::new();
         let mut parts = vec![folder.node.clone()];
@@ -145,7 +144,7 @@ impl IpfsBackend {
         Ok(IpfsEntry { path: String::new(), cid: self.root, node })
     }
 
-    /// The folder of a path (empty, or with a slash at its end).
+    /// Finds the directory at `path`, which is empty or ends with a slash.
     async fn folder(&self, path: &str) -> Result<Option<IpfsEntry>> {
         let mut at = self.top().await?;
         for (end, _) in path.match_indices('/') {
@@ -190,7 +189,7 @@ impl Backend for IpfsBackend {
                             return Ok(Some((entry, stack)));
                         }
                         let children = this.children(&found).await?.into_iter().rev();
-                        // Only what the prefix selects, and the way there.
+                        // Keep only entries that match the prefix, and the directories that lead to them.
                         stack.extend(children.filter(|child| {
                             child.path.starts_with(&prefix) || prefix.starts_with(&child.path)
                         }));

@@ -1,18 +1,18 @@
-//! The nodes of files and folders in IPFS: dag-pb blocks that hold UnixFS.
+//! IPFS file and directory nodes: dag-pb blocks that contain UnixFS data.
 
 use bytes::Bytes;
 use prost::Message;
 
 use super::cid::Cid;
 
-/// What a block says of itself.
+/// A decoded block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Node {
     File {
         size: u64,
     },
-    /// A folder, or a part of a large one. In a part the names begin with so many digits of where they belong;
-    /// a name of nothing else is another part.
+    /// A directory, or a shard of a large one. In a shard, each name starts with `shard_prefix` digits that identify its
+    /// bucket. A name that consists only of those digits links to another shard.
     Folder {
         links: Vec<Link>,
         shard_prefix: usize,
@@ -21,12 +21,12 @@ pub(super) enum Node {
     Other,
 }
 
-/// An entry of a folder.
+/// A directory entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Link {
     pub(super) name: String,
     pub(super) cid: Cid,
-    /// Of everything below: of a raw block its very size.
+    /// Cumulative size of the target. For a raw block, this is its exact size.
     pub(super) size: u64,
 }
 
@@ -61,12 +61,12 @@ pub(super) struct UnixFs {
 }
 
 impl Node {
-    /// Reads a block; the error says what is wrong with it.
+    /// Decodes a block. The error describes what is wrong with it.
     pub(super) fn parse(block: &[u8]) -> Result<Self, String> {
         let node = PbNode::decode(block).map_err(|e| format!("is not a file or directory node: {e}"))?;
         let fs = UnixFs::decode(node.data.unwrap_or_default()).map_err(|e| format!("is not UnixFS: {e}"))?;
         let shard_prefix = match fs.kind {
-            // Bytes, or a file of several blocks.
+            // Raw data, or a file of several blocks.
             0 | 2 => {
                 let size = fs.file_size.unwrap_or_else(|| fs.data.map_or(0, |data| data.len() as u64));
                 return Ok(Self::File { size });

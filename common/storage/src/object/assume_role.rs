@@ -1,7 +1,7 @@
-//! Temporary credentials of a role, from STS.
+//! Obtains temporary credentials for a role from STS.
 //!
-//! Comes in: credentials to ask with, a role, an external id. Goes out: the role's credentials, asked for
-//! again before they expire. The service is reached under the egress policy, and follows no redirect.
+//! Takes base credentials, a role and an external id. Returns the role's credentials and refreshes them before they expire.
+//! Requests to STS are subject to the egress policy and do not follow redirects.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -26,7 +26,7 @@ use super::super::egress::{EgressPolicy, EgressRefused, PolicyConnector, find_so
 use super::super::failure::{Explained, xml_text};
 use super::super::retry::{Attempts, Failure};
 
-/// Asked for again when less than this is left: a request may be tried again for a while.
+/// Credentials are refreshed when they have less than this left, because a request may be retried for a while.
 const MIN_LEFT: Duration = Duration::from_secs(300);
 
 /// The role that a connection names.
@@ -37,7 +37,7 @@ pub(super) struct Role {
 }
 
 impl Role {
-    /// What STS is asked, as a form.
+    /// Returns the form-encoded body of the STS request.
     fn question(&self) -> String {
         let mut form = Serializer::new(String::new());
         form.append_pair("Action", "AssumeRole")
@@ -121,7 +121,7 @@ impl AssumedRole {
                     None => {
                         let failed =
                             Error::unavailable(format!("cannot reach STS at '{place}': {}", root_cause(&e)));
-                        // The client has tried again what is of this kind, as long as that makes sense.
+                        // The client has already exhausted its retries for errors of this kind.
                         if e.kind() == HttpErrorKind::Unknown {
                             return Err(failed);
                         }
@@ -158,7 +158,7 @@ impl AssumedRole {
         Ok((Arc::new(credential), expires.to_utc()))
     }
 
-    /// Credentials that last for a while, new ones if need be, and when they end.
+    /// Returns credentials and their expiry time, refreshing them if they expire within `wanted`.
     async fn lasting(&self, wanted: Duration) -> Result<(Arc<AwsCredential>, DateTime<Utc>)> {
         let mut current = self.current.lock().await;
         if let Some((credential, expires)) = &*current
@@ -171,14 +171,14 @@ impl AssumedRole {
         Ok(new)
     }
 
-    /// Sees to it that what is signed now is good for so long.
+    /// Ensures that a URL signed now stays valid for `wanted`.
     ///
     /// # Errors
-    /// Invalid input for longer than the role's credentials live; what STS says.
+    /// Invalid input if `wanted` exceeds the lifetime of the role's credentials; STS errors.
     pub(super) async fn lasts(&self, wanted: Duration) -> Result<()> {
         let (_, expires) = self.lasting(wanted).await?;
         let left = (expires - Utc::now()).to_std().unwrap_or_default();
-        // Those of a moment ago are as good as new.
+        // Credentials issued a moment ago count as fresh.
         if left + Duration::from_secs(60) < wanted {
             return Err(Error::invalid(format!(
                 "a URL signed with the role '{}' is valid for at most {} seconds, but {} were requested",
@@ -192,7 +192,7 @@ impl AssumedRole {
     }
 }
 
-/// Whether another attempt may be answered otherwise. STS says with 400 that it is asked too often.
+/// Whether a failure is transient. STS reports throttling with status 400.
 fn is_passing(status: StatusCode, answer: &str) -> bool {
     let is_throttled = || {
         let codes = ["Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"];

@@ -11,7 +11,7 @@ use super::super::egress::PolicyConnector;
 use super::super::failure::StoreLabel;
 use super::{ObjectBackend, Signing, endpoint_of, retries};
 
-/// The store of a container. Without a key it is read as a public one.
+/// Builds the store for a container. Without a key, access is anonymous.
 pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
     let container = spec.root.authority();
     let Some(account) = spec.value("account_name") else {
@@ -43,7 +43,7 @@ pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
     let label =
         StoreLabel { place: format!("container '{container}' at '{at}'"), keys: "ACCOUNT_NAME, ACCOUNT_KEY" };
     let store = builder.build().map_err(|e| {
-        // The library's text may quote the key.
+        // The library's error message may contain the key.
         tracing::debug!(place = %label.place, kind = ?std::mem::discriminant(&e), "failed to build a store");
         Error::invalid(format!("ACCOUNT_KEY of the connection to {} is not base64", label.place))
             .hint("copy the key exactly as the Azure portal shows it")
@@ -51,7 +51,7 @@ pub(crate) fn azblob(spec: &StorageSpec) -> Result<ObjectBackend> {
     let store = Arc::new(store);
     Ok(ObjectBackend {
         signing: match signs {
-            // The service wants to know which kind of blob it is given.
+            // Azure requires an upload to state its blob type.
             true => Signing::With {
                 signer: store.clone() as Arc<dyn Signer>,
                 upload_headers: &[("x-ms-blob-type", "BlockBlob")],

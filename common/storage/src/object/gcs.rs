@@ -15,7 +15,7 @@ use super::{ObjectBackend, Signing, endpoint_of, retries};
 
 const ENDPOINT: &str = "https://storage.googleapis.com";
 
-/// The store of a bucket. Without CREDENTIAL it is read as a public one.
+/// Builds the store for a bucket. Without CREDENTIAL, access is anonymous.
 pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
     let bucket = spec.root.authority();
     let endpoint = endpoint_of(spec)?;
@@ -34,7 +34,7 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
     let signs = credential.is_some();
     let builder = match credential {
         Some(key) => builder.with_service_account_key(key),
-        // Given, and not used: otherwise the library looks for the identity of this machine.
+        // The credentials are never used, but without them the library would look up this machine's identity.
         None => builder
             .with_credentials(Arc::new(StaticCredentialProvider::new(GcpCredential {
                 bearer: String::new(),
@@ -42,7 +42,7 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
             .with_skip_signature(true),
     };
     let label = StoreLabel { place: format!("bucket '{bucket}' at '{at}'"), keys: "CREDENTIAL" };
-    // The library's text may quote the key.
+    // The library's error message may contain the key.
     let store = Arc::new(builder.build().map_err(|_| {
         Error::invalid(format!(
             "the private key in CREDENTIAL of the connection to {} is not usable",
@@ -63,7 +63,7 @@ pub(crate) fn gcs(spec: &StorageSpec) -> Result<ObjectBackend> {
     })
 }
 
-/// The key file in a CREDENTIAL, which is base64. Messages never quote it.
+/// Decodes the base64 key file in CREDENTIAL. Error messages never quote it.
 fn service_account(text: &str) -> Result<String> {
     let wrong = |what: &str| {
         Error::invalid(format!("option CREDENTIAL {what}"))
@@ -86,7 +86,7 @@ fn service_account(text: &str) -> Result<String> {
             return Err(wrong(&format!("is missing the field {field}")));
         }
     }
-    // Only what is needed: a key file cannot redirect requests or switch off signing.
+    // Keep only the required fields, so that a key file cannot redirect requests or disable signing.
     let kept = serde_json::json!({
         "private_key": key["private_key"],
         "private_key_id": key["private_key_id"],

@@ -1,9 +1,9 @@
-//! Names of objects as they are, on their way through `object_store`.
+//! Preserves object names that `object_store` would reject or alter.
 //!
-//! Stores take almost any text for a name: `a//b`, `/a`, `a/`. The library refuses a whole page of a listing for one such
-//! name, cuts the slash off its end, and takes a page that is cut off for the last one. So the answers to requests for
-//! listings are looked at before it sees them ([`checked`]): what it would refuse is written in another way, which
-//! [`raw`] undoes. [`path`] makes a path of the library's of a name, where it has one.
+//! Stores accept almost any string as a name: `a//b`, `/a`, `a/`. The library rejects a whole listing page because of one such
+//! name, strips trailing slashes, and mistakes a truncated page for the last one. So listing responses are preprocessed before
+//! the library sees them ([`checked`]): names that it would reject are escaped, and [`raw`] unescapes them. [`path`] converts a
+//! name to a library path, if possible.
 
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
@@ -15,10 +15,10 @@ use quick_xml::escape::{escape, unescape};
 
 use crate::failure::xml_text;
 
-/// Begins a segment that is written in another way. It is no character, so that no name begins with it.
+/// Marks an escaped segment. It is a Unicode noncharacter, so no real name starts with it.
 const MARK: char = '\u{fdd0}';
 
-/// A page of a listing says that others follow, and not where.
+/// A listing page is truncated but has no continuation token.
 #[derive(Debug)]
 pub(crate) struct CutOff;
 
@@ -30,24 +30,24 @@ impl fmt::Display for CutOff {
 
 impl std::error::Error for CutOff {}
 
-/// Whether a request asks for a listing.
+/// Whether a request is a list request.
 pub(crate) fn is_asked_for(method: &Method, query: Option<&str>) -> bool {
     let mut parts = query.unwrap_or_default().split('&');
     *method == Method::GET && parts.any(|part| part == "list-type=2" || part == "comp=list")
 }
 
-/// The answer to a request for a listing as the library can take it.
+/// Rewrites a listing response so that the library accepts it.
 ///
 /// # Errors
-/// A page that is not the last one and does not lead to the next.
+/// The page is truncated but has no continuation token.
 pub(crate) fn checked(answer: Bytes) -> Result<Bytes, CutOff> {
-    // What is no text is for the library to refuse.
+    // Leave invalid UTF-8 for the library to reject.
     let Ok(xml) = std::str::from_utf8(&answer) else { return Ok(answer) };
     let is_cut = xml_text(xml, "IsTruncated").is_some_and(|text| text.eq_ignore_ascii_case("true"));
     if is_cut && xml_text(xml, "NextContinuationToken").is_none_or(str::is_empty) {
         return Err(CutOff);
     }
-    // S3 and Google Cloud Storage; Azure.
+    // S3 and Google Cloud Storage use `<Key>`; Azure uses `<Name>`.
     let tag = if xml.contains("<Key>") { "<Key>" } else { "<Name>" };
     let (mut changed, mut copied, mut at) = (String::new(), 0, 0);
     while let Some((name, start)) = xml.get(at..).and_then(|rest| text_of(rest, tag)) {
@@ -66,21 +66,21 @@ pub(crate) fn checked(answer: Bytes) -> Result<Bytes, CutOff> {
     Ok(changed.into())
 }
 
-/// The text behind the first tag, and where it begins.
+/// Returns the text after the first `tag`, and its offset.
 fn text_of<'a>(xml: &'a str, tag: &str) -> Option<(&'a str, usize)> {
     let start = xml.find(tag)? + tag.len();
     let text = &xml[start..];
     Some((&text[..text.find('<')?], start))
 }
 
-/// Whether the library takes a segment as it is.
+/// Whether the library accepts a segment unchanged.
 fn is_plain(segment: &str) -> bool {
     !matches!(segment, "" | "." | "..") && !segment.starts_with(MARK) && !segment.contains(char::is_control)
 }
 
-/// The text of a name in XML, where the library refuses it.
+/// Escapes an XML-encoded name if the library would reject it.
 fn rewritten(text: &str) -> Option<String> {
-    // Control characters are references there.
+    // In XML, control characters appear as character references.
     if !text.contains("&#") && text.split('/').all(is_plain) {
         return None;
     }
@@ -106,7 +106,7 @@ fn rewritten(text: &str) -> Option<String> {
     Some(escape(out).into_owned())
 }
 
-/// The name of an object that the library has listed.
+/// Returns the original name of an object that the library has listed.
 pub(super) fn raw(listed: &str) -> Cow<'_, str> {
     if !listed.contains(MARK) {
         return listed.into();
@@ -129,7 +129,7 @@ fn percent_decoded(text: &str) -> String {
     out
 }
 
-/// The library's path of an object; `None` where no request can name it: `/a`, `a/../b`.
+/// Converts an object name to a library path. Returns `None` for names that cannot be used in a request: `/a`, `a/../b`.
 pub(super) fn path(name: &str) -> Option<Path> {
     if let Ok(path) = Path::parse(name)
         && !name.is_empty()
@@ -137,7 +137,7 @@ pub(super) fn path(name: &str) -> Option<Path> {
     {
         return Some(path);
     }
-    // Where it is put together it may have empty segments, but no first one.
+    // A path built segment by segment may have empty segments, except for the first.
     let mut segments = name.split('/').map(PathPart::parse);
     let first = segments.next()?.ok().filter(|first| !first.as_ref().is_empty())?;
     segments.try_fold(Path::ROOT.join(first), |path, segment| Some(path.join(segment.ok()?)))
@@ -163,7 +163,7 @@ mod tests {
         for name in names {
             let (text, start) = text_of(rest, "<Key>").unwrap();
             let listed = unescape(text).unwrap().into_owned();
-            // As the library does.
+            // Parse the name as the library does.
             assert_eq!(Path::parse(&listed).unwrap().as_ref(), listed);
             assert_eq!(raw(&listed), name);
             rest = &rest[start..];

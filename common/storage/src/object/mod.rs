@@ -1,8 +1,8 @@
-//! Stores that `object_store` serves: S3 and what speaks its protocol, Azure Blob Storage, Google Cloud
-//! Storage, and the memory of the process for tests.
+//! Stores backed by `object_store`: S3 and S3-compatible services, Azure Blob Storage, Google Cloud Storage, and an in-memory
+//! store for tests.
 //!
-//! The modules below build one from a spec; everything else is the same for all of them. None of them ever
-//! uses the identity of the machine, unless the operator allows it ([`super::StoragePolicy`]).
+//! The submodules build a store from a spec; all other code is shared. No store uses the machine's identity unless the operator
+//! allows it ([`super::StoragePolicy`]).
 
 mod assume_role;
 mod azblob;
@@ -42,18 +42,18 @@ use super::egress::backoff;
 use super::failure::{StoreLabel, changed, status_of};
 use super::pinned::{PinnedFile, ReadAhead};
 
-/// How long a copy that the store makes later is waited for.
+/// How long to wait for an asynchronous server-side copy.
 const COPY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// A store of `object_store`, its listing by raw prefix, and what signs URLs of it.
+/// An `object_store` store, together with its raw-prefix listing and its URL signer.
 #[derive(Clone)]
 pub(crate) struct ObjectBackend {
     pub(crate) store: Arc<dyn ObjectStore>,
-    /// `None` in memory.
+    /// `None` for the in-memory store.
     pub(crate) pages: Option<Arc<dyn PaginatedListStore>>,
-    /// The library leaves the object out of a listing whose name is the prefix itself.
+    /// The library omits from a listing the object whose name equals the prefix.
     pub(crate) hides_prefix: bool,
-    /// The store may answer a copy before it has made it.
+    /// The store may acknowledge a copy before it is complete.
     pub(crate) copies_later: bool,
     pub(crate) signing: Signing,
     pub(crate) label: StoreLabel,
@@ -66,12 +66,12 @@ pub(crate) enum Signing {
         signer: Arc<dyn Signer>,
         /// Headers that an upload must carry.
         upload_headers: &'static [(&'static str, &'static str)],
-        /// Whose credentials end before a URL does that was signed with them late.
+        /// The assumed role, if any. Its credentials may expire before a URL signed with them does.
         role: Option<Arc<AssumedRole>>,
     },
     /// There is no key to sign with.
     NoKey,
-    /// The library signs for this host alone, and the store is at another one.
+    /// The library can sign only for this host, but the store is at a different one.
     OnlyFor(&'static str),
 }
 
@@ -109,13 +109,13 @@ impl ObjectBackend {
         FileEntry { path: listing::raw(meta.location.as_ref()).into_owned(), version: self.version(meta) }
     }
 
-    /// The etag as the store wants it in a condition.
+    /// Formats an etag for a conditional request.
     fn condition(&self, etag: &str) -> String {
         if self.pages.is_some() { format!("\"{etag}\"") } else { etag.to_owned() }
     }
 }
 
-/// How requests that fail on the way are tried again, beside those to a busy store ([`super::egress`]).
+/// The retry policy for transient failures. Retries for a busy store are handled in [`super::egress`].
 fn retries() -> RetryConfig {
     RetryConfig {
         backoff: BackoffConfig {
@@ -128,7 +128,7 @@ fn retries() -> RetryConfig {
     }
 }
 
-/// ENDPOINT_URL of a spec, allowed by its policy.
+/// Returns ENDPOINT_URL of a spec after checking it against the policy.
 pub(crate) fn endpoint_of(spec: &StorageSpec) -> Result<Option<url::Url>> {
     let endpoint = spec.value("endpoint_url").map(|text| endpoint_url("ENDPOINT_URL", &text)).transpose()?;
     if let Some(endpoint) = &endpoint {
@@ -137,7 +137,7 @@ pub(crate) fn endpoint_of(spec: &StorageSpec) -> Result<Option<url::Url>> {
     Ok(endpoint)
 }
 
-/// An endpoint as a URL; `https://` where it has no scheme.
+/// Parses an endpoint URL. The scheme defaults to `https://`.
 pub(crate) fn endpoint_url(option: &str, text: &str) -> Result<url::Url> {
     let text = text.trim();
     let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
@@ -158,7 +158,7 @@ impl Backend for ObjectBackend {
     fn list(&self, prefix: String) -> BoxStream<'static, Result<FileEntry>> {
         let this = self.clone();
         let Some(pages) = self.pages.clone() else {
-            // The library lists by whole segments; the raw prefix is applied on top, in a stable order.
+            // The library lists by whole segments, so filter by the raw prefix here and sort for a stable order.
             let folder = prefix.rfind('/').map(|slash| Path::from_iter(prefix[..slash].split('/')));
             let listed = self.store.list(folder.as_ref());
             return futures::stream::once(async move {
@@ -225,7 +225,7 @@ impl Backend for ObjectBackend {
         let options = PutOptions { mode, ..Default::default() };
         let put = self.store.put_opts(&self.path(path)?, bytes.into(), options).await;
         match put {
-            // S3 answers a lost race of two conditional puts with «precondition failed».
+            // When two conditional puts race, S3 returns "precondition failed" to the loser.
             Err(object_store::Error::Precondition { .. }) if new => {
                 Err(Error::already_exists(format!("file '{path}' already exists in {}", self.label.place)))
             }
@@ -240,7 +240,7 @@ impl Backend for ObjectBackend {
 
     async fn rename(&self, from: &str, to: &str) -> Result<()> {
         match self.store.copy(&self.path(from)?, &self.path(to)?).await {
-            // What S3 says of more than 5 GB.
+            // S3 returns these statuses for a copy of more than 5 GB.
             Err(error) if matches!(status_of(&error), Some(400 | 413)) => {
                 self.copy_in_parts(from, to).await?
             }
@@ -308,7 +308,7 @@ impl ObjectBackend {
         }
     }
 
-    /// Until then the copy is empty, and its source must stay.
+    /// Waits for an asynchronous copy. Until it completes, the target is empty and the source must not be deleted.
     async fn wait_for_copy(&self, from: &str, to: &str) -> Result<()> {
         let size = Backend::head(self, from).await?.version.size;
         let (began, mut attempt) = (Instant::now(), 1);
@@ -327,8 +327,8 @@ impl ObjectBackend {
     }
 }
 
-/// Drops the empty objects that stand for folders. Their names end with a slash; those of Azure do not, and are known by
-/// being the prefix itself, or by being empty and followed by what lies below them.
+/// Drops the empty objects that represent directories. Their names end with a slash, except on Azure. There, a marker is an
+/// empty object that equals the prefix or is followed by objects under it.
 fn without_folder_markers(
     folder: String,
     entries: BoxStream<'static, Result<FileEntry>>,
@@ -370,7 +370,7 @@ impl ObjectFile {
     fn options(&self, range: Option<Range<u64>>) -> GetOptions {
         let if_match = self.version.etag.as_deref().map(|etag| self.backend.condition(etag));
         GetOptions {
-            // To name a version takes a right of its own.
+            // Requesting a specific version requires a separate permission.
             version: self.version.version.clone().filter(|_| if_match.is_none()),
             if_match,
             range: range.map(GetRange::Bounded),
@@ -389,8 +389,8 @@ impl ObjectFile {
             }
             other => self.backend.label.ok(other, &self.name)?,
         };
-        // Not every store that speaks the protocol heeds If-Match: its own word for what it sends must agree
-        // too. Without a validator the size is all there is to compare.
+        // Some compatible stores ignore If-Match, so also compare the version in the response. Without a validator, only the
+        // size can be compared.
         let sent = self.backend.version(&got.meta);
         let other = |told: &Option<String>, listed: &Option<String>| {
             told.is_some() && listed.is_some() && told != listed

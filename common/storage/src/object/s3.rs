@@ -1,4 +1,4 @@
-//! S3, and the stores that speak its protocol under other key names: OSS and COS.
+//! S3, and the S3-compatible stores that use different option names: OSS and COS.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,18 +24,18 @@ use super::super::failure::StoreLabel;
 use super::assume_role::{AssumedRole, Role};
 use super::{ObjectBackend, Signing, endpoint_of, endpoint_url, retries};
 
-/// The region of buckets that do not say theirs.
+/// Used for buckets that do not report a region.
 const DEFAULT_REGION: &str = "us-east-1";
 const S3_KEYS: &str = "ACCESS_KEY_ID, SECRET_ACCESS_KEY, SESSION_TOKEN";
 
-/// The store of an S3 bucket, in the REGION given.
+/// Builds the store for an S3 bucket in the configured REGION.
 pub(crate) fn s3(spec: &StorageSpec) -> Result<ObjectBackend> {
     s3_in(spec, &spec.value("region").unwrap_or_else(|| DEFAULT_REGION.to_owned()))
 }
 
-/// The store of an S3 bucket that is asked for its region at the first use.
+/// Builds the store for an S3 bucket whose region is detected on first use.
 pub(crate) fn s3_of_any_region(spec: &StorageSpec) -> Result<Arc<dyn Backend>> {
-    // Tells now what is wrong with the spec.
+    // Report an invalid spec immediately.
     let label = s3_in(spec, DEFAULT_REGION)?.label;
     Ok(Arc::new(S3AnyRegion { spec: Arc::new(spec.clone()), label, found: Arc::new(OnceCell::new()) }))
 }
@@ -79,7 +79,7 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
             .hint("set ACCESS_KEY_ID and SECRET_ACCESS_KEY; an operator can allow the machine's identity with \
                  --allow-ambient-credentials"));
         }
-        // Read as a public one: never with the machine's own identity.
+        // Use anonymous access, never the machine's identity.
         None => None,
     };
     let mut assumed = None;
@@ -105,8 +105,8 @@ fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     Ok(store)
 }
 
-/// Web identity, container or instance credentials, or keys in the environment: whatever this machine has.
-/// Their services are at addresses that stages may not reach, so this client may.
+/// Returns the machine's credentials: web identity, container or instance credentials, or keys in the environment. Their
+/// services are at private addresses that stages may not reach, so this client allows private addresses.
 fn ambient_credentials(region: &str, label: &StoreLabel) -> Result<AwsCredentialProvider> {
     let store = AmazonS3Builder::from_env()
         .with_bucket_name("credentials-only")
@@ -117,8 +117,7 @@ fn ambient_credentials(region: &str, label: &StoreLabel) -> Result<AwsCredential
     Ok(Arc::clone(label.ok(store, "")?.credentials()))
 }
 
-/// AWS's own service for temporary credentials, or that of a store which speaks S3's protocol (they serve
-/// both at one endpoint).
+/// Returns the AWS STS endpoint, or the store's own endpoint for S3-compatible stores, which serve both APIs there.
 fn sts_endpoint(endpoint: Option<&Url>, region: &str) -> Result<Url> {
     let aws = |url: &&Url| url.host_str().unwrap_or_default().contains(".amazonaws.com");
     match endpoint.filter(|url| !aws(url)) {
@@ -130,7 +129,7 @@ fn sts_endpoint(endpoint: Option<&Url>, region: &str) -> Result<Url> {
     }
 }
 
-/// The store of a bucket of Alibaba Cloud OSS, through its S3-compatible endpoint.
+/// Builds the store for an Alibaba Cloud OSS bucket, using its S3-compatible endpoint.
 pub(crate) fn oss(spec: &StorageSpec) -> Result<ObjectBackend> {
     let endpoint = required_endpoint(spec, "https://oss-cn-hangzhou.aliyuncs.com")?;
     let url = |option: &str| {
@@ -147,7 +146,7 @@ pub(crate) fn oss(spec: &StorageSpec) -> Result<ObjectBackend> {
         .find_map(|label| label.starts_with("oss-").then(|| label.trim_end_matches("-internal")))
         .unwrap_or("oss")
         .to_owned();
-    // Who names the network within stays in it, and hands out URLs for the world.
+    // With an internal endpoint, requests stay on the internal network and only presigned URLs use the public domain.
     let is_within = endpoint.host_str().is_some_and(|host| host.contains("-internal."));
     let (address, presign) = match own {
         Some(own) if is_within => (Address::of_service(endpoint), presign.or(Some(own))),
@@ -166,7 +165,7 @@ pub(crate) fn oss(spec: &StorageSpec) -> Result<ObjectBackend> {
     )
 }
 
-/// The store of a bucket of Tencent Cloud COS, through its S3-compatible endpoint.
+/// Builds the store for a Tencent Cloud COS bucket, using its S3-compatible endpoint.
 pub(crate) fn cos(spec: &StorageSpec) -> Result<ObjectBackend> {
     let endpoint = required_endpoint(spec, "https://cos.ap-guangzhou.myqcloud.com")?;
     // `cos.ap-guangzhou.myqcloud.com`, `cos-internal.ap-guangzhou.tencentcos.cn`.
@@ -226,12 +225,12 @@ fn compatible(
     bucket.store(credentials, label, signer)
 }
 
-/// Where requests name their bucket.
+/// Where the bucket name appears in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BucketAddressing {
     Path,
     Host,
-    /// The domain is that of one bucket.
+    /// The domain belongs to a single bucket.
     Nowhere,
 }
 
@@ -242,7 +241,7 @@ struct Address {
 }
 
 impl Address {
-    /// The services want the bucket in the host's name; an IP address or a plain name cannot have it.
+    /// These services expect the bucket in the host name, which is impossible with an IP address or a name without dots.
     fn of_service(url: Url) -> Self {
         let is_domain = matches!(url.host(), Some(Host::Domain(host)) if host.contains('.'));
         Self { url, place: if is_domain { BucketAddressing::Host } else { BucketAddressing::Path } }
@@ -269,7 +268,7 @@ impl Bucket<'_> {
             .with_retry(retries());
         if let Some(endpoint) = self.endpoint {
             let text = endpoint.as_str().trim_end_matches('/').to_owned();
-            // For virtual hosts the library wants the bucket inside the endpoint's host.
+            // For virtual-hosted requests, the library expects the endpoint's host to include the bucket.
             let text = match (self.place, endpoint.host_str()) {
                 (BucketAddressing::Host, Some(host)) if !host.starts_with(&format!("{}.", self.name)) => {
                     text.replacen(host, &format!("{}.{host}", self.name), 1)
@@ -305,7 +304,7 @@ impl Bucket<'_> {
     }
 }
 
-/// A bucket whose region is asked for once, before anything else is.
+/// A bucket whose region is detected once, before the first request.
 #[derive(Debug, Clone)]
 struct S3AnyRegion {
     spec: Arc<StorageSpec>,
@@ -323,7 +322,7 @@ impl S3AnyRegion {
             .await
     }
 
-    /// What the bucket says its region is. S3 tells it to anyone, also with a refusal.
+    /// Asks the bucket for its region. S3 reports it without authentication, even in an error response.
     async fn ask(&self) -> Result<Option<String>> {
         let policy = self.spec.policy.egress();
         let bucket = self.spec.root.authority();

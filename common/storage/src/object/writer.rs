@@ -1,7 +1,7 @@
-//! Files that are written to an object store piece by piece.
+//! Streaming writes to an object store.
 //!
-//! A small one is put in one request. A larger one goes up in parts, a few at a time; since there are 10,000 at the most
-//! and nobody knows how long the file will be, later parts are larger. It appears when all are there.
+//! A small file is written with one request. A larger one is uploaded in parts, a few at a time, and becomes visible when all
+//! parts are uploaded. An upload has at most 10,000 parts and the final size is unknown, so later parts are larger.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use tokio::task::JoinSet;
 use super::super::backend::BackendWriter;
 use super::super::failure::StoreLabel;
 
-/// The size of the first parts, which is also that of what is put at once.
+/// The size of the first parts. Smaller files are written with a single request.
 const PART_BYTES: usize = 8 << 20;
-/// Parts of one size; the next ones are twice as large, so that 8 TB are reached.
+/// The part size doubles after this many parts, which allows files of up to 8 TB.
 const PARTS_OF_A_SIZE: usize = 1000;
-/// Bytes on their way together, if a part is not larger.
+/// Maximum bytes in flight, unless a single part is larger.
 const BYTES_IN_FLIGHT: usize = 4 * PART_BYTES;
 
 fn part_bytes(part: usize) -> usize {
@@ -32,7 +32,7 @@ pub(super) struct ObjectWriter {
     name: String,
     label: StoreLabel,
     held: PutPayloadMut,
-    /// Begun with the first part.
+    /// Started when the first part is sent.
     upload: Option<Box<dyn MultipartUpload>>,
     parts: usize,
     sending: JoinSet<object_store::Result<()>>,
@@ -52,7 +52,7 @@ impl ObjectWriter {
         }
     }
 
-    /// Waits until `most` parts are on their way.
+    /// Waits until no more than `most` parts are in flight.
     async fn wait(&mut self, most: usize) -> Result<()> {
         while self.sending.len() > most {
             match self.sending.join_next().await {

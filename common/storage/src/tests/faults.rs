@@ -1,4 +1,4 @@
-//! Stores that are busy, break off, or change: over S3's protocol and over plain HTTP.
+//! Tests stores that throttle, drop connections or change files, over S3 and plain HTTP.
 
 use std::sync::Mutex;
 
@@ -7,7 +7,7 @@ use futures::stream;
 
 use super::*;
 
-/// What the next requests for a file's content meet, first to last; then they are served.
+/// Faults injected, in order, into the next requests for a file's content. Later requests succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     /// 503, with a Retry-After.
@@ -17,9 +17,9 @@ enum Fault {
     Broken,
     /// Half of the body, then the connection is reset.
     Reset,
-    /// 403, as S3 answers an old session token.
+    /// 403, which S3 returns for an expired session token.
     Expired,
-    /// From now on the file is another version.
+    /// From now on the file has a different version.
     Changed,
 }
 
@@ -35,7 +35,7 @@ fn content(version: u8) -> Vec<u8> {
 }
 
 impl Faulty {
-    /// A server of one file, at any path.
+    /// Starts a server that serves the same file at every path.
     async fn start(faults: &[Fault]) -> Self {
         let faults = faults.iter().rev().copied().collect();
         let served = Arc::new(Mutex::new((faults, 0)));
@@ -104,7 +104,7 @@ impl Faulty {
         self.served.lock().unwrap().1
     }
 
-    /// The file over both protocols.
+    /// Opens the file over both protocols.
     async fn files(&self) -> [PinnedFile; 2] {
         let mut spec = s3_spec(self.address, "s3://bucket/", SECRET);
         spec.params.insert("region".into(), "us-east-1".into());
@@ -144,7 +144,7 @@ async fn a_file_that_changes_after_a_reset_is_a_conflict_and_never_a_mix() {
         let server = Faulty::start(&[Fault::Reset, Fault::Changed]).await;
         let file = &server.files().await[kind];
         let error = file.read_range(10..150_000).await.unwrap_err();
-        // Where the library was already reading, it tells of the reset; the next attempt tells of the change.
+        // If the library was already reading, it reports the reset, and the next attempt reports the change.
         assert_eq!(error.kind(), ErrorKind::Conflict, "{kind}: {error}");
         assert!(error.to_string().contains("a.bin' changed while it was read"), "{error}");
     }

@@ -1,4 +1,4 @@
-//! Who asks, and where: roles, regions, hosts, keys of other stores.
+//! Tests credentials and addressing: roles, regions, hosts, and the keys of other stores.
 
 use std::sync::Mutex;
 
@@ -10,11 +10,11 @@ use super::*;
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/loader";
 
-/// What was asked of a server: what it says of itself, and bodies.
+/// The requests that a server received: region lookups, and credential scopes with their tokens or form bodies.
 type Asked = Arc<Mutex<Vec<String>>>;
 
-/// S3 that tells a region, with an STS that gives its one key to who knows the external id. Answers of STS
-/// expire after so many seconds.
+/// Starts an S3 server that reports a region, with an STS that issues its only key to callers with the right external id. The
+/// credentials expire after `lifetime` seconds.
 async fn s3_with_sts(root: &Path, lifetime: i64) -> (SocketAddr, Asked) {
     let asked = Asked::default();
     let seen = Arc::clone(&asked);
@@ -181,7 +181,7 @@ async fn oss_and_cos_are_spoken_to_with_the_bucket_in_the_host() {
     }
 }
 
-/// A host that leads to one bucket, which no request names.
+/// A host that maps to one bucket, so requests do not name the bucket.
 struct OwnDomain;
 
 impl s3s::host::S3Host for OwnDomain {
@@ -205,21 +205,21 @@ async fn a_bucket_of_oss_is_reached_by_a_domain_of_its_own() {
         spec.secrets.insert("access_key_secret".into(), Secret::new(SECRET.into()));
         spec
     };
-    // The server checks the signatures, which hold the path.
+    // The server checks the signatures, which cover the path.
     let through_domain = spec("oss-cn-hangzhou");
     let store = Store::build(&through_domain).unwrap();
     store.put("in/a b.csv", Bytes::from("1\n")).await.unwrap();
     assert_eq!(names(&store, "in/", ListOptions::default()).await.unwrap(), ["in/a b.csv"]);
     assert_eq!(text(&store.open_current("in/a b.csv").await.unwrap()).await.unwrap(), "1\n");
     assert!(dir.path().join("bucket/in/a b.csv").exists());
-    // From within, only URLs for others have the domain.
+    // With an internal endpoint, only presigned URLs use the custom domain.
     let within = Store::build(&spec("oss-cn-hangzhou-internal")).unwrap();
     let url = within.presign(false, "in/a b.csv", Duration::from_secs(60)).await.unwrap().url;
     assert!(url.expose().starts_with(&format!("{domain}/in/a%20b.csv?")), "{}", url.expose());
     assert!(url.expose().contains("%2Foss-cn-hangzhou%2Fs3%2F"), "{}", url.expose());
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     assert_eq!(client.get(url.expose()).send().await.unwrap().text().await.unwrap(), "1\n");
-    // The files are those of the bucket, whichever way leads to it.
+    // Files belong to the bucket, regardless of the endpoint used.
     let root = &through_domain.root;
     let mut without = through_domain.params.clone();
     without.remove("custom_domain");
@@ -264,7 +264,7 @@ fn keys_that_cannot_be_right_are_told_and_not_repeated() {
         let text = format!("{error} {error:?}");
         assert!(text.contains(expected) && !text.contains("hush"), "{text}");
     }
-    // Without keys they are read as public ones, never with the identity of this machine.
+    // Without keys, access is anonymous and never uses this machine's identity.
     for uri in ["gcs://b/", "s3://b/", "hf://o/r/"] {
         Store::build(&spec(uri, &[])).unwrap();
     }

@@ -1,5 +1,4 @@
-//! What users see of stores, on a real folder, in memory, over HTTP and over S3's protocol (both on
-//! loopback).
+//! Tests user-visible store behaviour on a real directory, in memory, and over HTTP and S3 (both on loopback).
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
@@ -29,7 +28,7 @@ fn fs_store(root: &Path) -> Store {
     Store::build(&StorageSpec::new(Location::parse("fs:///").unwrap(), policy)).unwrap()
 }
 
-/// The path of a file below `fs:///`.
+/// Returns the path of a file relative to `fs:///`.
 fn under(root: &Path, name: &str) -> String {
     format!("{}/{name}", root.canonicalize().unwrap().to_str().unwrap().trim_start_matches('/'))
 }
@@ -231,7 +230,7 @@ async fn ranges_come_back_in_the_order_asked_and_chunks_in_file_order() {
     assert_eq!(names(&store, "a", ListOptions::default()).await.unwrap(), ["a/b.bin"]);
 }
 
-/// A web server with a few bad habits, chosen by the first segment of the path.
+/// Starts a web server with several quirks, selected by the first path segment.
 async fn web_server() -> (SocketAddr, std::sync::Arc<AtomicUsize>) {
     let flaky = std::sync::Arc::new(AtomicUsize::new(0));
     let counter = std::sync::Arc::clone(&flaky);
@@ -375,7 +374,7 @@ async fn the_egress_policy_holds_for_addresses_names_and_redirects() {
 const KEY: &str = "AKIATEST";
 const SECRET: &str = "very-secret-key";
 
-/// S3 over a folder, with the bucket in the host's name or in the path.
+/// An S3 server backed by a directory, with the bucket in the host name or in the path.
 fn s3_app(root: &Path, host: Option<&str>) -> Router {
     s3_app_with(root, |builder| {
         if let Some(host) = host {
@@ -446,7 +445,7 @@ async fn a_bucket_is_listed_read_written_and_pinned() {
     let url = store.presign(false, "z.csv", Duration::from_secs(60)).await.unwrap().url;
     assert!(url.expose().contains("X-Amz-Signature"));
     assert_eq!(reqwest::get(url.expose()).await.unwrap().text().await.unwrap(), "1\n2\n");
-    // Whoever has a URL for an upload writes that file, and no other.
+    // A presigned upload URL allows writing only that file.
     let put = store.presign(true, "up/new.csv", Duration::from_secs(60)).await.unwrap();
     assert!(put.headers.is_empty());
     let client = reqwest::Client::new();
@@ -459,7 +458,7 @@ async fn a_bucket_is_listed_read_written_and_pinned() {
     assert_eq!(names(&store, "up/", ListOptions::default()).await.unwrap(), ["up/new.csv"]);
 }
 
-/// A file under a hidden name is listed only by who asks for such names, until it gets another.
+/// Until it is renamed, a file with a hidden name is listed only if the prefix asks for such names.
 async fn hidden_until_renamed(store: &Store, folder: &str) {
     let (hidden, shown) = (format!("{folder}.stevedore-x-1"), format!("{folder}deep/shown.csv"));
     store.put(&hidden, Bytes::from("1\n")).await.unwrap();
@@ -471,7 +470,7 @@ async fn hidden_until_renamed(store: &Store, folder: &str) {
     store.rename(&hidden, &shown).await.unwrap();
     assert_eq!(names(store, folder, ListOptions::default()).await.unwrap(), [shown.as_str()]);
     assert_eq!(store.rename(&hidden, &shown).await.unwrap_err().kind(), ErrorKind::NotFound);
-    // Another takes its place.
+    // Another file replaces it.
     store.put(&hidden, Bytes::from("22\n")).await.unwrap();
     store.rename(&hidden, &shown).await.unwrap();
     assert_eq!(text(&store.open_current(&shown).await.unwrap()).await.unwrap(), "22\n");

@@ -1,4 +1,4 @@
-//! Stores that answer in ways of their own: each is a thing that some service does.
+//! Tests nonstandard store behaviour. Each quirk occurs in some real service.
 
 use std::sync::Mutex;
 
@@ -7,7 +7,7 @@ use futures::stream;
 
 use super::*;
 
-/// Objects by name, and what is special about their bucket.
+/// Objects by name, and the quirk of their bucket.
 struct Odd {
     address: SocketAddr,
     objects: Arc<Mutex<BTreeMap<String, Bytes>>>,
@@ -17,15 +17,15 @@ struct Odd {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Quirk {
     None,
-    /// A page of a listing that says that others follow, and not where.
+    /// A truncated listing page without a continuation token.
     CutOff,
-    /// Versions may not be named.
+    /// Requests for a specific version are denied.
     NoVersions,
-    /// Nothing may be deleted.
+    /// Deletions are denied.
     NoDeletion,
-    /// Objects are in an archive.
+    /// Objects are archived.
     Archived,
-    /// 500 for a while.
+    /// Returns 500 for a while.
     Broken,
     /// Too large to be copied in one request.
     NoCopy,
@@ -33,7 +33,7 @@ enum Quirk {
 
 impl Odd {
     async fn start(quirk: Quirk, names: &[&str]) -> Self {
-        // Empty ones stand for folders.
+        // Empty objects represent directories.
         let content = |name: &str| if name.ends_with('/') { String::new() } else { format!("{name}\n") };
         let objects = names.iter().map(|name| ((*name).to_owned(), Bytes::from(content(name))));
         let objects = Arc::new(Mutex::new(objects.collect::<BTreeMap<String, Bytes>>()));
@@ -213,7 +213,7 @@ async fn a_web_file_is_not_empty_because_head_says_so() {
     assert_eq!(text(&store.open_current("a.csv").await.unwrap()).await.unwrap(), "1\n2\n");
 }
 
-/// Azure answers a copy before it is made: until then it is empty, and its source must stay.
+/// Azure acknowledges a copy before it is complete. Until then the target is empty and the source must not be deleted.
 #[tokio::test]
 async fn a_source_stays_until_its_copy_is_whole() {
     let asked = Arc::new(Mutex::new(Vec::new()));
@@ -245,7 +245,7 @@ async fn a_source_stays_until_its_copy_is_whole() {
     let mut spec = StorageSpec::new(Location::parse("azblob://box/").unwrap(), policy);
     spec.params.insert("account_name".into(), "account".into());
     spec.params.insert("endpoint_url".into(), format!("http://{address}/account"));
-    // What the deletion itself answers does not matter here.
+    // The result of the deletion does not matter here.
     let _ = Store::build(&spec).unwrap().rename("a.csv", "b.csv").await;
     let asked = asked.lock().unwrap();
     let copied = asked.iter().position(|line| line == "PUT b.csv").unwrap();
@@ -256,7 +256,7 @@ async fn a_source_stays_until_its_copy_is_whole() {
 #[tokio::test]
 async fn google_sends_what_is_stored_as_gzip_as_it_is() {
     let answer = |request: Request| async move {
-        // Without this header it would decompress on the way, and leave out size and ranges.
+        // Without this header the store would decompress the object, and would neither report its size nor serve ranges.
         let takes_gzip = request.headers().get(header::ACCEPT_ENCODING).is_some_and(|value| value == "gzip");
         let bytes: &[u8] = if takes_gzip { b"\x1f\x8b" } else { b"unpacked" };
         Response::builder()

@@ -1,4 +1,4 @@
-//! The commands on accounts.
+//! Commands that change accounts.
 
 use std::collections::BTreeSet;
 
@@ -11,93 +11,79 @@ use super::{Grantee, NewToken, Object, PasswordHash, define, grants, tokens};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
 
-/// A change of accounts.
+/// A change to users, roles, grants, tokens or sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccountCommand {
     CreateUser {
         name: String,
-        /// What the password is compared with.
         password: PasswordHash,
-        /// DEFAULT_ROLE: granted with it.
+        /// DEFAULT_ROLE. The role is also granted to the user.
         default_role: Option<String>,
         disabled: bool,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is dropped.
+        /// Drops an existing user of the same name first.
         or_replace: bool,
     },
     AlterUser {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
-        /// What changes, in order.
+        /// Applied in order.
         changes: Vec<UserChange>,
     },
     DropUser {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
     CreateRole {
         name: String,
         comment: String,
-        /// An existing one is no error.
         if_not_exists: bool,
     },
     DropRole {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
     GrantRole {
         role: String,
-        /// Who gets it.
         to: Grantee,
     },
     RevokeRole {
         role: String,
-        /// Who loses it.
         from: Grantee,
     },
     Grant {
         object: Object,
-        /// What.
         privileges: BTreeSet<Privilege>,
-        /// Who gets it.
         to: Grantee,
     },
     Revoke {
         object: Object,
-        /// What.
         privileges: BTreeSet<Privilege>,
-        /// Who loses it.
         from: Grantee,
     },
-    /// GRANT OWNERSHIP: an object has one owner.
+    /// GRANT OWNERSHIP. An object has only one owner.
     GiveOwnership {
         object: Object,
-        /// Whose it is from now on.
+        /// The new owner.
         to: Grantee,
     },
     CreateToken {
         token: NewToken,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one ends.
+        /// Revokes an existing token of the same name.
         or_replace: bool,
     },
     DropToken {
-        /// Whose it is.
+        /// The token's owner.
         user: String,
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
-    /// A session is closed: its token is refused from now on.
+    /// Closes a session. Its token is rejected from now on.
     CloseSession {
         session: Uuid,
-        /// When the last of its tokens would have ended.
+        /// When the session's last token would have expired.
         ends_on_ms: UnixMillis,
     },
 }
@@ -108,14 +94,14 @@ pub enum AccountCommand {
 pub enum UserChange {
     /// IDENTIFIED BY. Ends the user's sessions.
     Password(PasswordHash),
-    /// DEFAULT_ROLE: one that the user has.
+    /// DEFAULT_ROLE. The user must have the role.
     DefaultRole(String),
     /// DISABLED. Ends the user's sessions.
     Disabled(bool),
 }
 
 impl AccountCommand {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::CreateUser { .. } => "create_user",

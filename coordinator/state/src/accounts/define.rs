@@ -1,5 +1,5 @@
-//! CREATE, ALTER and DROP of users and roles. No command of them ends without an administrator who can sign in with a
-//! password: an issuer of tokens may be away, or be taken out of the configuration.
+//! CREATE, ALTER and DROP of users and roles. Every command must leave an administrator who can sign in with a password,
+//! because a token issuer may be unavailable or be removed from the configuration.
 
 use std::collections::BTreeSet;
 
@@ -22,11 +22,11 @@ use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{keys, tasks};
 
-/// The longest name of a user, bytes: it stands in the headers of calls.
+/// Maximum length of a user name in bytes. The name is sent in request headers.
 const MAX_USER_NAME: usize = 96;
-/// Stands for all names among those of former users; no user has it.
+/// A wildcard among the names of former users. No real user can have this name.
 const ANY_NAME: &str = "";
-/// Closed sessions that are forgotten at a time, once their tokens have ended.
+/// Maximum number of expired closed sessions that are deleted at a time.
 const FORGET_BATCH_SIZE: usize = 16;
 
 pub(super) fn put_user(writes: &mut WriteSet<'_>, user: &User) -> Outcome<()> {
@@ -48,8 +48,7 @@ pub(super) fn new_stamp(writes: &mut WriteSet<'_>) -> Result<u64> {
     Ok(stamp)
 }
 
-/// Ends all sessions, where some may have been closed or their users changed without this state's knowing; and names of
-/// users may have gone to others.
+/// Ends all sessions. Used when this state may have missed closed sessions, changes to users, or the reuse of user names.
 pub(crate) fn end_all_sessions(writes: &mut WriteSet<'_>, gap: u64) -> Outcome<()> {
     if !has_users(writes.view())? {
         return Ok(());
@@ -65,7 +64,7 @@ pub(crate) fn end_all_sessions(writes: &mut WriteSet<'_>, gap: u64) -> Outcome<(
     Ok(())
 }
 
-/// Refuses what would leave a cluster with users that nobody can look after.
+/// Refuses a command that would leave a cluster with users but no administrator.
 pub(super) fn check_administrator_left(writes: &WriteSet<'_>, what: &str) -> Outcome<()> {
     let all = users(writes.view())?;
     for user in &all {
@@ -115,7 +114,7 @@ pub(super) fn create_user(
         require_role(writes, role)?;
     }
     let stamp = new_stamp(writes)?;
-    // Who had the name before, or may have had it, left files that are not this one's.
+    // A possible earlier user of this name may have left files, which must not belong to the new user.
     let is_former = |name| writes.view().get(&keys::former_user(name));
     let had_others = is_former(name)?.is_some() || is_former(ANY_NAME)?.is_some();
     let user = User {
@@ -140,7 +139,7 @@ pub(super) fn create_user(
                 .hint(format!("CREATE USER {name} IDENTIFIED BY '…' WITH DEFAULT_ROLE = '{ACCOUNT_ADMIN}'")),
             );
         }
-        // Everybody works on the workers of this name, until an administrator thinks otherwise.
+        // All users may use the default warehouse until an administrator revokes this.
         let warehouse = Object::Warehouse(WorkerGroup::default());
         let everybody = Grantee::Role(PUBLIC.to_owned());
         grants::grant(writes, &warehouse, &BTreeSet::from([Privilege::Usage]), &everybody)?;
@@ -248,8 +247,8 @@ pub(super) fn drop_role(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) 
     Ok(CommandResult::Dropped { existed: true })
 }
 
-/// Takes a user or a role away, with all that it has. Its objects fall to the administrators; a task or a view does what its
-/// owner may do, so it must have another one first.
+/// Removes a user or role with all its grants. Its objects pass to the administrators. Tasks and views run with their owner's
+/// privileges, so they must be given another owner first.
 fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
     let live = tasks::tasks(writes.view())?;
     for owned in owners(writes.view())?.into_iter().filter(|owned| owned.by == *grantee) {
@@ -274,7 +273,7 @@ fn remove(writes: &mut WriteSet<'_>, grantee: &Grantee) -> Outcome<()> {
                     .hint(format!("GRANT OWNERSHIP ON TASK {} TO ROLE … first, or drop the task", task.name)),
                 );
             }
-            // A run of a task that was dropped may go on: it must not become the administrators'.
+            // A dropped task may still be running, and must not gain the administrators' privileges.
             continue;
         }
         writes.delete(keys::owner(&owned.object));
@@ -313,7 +312,7 @@ pub(super) fn close_session(
     session: Uuid,
     ends_on_ms: UnixMillis,
 ) -> Outcome<CommandResult> {
-    // What has ended by itself need not be remembered. Ids are random: each closing looks at others.
+    // Delete records of sessions that have expired anyway. Ids are random, so each call checks different ones.
     let own = keys::closed_session(session);
     for (key, value) in writes.view().scan(&keys::closed_sessions(), Some(&own), FORGET_BATCH_SIZE)? {
         if keys::decode::<UnixMillis>(&key, &value)? <= writes.now_ms {

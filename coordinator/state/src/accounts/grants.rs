@@ -134,7 +134,7 @@ pub(super) fn give(writes: &mut WriteSet<'_>, object: &Object, to: &Grantee) -> 
     Ok(CommandResult::Done)
 }
 
-/// Gives a new object to whom the command says. Without one it is the administrators'.
+/// Assigns a new object to the owner that the command names. Without one, it belongs to the administrators.
 pub(crate) fn own(writes: &mut WriteSet<'_>, object: Object) -> Outcome<()> {
     let Some(by) = writes.owner.clone() else { return Ok(()) };
     if exists(writes, &by)? {

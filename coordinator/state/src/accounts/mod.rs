@@ -1,12 +1,12 @@
-//! Accounts: users, roles, and what they may do to which object.
+//! Accounts: users, roles, and their privileges on objects.
 //!
-//! Owns: who there is, which roles have which others, grants and the ownership of objects, and the one answer to «may
-//! this one do that to this object» ([`Rights::may`]). Grants and ownership name objects by their ids: a table that is
-//! dropped and created again is another one, and one that comes back by UNDROP has the grants that it had.
+//! Owns users, the role hierarchy, grants, object ownership, and the single authorization check ([`Rights::may`]). Grants and
+//! ownership refer to objects by id: a table that is dropped and recreated is a different object, while a table restored by
+//! UNDROP keeps its grants.
 //!
-//! As long as there is no user, everything is open. The first one is an administrator, and the last administrator stays:
-//! both are checked after each command, so that no order of them locks everybody out. Passwords are here as hashes only.
-//! Must never know what a statement needs: that is the engine's to say.
+//! While there are no users, everything is allowed. The first user must be an administrator, and the last administrator cannot
+//! be removed. Both rules are checked after each command, so no sequence of commands can lock everyone out. Passwords are
+//! stored only as hashes. This module never knows which privileges a statement needs; the engine decides that.
 
 mod command;
 mod define;
@@ -35,20 +35,20 @@ pub use tokens::{AccessToken, MAX_LIFE_MS, NewToken, access_token, access_tokens
 
 pub use crate::compat::in_accounts::*;
 
-/// The role that may do everything.
+/// The role that has all privileges.
 pub const ACCOUNT_ADMIN: &str = "account_admin";
-/// The role that everybody has.
+/// The role that every user has.
 pub const PUBLIC: &str = "public";
-/// The roles that nobody made and nobody drops.
+/// Roles that always exist and cannot be dropped.
 pub const BUILT_IN_ROLES: [&str; 2] = [ACCOUNT_ADMIN, PUBLIC];
 
-/// The hash of a password, as its algorithm writes it. Its Debug form hides it.
+/// A password hash in its algorithm's string format. `Debug` hides it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PasswordHash(pub String);
 
 impl PasswordHash {
-    /// That of a user who has no password, and signs in with tokens of the issuer that the operator trusts.
+    /// The value for a user who has no password and signs in with tokens from the issuer that the operator trusts.
     pub const NONE: Self = Self(String::new());
 
     /// Whether there is no password.
@@ -66,44 +66,41 @@ impl fmt::Debug for PasswordHash {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     pub name: String,
-    /// What the password is compared with.
     pub password: PasswordHash,
-    /// Another number after each change that ends the user's sessions, and for each user of a name.
+    /// Changes whenever the user's sessions must end, and differs between successive users of the same name.
     pub stamp: u64,
-    /// Tells the files of `@~` from those of earlier users of the name; none: the name has had no other user.
+    /// Separates the files in `@~` from those of earlier users of the same name. `None` if there were no earlier users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<u64>,
-    /// Roles that were granted, without those that they have themselves.
+    /// Directly granted roles, excluding inherited ones.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<String>,
-    /// The role that a session begins with; none: `public`.
+    /// The role that a session starts with. `None` means `public`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_role: Option<String>,
-    /// Whether the user may not sign in.
+    /// A disabled user cannot sign in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disabled: bool,
-    /// When the user was created.
     pub created_on_ms: UnixMillis,
 }
 
-/// A role that somebody made.
+/// A user-defined role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
     pub name: String,
-    /// Roles that were granted to it.
+    /// Roles granted to this role.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub comment: String,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
 }
 
-/// Who has a privilege, or an object.
+/// A user or role that holds a privilege or owns an object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Grantee {
-    /// All who have the role.
+    /// Everyone who has the role.
     Role(String),
     User(String),
 }
@@ -130,29 +127,27 @@ impl fmt::Display for Grantee {
     }
 }
 
-/// What somebody may do to an object.
+/// The privileges of one grantee on one object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     pub object: Object,
-    /// Who.
     pub to: Grantee,
-    /// What, without ownership.
+    /// Excludes ownership.
     pub privileges: BTreeSet<Privilege>,
 }
 
-/// Who has an object.
+/// Records the owner of an object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owned {
     pub object: Object,
-    /// Who.
     pub by: Grantee,
 }
 
-/// Who asked for a job, in a cluster that has users.
+/// The identity that submitted a job, in a cluster that has users.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requester {
-    /// The user, or the owner of the task whose statement it is.
+    /// The user, or the task's owner if a task ran the statement.
     pub by: Grantee,
-    /// Whose a table is that the job creates.
+    /// The owner of any table that the job creates.
     pub owner: Grantee,
 }

@@ -1,4 +1,4 @@
-//! Objects that somebody may have a privilege on, and which privileges there are for each.
+//! The objects on which privileges can be granted, and the privileges that apply to each.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Result;
@@ -11,28 +11,28 @@ use crate::keys::Key;
 use crate::view::ReadView;
 use crate::{catalog, streams};
 
-/// What a privilege is on.
+/// The target of a privilege.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Object {
     /// `*.*`: the cluster, and every object in it.
     Everything,
-    /// A database, and what is in it.
+    /// A database and everything in it.
     Database(DatabaseId),
     Table(TableId),
     Stream(StreamId),
     Stage(StageId),
-    /// A named file format: everybody may use it.
+    /// A named file format. Everyone may use it.
     FileFormat(FileFormatId),
     Connection(ConnectionId),
-    /// A warehouse. It needs no worker yet.
+    /// A warehouse. It need not have any workers yet.
     Warehouse(WorkerGroup),
     /// A scheduled task.
     Task(TaskId),
     View(ViewId),
 }
 
-/// What an object is.
+/// The type of an [`Object`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The cluster.
@@ -49,7 +49,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As it stands in statements and messages, in lower case.
+    /// The lower-case name used in statements and messages.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Everything => "cluster",
@@ -65,7 +65,7 @@ impl Kind {
         }
     }
 
-    /// The privileges that can be granted on it, beside ownership.
+    /// The privileges that can be granted on this kind of object, other than ownership.
     pub fn privileges(self) -> &'static [Privilege] {
         use Privilege as P;
         match self {
@@ -85,7 +85,6 @@ impl Kind {
 }
 
 impl Object {
-    /// What it is.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Everything => Kind::Everything,
@@ -101,7 +100,7 @@ impl Object {
         }
     }
 
-    /// The object whose grants hold for this one too.
+    /// Returns the parent object, whose grants also apply to this one.
     pub(crate) fn within(&self, view: &dyn ReadView) -> Result<Option<Self>> {
         Ok(match self {
             Self::Everything => None,
@@ -119,7 +118,7 @@ impl Object {
         })
     }
 
-    /// The object in a key.
+    /// Appends the object to a key.
     pub(crate) fn in_key(&self, key: Key) -> Key {
         match self {
             Self::Everything => key.u8(b'*'),

@@ -1,4 +1,4 @@
-//! «May this one do that to this object»: the one place that answers it.
+//! Authorization: the only code that decides whether an identity has a privilege on an object.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,59 +17,57 @@ use crate::catalog::objects::DEFAULT_DATABASE;
 use crate::view::ReadView;
 use crate::{catalog, jobs, keys};
 
-/// Who asks for something. It is never taken from what a client carries: whoever lets the client in says it.
+/// The source of a request. It is set by authentication, never taken from client-supplied data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Principal {
-    /// Nobody has signed in.
+    /// An anonymous client.
     #[default]
     Nobody,
     User(String),
-    /// Whoever owns a task or a view: it may do what the owner may, and no more.
+    /// The owner of a task or view, which runs with exactly the owner's privileges.
     Owner(Grantee),
 }
 
-/// The roles that a session works with.
+/// The active roles of a session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ActiveRoles {
-    /// SET ROLE; none: the user's default role.
+    /// SET ROLE. `None` means the user's default role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
-    /// SET SECONDARY ROLES NONE: the user's other roles count for nothing.
+    /// SET SECONDARY ROLES NONE: the user's other roles are inactive.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub alone: bool,
 }
 
-/// On whose behalf something is done.
+/// The identity on whose behalf an operation runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Who.
     #[serde(skip)]
     pub principal: Principal,
-    /// He has signed in with an access token: a program does it in his name.
+    /// The user signed in with an access token, so a program is acting on their behalf.
     #[serde(skip)]
     pub by_token: bool,
-    /// Roles that a user has besides those that were granted to him, as long as his session lasts. Like the principal they
-    /// are never taken from what a client carries.
+    /// Roles that the user has for the duration of the session, in addition to granted ones. Like the principal, they are never
+    /// taken from client-supplied data.
     #[serde(skip)]
     pub of_session: BTreeSet<String>,
-    /// With which roles.
     #[serde(flatten)]
     pub roles: ActiveRoles,
 }
 
 impl Identity {
-    /// Whether a session has set nothing.
+    /// Whether the session has left its roles at their defaults.
     pub fn is_plain(&self) -> bool {
         self.roles == ActiveRoles::default()
     }
 }
 
-/// What somebody may do, as of one view of the state.
+/// The privileges of an identity, as of one view of the state.
 #[derive(Clone)]
 pub struct Rights {
     pub(super) view: Arc<dyn ReadView>,
-    /// None: there are no accounts.
+    /// `None` if the cluster has no accounts.
     holder: Option<Holder>,
 }
 
@@ -77,7 +75,7 @@ pub struct Rights {
 struct Holder {
     itself: Grantee,
     is_administrator: bool,
-    /// The current role, or the user where that is `public`.
+    /// The current role, or the user if the current role is `public`.
     current: Grantee,
     granted: BTreeSet<String>,
     grantees: Vec<Grantee>,
@@ -90,7 +88,7 @@ impl Holder {
         let mut granted = with_their_roles(view, user.roles.union(&who.of_session).cloned())?;
         granted.insert(PUBLIC.to_owned());
         let everything = granted.contains(ACCOUNT_ADMIN);
-        // A role that was taken away meanwhile is not active any more.
+        // A role that has since been revoked is no longer active.
         let mut current = PUBLIC.to_owned();
         for wanted in [&roles.current, &user.default_role].into_iter().flatten() {
             if granted.contains(wanted) || (everything && role_exists(view, wanted)?) {
@@ -127,7 +125,7 @@ impl Holder {
 }
 
 impl Requester {
-    /// Whether the user or the current role of a job has a privilege now. Other roles that only the session had do not count.
+    /// Whether the job's user or current role has a privilege now. Other roles that only the session had are ignored.
     pub fn may(&self, view: Arc<dyn ReadView>, privilege: Privilege, object: &Object) -> bool {
         [&self.by, &self.owner].into_iter().any(|grantee| {
             let who = Identity { principal: Principal::Owner(grantee.clone()), ..Identity::default() };
@@ -140,7 +138,7 @@ fn sign_in(why: &str) -> Error {
     Error::unauthenticated(why).hint("sign in with a user's name and password: stevedore sql --user NAME")
 }
 
-/// The user that a principal is, if it may do anything at all.
+/// Returns the user, provided that it exists and is not disabled.
 ///
 /// # Errors
 /// Unauthenticated; storage.
@@ -154,11 +152,11 @@ pub(super) fn active_user(view: &dyn ReadView, name: &str) -> Result<User> {
 }
 
 impl Rights {
-    /// What somebody may do.
+    /// Resolves the privileges of an identity.
     ///
     /// # Errors
-    /// Unauthenticated, for who is nobody where there are users; permission denied, for the owner of a task who is gone;
-    /// storage.
+    /// Unauthenticated, for an anonymous client in a cluster that has users; permission denied, if a task's owner no longer
+    /// exists; storage.
     pub fn of(view: Arc<dyn ReadView>, who: &Identity) -> Result<Self> {
         if !has_users(&*view)? {
             return Ok(Self { view, holder: None });
@@ -180,12 +178,12 @@ impl Rights {
         Ok(Self { view, holder: Some(holder) })
     }
 
-    /// The state that this is of.
+    /// The state from which these rights were resolved.
     pub fn view(&self) -> &Arc<dyn ReadView> {
         &self.view
     }
 
-    /// Whether there are accounts at all.
+    /// Whether the cluster has any accounts.
     pub fn has_accounts(&self) -> bool {
         self.holder.is_some()
     }
@@ -195,22 +193,22 @@ impl Rights {
         self.holder.as_ref().is_none_or(|holder| holder.is_administrator)
     }
 
-    /// The user's name; empty without accounts.
+    /// The user's name, or empty if there are no accounts.
     pub fn name(&self) -> &str {
         self.holder.as_ref().map_or("", |holder| holder.itself.name())
     }
 
-    /// Whether this is a role, as for a task that one owns. A user may have the same name.
+    /// Whether the holder is a role, as for a task owned by a role. A user may have the same name.
     pub fn is_role(&self) -> bool {
         self.holder.as_ref().is_some_and(|holder| matches!(holder.itself, Grantee::Role(_)))
     }
 
-    /// Who this is in messages.
+    /// Describes the holder in messages.
     pub fn shown(&self) -> String {
         self.holder.as_ref().map_or_else(|| "everybody".to_owned(), |holder| holder.itself.to_string())
     }
 
-    /// The role that is current; none: `public`, or there are no accounts.
+    /// The current role. `None` if it is `public` or there are no accounts.
     pub fn current_role(&self) -> Option<&str> {
         match &self.holder.as_ref()?.current {
             Grantee::Role(role) => Some(role),
@@ -218,32 +216,33 @@ impl Rights {
         }
     }
 
-    /// The roles that this one has, active or not, with all that they have.
+    /// All roles of the holder, active or not, including inherited ones.
     pub fn roles(&self) -> BTreeSet<String> {
         self.holder.as_ref().map(|holder| holder.granted.clone()).unwrap_or_default()
     }
 
-    /// Whether this one has a role, active or not; everybody has `public`.
+    /// Whether the holder has a role, active or not. Everyone has `public`.
     pub fn has_role(&self, role: &str) -> bool {
         self.holder
             .as_ref()
             .is_none_or(|holder| holder.granted.contains(role) || holder.granted.contains(ACCOUNT_ADMIN))
     }
 
-    /// What the record of a job says of who asked for it, and whose new objects are.
+    /// The requester to store in a job's record, including the owner of new objects.
     pub fn asked_by(&self) -> Option<Requester> {
         let holder = self.holder.as_ref()?;
         Some(Requester { by: holder.itself.clone(), owner: holder.current.clone() })
     }
 
-    /// Whether somebody may see and end what was asked for so: it is one's own, or that of a role that one has, or one looks
-    /// after the cluster.
+    /// Whether the holder may see and cancel work submitted by `asked_by`. This is allowed for their own work, for the work of
+    /// a role that they have, and with SUPER on the cluster.
     pub fn may_see_work(&self, asked_by: Option<&Requester>) -> Result<bool> {
         let is_own = |holder: &Holder| asked_by.is_some_and(|asked| holder.grantees.contains(&asked.by));
         Ok(self.holder.as_ref().is_none_or(is_own) || self.may(Privilege::Super, &Object::Everything)?)
     }
 
-    /// As [`Rights::may_see_work`], for work that began at this time. That of an earlier user of the same name is not one's own.
+    /// Like [`Rights::may_see_work`], for work that began at `began_ms`. Work of an earlier user of the same name does not
+    /// count as their own.
     pub fn may_see_work_of(&self, asked_by: Option<&Requester>, began_ms: UnixMillis) -> Result<bool> {
         let is_of_namesake = |asked: &&Requester| {
             self.holder
@@ -253,7 +252,7 @@ impl Rights {
         self.may_see_work(asked_by.filter(|asked| !is_of_namesake(asked)))
     }
 
-    /// Whether somebody may see and cancel what runs under an id. An id that is not a job's hides nothing.
+    /// Whether the holder may see and cancel the job with this id. Returns true if the id is not a job's.
     pub fn may_see_job(&self, id: JobId) -> Result<bool> {
         match (jobs::job(&*self.view, id)?, jobs::job_spec(&*self.view, id)?) {
             (Some(job), Some(spec)) => self.may_see_work_of(spec.asked_by.as_ref(), job.created_on_ms),
@@ -261,24 +260,24 @@ impl Rights {
         }
     }
 
-    /// When the user was created; 0 for a role, and without accounts.
+    /// When the user was created. 0 for a role, or if there are no accounts.
     pub fn created_on_ms(&self) -> UnixMillis {
         self.holder.as_ref().map_or(0, |holder| holder.created_on_ms)
     }
 
-    /// The answer.
+    /// Whether the holder has `privilege` on `object`.
     pub fn may(&self, privilege: Privilege, object: &Object) -> Result<bool> {
         Ok(self.is_unlimited() || self.held(object)?.contains(&privilege))
     }
 
-    /// Whether there is such an object for this one: nobody is told of objects to which he may do nothing.
+    /// Whether an object is visible to the holder. Objects on which they have no privilege are hidden.
     pub fn sees(&self, object: &Object) -> Result<bool> {
         if self.is_unlimited() || matches!(object, Object::FileFormat(_) | Object::Everything) {
             return Ok(true);
         }
         match object {
             _ if !self.held(object)?.is_empty() => Ok(true),
-            // Sessions begin in it.
+            // The default database is always visible, because sessions start in it.
             Object::Database(id)
                 if catalog::database(&*self.view, DEFAULT_DATABASE)?.is_some_and(|d| d.id == *id) =>
             {
@@ -303,7 +302,7 @@ impl Rights {
         Ok(false)
     }
 
-    /// All that this one may do to an object: by grants on it, on its database and on everything, or as an owner.
+    /// Returns the holder's privileges on an object, from ownership and from grants on the object, its database and the cluster.
     fn held(&self, object: &Object) -> Result<BTreeSet<Privilege>> {
         let Some(holder) = &self.holder else { return Ok(BTreeSet::new()) };
         let possible = object.kind().privileges();

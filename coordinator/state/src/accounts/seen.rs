@@ -1,6 +1,6 @@
-//! The state as somebody sees it: names of objects to which one may do nothing lead nowhere.
+//! A view of the state filtered by privileges: objects on which the user has none appear not to exist.
 //!
-//! What lists objects reads through it, and so need not know who asks.
+//! Code that lists objects reads through this view, so it need not know who is asking.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use crate::transactions::ClientTransaction;
 use crate::view::{KeyValue, ReadView};
 use crate::worker_groups::KnownGroup;
 
-/// A view without what somebody may not see.
+/// A view that hides the objects that a user may not see.
 pub struct Seen(Rights);
 
 impl Seen {
-    /// The view of whoever has these rights.
+    /// Returns the view for the holder of `rights`.
     pub fn by(rights: &Rights) -> Arc<dyn ReadView> {
         if rights.is_unlimited() { rights.view().clone() } else { Arc::new(Self(rights.clone())) }
     }
@@ -61,7 +61,7 @@ impl ReadView for Seen {
     fn scan(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<KeyValue>> {
         let mut shown = Vec::new();
         let mut after = after.map(<[u8]>::to_vec);
-        // A page that is not full means that nothing follows.
+        // Fill the page, because callers treat a short page as the last one.
         while shown.len() < limit {
             let page = self.0.view().scan(prefix, after.as_deref(), limit)?;
             let is_last = page.len() < limit;
@@ -83,7 +83,7 @@ impl ReadView for Seen {
     }
 }
 
-/// All of a state, whoever sees which part of it: for what an object that one may use rests on.
+/// Returns the unfiltered state. Used to resolve the dependencies of an object that the user may use.
 pub fn whole(view: &dyn ReadView) -> &dyn ReadView {
     view.whole().unwrap_or(view)
 }

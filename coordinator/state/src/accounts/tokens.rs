@@ -1,4 +1,4 @@
-//! Access tokens: what programs show in the place of a user's password. Only the hash of each is here.
+//! Access tokens, which programs present instead of a user's password. Only their hashes are stored.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
@@ -13,54 +13,52 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
 const DAY_MS: i64 = 24 * 3_600 * 1_000;
-/// The longest life of an access token, ms.
+/// Maximum lifetime of an access token, in milliseconds.
 pub const MAX_LIFE_MS: i64 = 366 * DAY_MS;
-/// Tokens that a user has at a time.
+/// Maximum number of unexpired tokens per user.
 const MAX_PER_USER: usize = 100;
-/// One that has expired is listed for so long.
+/// How long an expired token is still listed.
 const LISTED_AFTER_MS: i64 = 30 * DAY_MS;
 
 /// An access token of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessToken {
-    /// Its number, which is part of its text: another token of the same name has another one.
+    /// Part of the token string. A later token of the same name has a different id.
     pub id: u64,
-    /// Another number after each change that ends the sessions that began with it.
+    /// Changes whenever the sessions started with this token must end.
     pub stamp: u64,
-    /// Whose it is.
+    /// The token's owner.
     pub user: String,
-    /// The name, one of its kind among those of the user.
+    /// Unique among the user's tokens.
     pub name: String,
     /// The SHA-256 of its secret.
     pub hash: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub comment: String,
-    /// When it was made.
     pub created_on_ms: UnixMillis,
-    /// From when on it is refused.
+    /// When the token expires.
     pub ends_on_ms: UnixMillis,
 }
 
-/// What CREATE TOKEN makes.
+/// The arguments of CREATE TOKEN.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewToken {
-    /// Whose it is to be.
+    /// The token's owner.
     pub user: String,
     pub name: String,
     /// The SHA-256 of its secret.
     pub hash: String,
     #[serde(default)]
     pub comment: String,
-    /// How long it is taken, ms.
+    /// The lifetime in milliseconds.
     pub lives_ms: i64,
 }
 
-/// The access token of this number.
 pub fn access_token(view: &dyn ReadView, id: u64) -> Result<Option<AccessToken>> {
     keys::read(view, &keys::access_token(id))
 }
 
-/// All access tokens, the oldest first.
+/// All access tokens, oldest first.
 pub fn access_tokens(view: &dyn ReadView) -> Result<Vec<AccessToken>> {
     keys::read_all(view, &keys::access_tokens())
 }
@@ -73,7 +71,7 @@ fn put(writes: &mut WriteSet<'_>, token: &AccessToken) -> Outcome<()> {
     Ok(writes.put(keys::access_token(token.id), token)?)
 }
 
-/// One that has expired is in nobody's way.
+/// Creates a token. Expired tokens neither block a name nor count towards the limit.
 pub(super) fn create(
     writes: &mut WriteSet<'_>,
     new: &NewToken,
@@ -149,7 +147,7 @@ pub(super) fn drop(
     Ok(CommandResult::Dropped { existed: true })
 }
 
-/// A user goes, and all his tokens with him.
+/// Deletes all tokens of a user who is being dropped.
 pub(super) fn drop_all(writes: &mut WriteSet<'_>, of: &str) -> Outcome<()> {
     for token in of_user(writes.view(), of)? {
         writes.delete(keys::access_token(token.id));
@@ -157,7 +155,7 @@ pub(super) fn drop_all(writes: &mut WriteSet<'_>, of: &str) -> Outcome<()> {
     Ok(())
 }
 
-/// Ends the sessions that began with tokens; the tokens go on.
+/// Ends all sessions that were started with tokens. The tokens stay valid.
 pub(super) fn end_sessions(writes: &mut WriteSet<'_>) -> Outcome<()> {
     for mut token in access_tokens(writes.view())? {
         token.stamp = new_stamp(writes)?;

@@ -1,7 +1,7 @@
 //! The catalog: databases, tables, connections, stages, file formats.
 //!
-//! Owns: their records, the DDL commands on them, the reads. A table's record names its current
-//! metadata file: flipping that name is what a commit is. Must never hold a secret in the clear.
+//! Owns their records, the DDL commands on them, and read access. A table's record points to its current metadata file, and a
+//! commit swaps that pointer. Never stores a secret in plaintext.
 
 pub(crate) mod objects;
 mod read;
@@ -18,14 +18,14 @@ use stevedore_types::ids::{ConnectionId, DatabaseId, FileFormatId, StageId, Tabl
 use stevedore_types::secret::Sealed;
 use uuid::Uuid;
 
-/// A name as it is written in a statement: in quotes where it needs them.
+/// Formats a name as a SQL identifier, quoting it if necessary.
 pub fn quoted_name(name: &str) -> String {
     let plain = !name.starts_with(|c: char| c.is_ascii_digit())
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     if plain && !name.is_empty() { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-/// The cluster, as Bootstrap made it.
+/// The cluster record, created by Bootstrap.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     pub id: String,
@@ -38,11 +38,10 @@ pub struct Database {
     pub id: DatabaseId,
     pub name: String,
     pub comment: String,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
 }
 
-/// A table. The metadata file holds its schema; this record says which file that is.
+/// A table. Its schema is in the metadata file that this record points to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
     pub id: TableId,
@@ -56,22 +55,19 @@ pub struct Table {
     pub schema_id: i32,
     /// The metadata's default partition spec.
     pub spec_id: i32,
-    /// The last field id that was reserved for a load, or handed out since. Ids are never handed out twice,
-    /// whether or not their column came to be. 0: none but those of the metadata.
+    /// The highest field id reserved for a load or assigned since. Ids are never reused, even if their column was never added.
+    /// 0 if only the ids in the metadata exist.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub last_field_id: i32,
-    /// Counts TRUNCATE, DROP and INSERT OVERWRITE: a load rests on one epoch.
+    /// Incremented by TRUNCATE, DROP and INSERT OVERWRITE. A load is valid for only one epoch.
     pub epoch: u64,
-    /// Counts TRUNCATE: the ledger entries that count are those of this generation.
+    /// Incremented by TRUNCATE. Only ledger entries of this generation are valid.
     pub ledger_generation: u64,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
-    /// The last change.
     pub updated_on_ms: UnixMillis,
     pub comment: String,
     /// CREATE TRANSIENT TABLE.
     pub transient: bool,
-    /// Table options.
     pub options: BTreeMap<String, String>,
     /// Rows at the current snapshot.
     pub num_rows: u64,
@@ -79,7 +75,7 @@ pub struct Table {
     pub data_size: u64,
     /// The current snapshot.
     pub snapshot_id: Option<i64>,
-    /// When it was dropped; the record stays for UNDROP.
+    /// When the table was dropped. The record is kept for UNDROP.
     pub dropped_on_ms: Option<UnixMillis>,
 }
 
@@ -89,18 +85,17 @@ fn is_zero(id: &i32) -> bool {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Connection {
-    /// Its id; OR REPLACE keeps it.
+    /// OR REPLACE keeps the id.
     pub id: ConnectionId,
     pub name: String,
     /// STORAGE_TYPE.
     pub storage_type: String,
-    /// Keys that are not secret.
+    /// Non-secret options.
     pub params: BTreeMap<String, String>,
-    /// Keys that are.
+    /// Secret options.
     pub secrets: BTreeMap<String, Sealed>,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
-    /// Counts OR REPLACE, from 1.
+    /// Starts at 1 and is incremented by OR REPLACE.
     pub version: u64,
 }
 
@@ -108,21 +103,18 @@ pub struct Connection {
 pub struct Stage {
     pub id: StageId,
     pub name: String,
-    /// Where its files are.
     pub kind: StageKind,
     /// FILE_FORMAT.
     pub file_format: Option<StageFormat>,
     /// COPY_OPTIONS, as written.
     pub copy_options: Vec<(String, OptionValue)>,
     pub comment: String,
-    /// Who created it.
     pub creator: String,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
 }
 
 impl Stage {
-    /// The connection that it names, if it names one.
+    /// The named connection that the stage uses, if any.
     pub fn connection(&self) -> Option<&str> {
         match &self.kind {
             StageKind::External { source: StageSource::Named(name), .. } => Some(name),
@@ -140,24 +132,23 @@ pub enum StageKind {
     /// Under a URL.
     External {
         url: String,
-        /// How to reach it.
         source: StageSource,
     },
 }
 
-/// How an external stage is reached.
+/// The connection settings of an external stage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StageSource {
-    /// By a connection, as it stands when the stage is used.
+    /// A named connection, resolved each time the stage is used.
     Named(String),
-    /// By keys of its own.
+    /// Options given in the stage's definition.
     Inline {
         /// The type, from the URL's scheme.
         storage_type: String,
-        /// Keys that are not secret.
+        /// Non-secret options.
         params: BTreeMap<String, String>,
-        /// Keys that are.
+        /// Secret options.
         secrets: BTreeMap<String, Sealed>,
     },
 }
@@ -166,9 +157,9 @@ pub enum StageSource {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StageFormat {
-    /// By name.
+    /// A named file format.
     Named(String),
-    /// By options of its own.
+    /// Options given in the stage's definition.
     Inline(Box<FileFormat>),
 }
 
@@ -177,6 +168,5 @@ pub struct NamedFileFormat {
     pub id: FileFormatId,
     pub name: String,
     pub format: FileFormat,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
 }

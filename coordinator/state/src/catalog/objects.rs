@@ -48,7 +48,7 @@ fn put_database(writes: &mut WriteSet<'_>, name: &str, comment: &str) -> Outcome
     Ok(id)
 }
 
-/// Names become keys: they are bounded and hold no NUL.
+/// Names are used in keys, so they must be bounded in length and contain no NUL.
 pub(crate) fn check_name(what: &str, name: &str) -> Outcome<()> {
     if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains('\0') {
         return refuse(Error::invalid(format!(

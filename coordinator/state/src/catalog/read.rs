@@ -1,4 +1,4 @@
-//! Reads of the catalog.
+//! Read access to the catalog.
 
 use stevedore_types::Result;
 use stevedore_types::ids::{DatabaseId, TableId};
@@ -8,12 +8,12 @@ use crate::catalog::{Cluster, Connection, Database, NamedFileFormat, Stage, Tabl
 use crate::keys;
 use crate::view::ReadView;
 
-/// The cluster; none before Bootstrap.
+/// Returns the cluster record, or `None` before Bootstrap.
 pub fn cluster(view: &dyn ReadView) -> Result<Option<Cluster>> {
     keys::read(view, &keys::cluster())
 }
 
-/// All databases, by name.
+/// All databases, sorted by name.
 pub fn databases(view: &dyn ReadView) -> Result<Vec<Database>> {
     keys::read_all(view, &keys::databases())
 }
@@ -22,7 +22,7 @@ pub fn database(view: &dyn ReadView, name: &str) -> Result<Option<Database>> {
     keys::read(view, &keys::database(name))
 }
 
-/// The tables of a database, by name.
+/// The tables of a database, sorted by name.
 pub fn tables(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Table>> {
     let mut tables = Vec::new();
     for (key, value) in keys::scan_all(view, &keys::table_names(database))? {
@@ -31,19 +31,19 @@ pub fn tables(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Table>> {
     Ok(tables)
 }
 
-/// A table by its names.
+/// Looks up a table by database and name.
 pub fn table(view: &dyn ReadView, database: &str, name: &str) -> Result<Option<Table>> {
     let Some(database) = self::database(view, database)? else { return Ok(None) };
     let id: Option<TableId> = keys::read(view, &keys::table_name(database.id, name))?;
     id.map_or(Ok(None), |id| table_by_id(view, id))
 }
 
-/// A table by its id, also a dropped one.
+/// Looks up a table by id, including dropped tables.
 pub fn table_by_id(view: &dyn ReadView, id: TableId) -> Result<Option<Table>> {
     keys::read(view, &keys::table(id))
 }
 
-/// All connections, by name.
+/// All connections, sorted by name.
 pub fn connections(view: &dyn ReadView) -> Result<Vec<Connection>> {
     keys::read_all(view, &keys::connections())
 }
@@ -52,7 +52,7 @@ pub fn connection(view: &dyn ReadView, name: &str) -> Result<Option<Connection>>
     keys::read(view, &keys::connection(name))
 }
 
-/// A connection that must be there.
+/// Looks up a connection that must exist.
 ///
 /// # Errors
 /// Not found; storage.
@@ -60,7 +60,7 @@ pub fn require_connection(view: &dyn ReadView, name: &str) -> Result<Connection>
     connection(view, name)?.ok_or_else(|| missing("connection", name).hint("SHOW CONNECTIONS lists them"))
 }
 
-/// All stages, by name.
+/// All stages, sorted by name.
 pub fn stages(view: &dyn ReadView) -> Result<Vec<Stage>> {
     keys::read_all(view, &keys::stages())
 }
@@ -69,7 +69,7 @@ pub fn stage(view: &dyn ReadView, name: &str) -> Result<Option<Stage>> {
     keys::read(view, &keys::stage(name))
 }
 
-/// A stage that must be there.
+/// Looks up a stage that must exist.
 ///
 /// # Errors
 /// Not found; storage.
@@ -77,12 +77,11 @@ pub fn require_stage(view: &dyn ReadView, name: &str) -> Result<Stage> {
     stage(view, name)?.ok_or_else(|| missing("stage", name).hint("SHOW STAGES lists them"))
 }
 
-/// All named file formats, by name.
+/// All named file formats, sorted by name.
 pub fn file_formats(view: &dyn ReadView) -> Result<Vec<NamedFileFormat>> {
     keys::read_all(view, &keys::file_formats())
 }
 
-/// A named file format.
 pub fn file_format(view: &dyn ReadView, name: &str) -> Result<Option<NamedFileFormat>> {
     keys::read(view, &keys::file_format(name))
 }

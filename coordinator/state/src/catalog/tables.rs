@@ -1,7 +1,7 @@
-//! DDL on tables, and their commits outside of jobs.
+//! DDL on tables, and table commits outside of jobs.
 //!
-//! Whatever changes what a running load rests on (DROP, REPLACE, TRUNCATE, INSERT OVERWRITE) bumps
-//! the table's epoch and aborts its live loads in the same command.
+//! Any command that invalidates a running load (DROP, REPLACE, TRUNCATE, INSERT OVERWRITE) also increments the table's epoch
+//! and aborts its live loads.
 
 use stevedore_types::Error;
 use stevedore_types::ids::{DatabaseId, JobId, TableId};
@@ -32,12 +32,12 @@ pub(crate) fn create(writes: &mut WriteSet<'_>, new: &NewTable) -> Outcome<Comma
     Ok(CommandResult::Table { table, created })
 }
 
-/// Creates a table; answers its id and whether it is new.
+/// Creates a table. Returns its id and whether it is new.
 pub(crate) fn create_table(writes: &mut WriteSet<'_>, new: &NewTable) -> Outcome<(TableId, bool)> {
     check_name("table", &new.name)?;
     let database = require_database(writes, &new.database)?;
     if let Some(existing) = catalog::table(writes.view(), &new.database, &new.name)? {
-        // The same UUID is the same proposal, tried again.
+        // The same UUID means that this is a retry of the same proposal.
         if existing.uuid == new.uuid {
             return Ok((existing.id, true));
         }
@@ -100,7 +100,7 @@ pub(crate) fn drop_table(writes: &mut WriteSet<'_>, mut table: Table, how: &str)
     put(writes, &table)
 }
 
-/// Aborts the live loads of a table, but for the job that is the cause.
+/// Aborts the live loads of a table, except the job `cause`.
 pub(crate) fn abort_loads(
     writes: &mut WriteSet<'_>,
     table: &Table,
@@ -125,7 +125,7 @@ pub(crate) fn abort_loads(
     Ok(())
 }
 
-/// Drops every table of a database that goes.
+/// Drops every table of a database that is being dropped.
 pub(crate) fn drop_all(writes: &mut WriteSet<'_>, database: DatabaseId) -> Outcome<()> {
     for table in catalog::tables(writes.view(), database)? {
         drop_table(writes, table, "was dropped with its database")?;
@@ -227,7 +227,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, change: &TableChange) -> Outcome
             table.name
         )));
     }
-    // The name of the new metadata is nobody else's: the table being there means it was this change.
+    // The new metadata location is unique, so if the table points to it, this change has already been applied.
     if table.metadata_location == change.new_location {
         return Ok(CommandResult::TableCommit(TableCommitOutcome::Committed { epoch: table.epoch }));
     }
@@ -241,7 +241,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, change: &TableChange) -> Outcome
         );
     }
     if let Some(ids) = change.new_field_ids {
-        // The data files of a load may hold the ids that were reserved meanwhile: the change takes others.
+        // A load has reserved ids in the meantime and its data files may use them, so the change must pick new ones.
         if table.last_field_id > ids.after {
             let current_location = table.metadata_location;
             return Ok(CommandResult::TableCommit(TableCommitOutcome::Moved { current_location }));
@@ -263,7 +263,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, change: &TableChange) -> Outcome
             table.ledger_generation += 1;
             writes.put(keys::sweepable_ledger(table.id), &())?;
         }
-        // Before level 1 the transaction was the one that failed.
+        // At level 0, maintenance commits and the conflicting transaction fails instead.
         TableChangeKind::Maintenance if writes.level()? == 0 => {}
         TableChangeKind::Maintenance => {
             if let Some(id) = transactions::open_rewrite(writes.view(), table.id)? {

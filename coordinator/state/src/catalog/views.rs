@@ -1,7 +1,7 @@
-//! Views of SQL: queries that are kept under a name.
+//! SQL views: named queries.
 //!
-//! Owns: their records, and the commands that create, rename and drop them. Tables, views and streams of a database share
-//! their names. Must never look into a query: the engine checks it, when the view is made and each time it is read.
+//! Owns their records and the commands that create, rename and drop them. Tables, views and streams in a database share one
+//! namespace. Never inspects a query: the engine checks it when the view is created and each time it is read.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
@@ -18,30 +18,28 @@ use crate::view::ReadView;
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{catalog, keys, streams};
 
-/// A view, never reused. No table has the same number, since `system.tables` lists both.
+/// The id of a view, never reused. It is distinct from all table ids, because `system.tables` lists both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ViewId(pub u64);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
-    /// Its id; OR REPLACE makes another view.
+    /// OR REPLACE creates a view with a new id.
     pub id: ViewId,
-    /// Its database, where names of its query are looked up.
+    /// The view's database, in which names in its query are resolved.
     pub database: DatabaseId,
     pub name: String,
-    /// What CREATE VIEW said.
     pub definition: ViewDefinition,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
 }
 
-/// What a view shows.
+/// The definition given in CREATE VIEW.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewDefinition {
     /// The query as written.
     pub query: String,
-    /// The columns that the query gave when the view was made.
+    /// The query's columns at the time the view was created.
     pub columns: Vec<ViewColumn>,
     pub comment: String,
 }
@@ -53,46 +51,41 @@ pub struct ViewColumn {
     /// Its name in the query, if CREATE VIEW named the columns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// Its type when the view was made.
+    /// Its type at the time the view was created.
     pub ty: SqlType,
 }
 
-/// A change of the view of a name.
+/// A change to the view with a given name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewCommand {
     pub database: String,
     pub name: String,
-    /// What happens.
     pub change: ViewChange,
 }
 
-/// What happens to a view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ViewChange {
     /// CREATE VIEW.
     Create {
-        /// What it shows.
         definition: ViewDefinition,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is dropped.
+        /// Drops an existing view of the same name first.
         or_replace: bool,
     },
-    /// RENAME, within its database.
+    /// RENAME, within the same database.
     Rename {
         /// The new name.
         to: String,
     },
     /// DROP VIEW.
     Drop {
-        /// A missing one is no error.
         if_exists: bool,
     },
 }
 
 impl ViewChange {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } => "create_view",
@@ -102,18 +95,17 @@ impl ViewChange {
     }
 }
 
-/// A view by its names.
+/// Looks up a view by database and name.
 pub fn named(state: &dyn ReadView, database: &str, name: &str) -> Result<Option<View>> {
     let Some(database) = catalog::database(state, database)? else { return Ok(None) };
     keys::read(state, &keys::view_name(database.id, name))?.map_or(Ok(None), |id| by_id(state, id))
 }
 
-/// A view by its id.
 pub fn by_id(state: &dyn ReadView, id: ViewId) -> Result<Option<View>> {
     keys::read(state, &keys::view(id))
 }
 
-/// The views of a database, by name.
+/// The views of a database, sorted by name.
 pub fn of_database(state: &dyn ReadView, database: DatabaseId) -> Result<Vec<View>> {
     let ids: Vec<ViewId> = keys::read_all(state, &keys::view_names(database))?;
     ids.into_iter().filter_map(|id| by_id(state, id).transpose()).collect()
@@ -172,7 +164,7 @@ fn create(
         &View { id, database, name: name.to_owned(), definition: definition.clone(), created_on_ms },
     )?;
     accounts::own(writes, Object::View(id))?;
-    // Without its owner it would read with the administrators' rights.
+    // A view without an owner would run with the administrators' privileges.
     if let Some(owner) = &writes.owner
         && accounts::owner(writes.view(), &Object::View(id))?.is_none()
     {
@@ -194,7 +186,7 @@ pub(crate) fn remove(writes: &mut WriteSet<'_>, view: &View) {
     writes.event(Event::CatalogChanged);
 }
 
-/// Drops every view of a database that goes.
+/// Drops every view of a database that is being dropped.
 pub(crate) fn drop_all(writes: &mut WriteSet<'_>, database: DatabaseId) -> Outcome<()> {
     of_database(writes.view(), database)?.iter().for_each(|view| remove(writes, view));
     Ok(())
@@ -205,7 +197,7 @@ fn taken(kind: &str, database: &str, name: &str) -> Outcome<()> {
     refuse(error.hint(format!("choose another name, or DROP {} first", kind.to_uppercase())))
 }
 
-/// Refuses a name that a view of the database has.
+/// Refuses the command if the database has a view of this name.
 pub(crate) fn check_no_view(writes: &WriteSet<'_>, database: &str, name: &str) -> Outcome<()> {
     named(writes.view(), database, name)?.map_or(Ok(()), |_| taken("view", database, name))
 }

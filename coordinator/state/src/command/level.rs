@@ -1,7 +1,6 @@
-//! Which feature level each command needs, and what becomes of it below.
+//! The feature level that each command requires, and how commands are downgraded for lower levels.
 //!
-//! Everything is taken apart by name: a new command, field or kind does not compile before somebody has said here which
-//! level it is of.
+//! Everything is destructured exhaustively, so a new command, field or variant does not compile until it is given a level here.
 
 use stevedore_types::file_format::FileFormat;
 
@@ -21,7 +20,7 @@ use crate::streams::{NewStream, StreamCommand};
 use crate::tasks::{Schedule, TaskCommand, TaskDefinition, Tick};
 use crate::transactions::{JobPreparation, TransactionCommand};
 
-/// What older members do not have.
+/// The level of features that level 0 members lack.
 const NEW_IN_1: u32 = 1;
 const NEW_IN_2: u32 = 2;
 
@@ -29,17 +28,17 @@ fn highest(levels: impl IntoIterator<Item = u32>) -> u32 {
     levels.into_iter().max().unwrap_or_default()
 }
 
-/// Of something that is passed over where it says nothing.
+/// The level of an optional field: 0 if it has its default value, otherwise `level`.
 fn unless(says_nothing: bool, level: u32) -> u32 {
     if says_nothing { 0 } else { level }
 }
 
 impl Command {
-    /// The feature level that every coordinator must know before this is proposed.
+    /// The feature level that every coordinator must support before this command is proposed.
     pub fn level(&self) -> u32 {
         match self {
             Self::Noop | Self::Bootstrap { cluster_id: _ } => 0,
-            // Members that do not know the level end at it: that is what it is for.
+            // Members that do not support the new level must read this command, so that they stop at it.
             Self::RaiseLevel { level: _, version: _ } => 0,
             Self::CreateDatabase { name: _, if_not_exists: _, or_replace: _, comment: _ }
             | Self::DropDatabase { name: _, if_exists: _ }
@@ -146,8 +145,8 @@ impl Command {
         }
     }
 
-    /// The command as members know it that go up to this level, where it only says less: what it cannot say there is
-    /// left out, and what is one step now takes the steps that it took.
+    /// Downgrades the command for members at `level`, where that only loses information. Fields that the level lacks are
+    /// omitted, and a combined step falls back to the separate steps.
     #[must_use]
     pub fn at_level(self, level: u32) -> Self {
         if level >= NEW_IN_1 {
@@ -159,7 +158,7 @@ impl Command {
             Self::SealJob { job, files, slices, notes: _ } => {
                 Self::SealJob { job, files, slices, notes: Vec::new() }
             }
-            // Workers that were told of the level tell removed files in its way.
+            // Workers know the level, and already report removed files in its format.
             Self::StageReport { attempt, sequence, files, data_files, removed_files, last, totals } => {
                 let files = files.into_iter().map(unremarked).collect();
                 Self::StageReport { attempt, sequence, files, data_files, removed_files, last, totals }
@@ -277,7 +276,7 @@ fn of_job(spec: &JobSpec) -> u32 {
         idempotency_key: _,
         request: _,
         consumes: _,
-        // Whoever makes the plan checks that all coordinators know what is in it.
+        // The planner checks that all coordinators support the plan's contents.
         plan: _,
         transaction: _,
         group: _,
@@ -400,7 +399,7 @@ fn of_task(definition: &TaskDefinition) -> u32 {
         body: _,
     } = definition;
     match schedule {
-        // Older leaders know no year.
+        // Older leaders do not support the year field.
         Some(Schedule::Cron { expression, timezone: _ }) => {
             unless(expression.split_whitespace().count() <= 6, NEW_IN_1)
         }

@@ -1,6 +1,6 @@
-//! Claiming files: the meeting of a listing and the ledger. The hot path of a COPY of many small
-//! files: a claimed file costs two records, its ledger entry and its place in the job; a skipped one
-//! costs a look. Whoever lists may look first, and send what is loaded already as a number ([`skip_unsent`]).
+//! Claims listed files in the ledger. This is the hot path of a COPY of many small files: a claimed file costs two records (its
+//! ledger entry and its entry in the job), and a skipped file costs one lookup. The leader may check the ledger first and send
+//! only a count of the files that are already loaded ([`skip_unsent`]).
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub(crate) fn claim(
         let mut under_all_names = other_names.entry(writes.view(), &file.path)?;
         under_all_names.merge(entry.clone());
         let outcome = match decide(own, rule, job.files, &under_all_names, &file.version) {
-            // The job has the file under another path.
+            // The job has claimed the same file under another path.
             ClaimOutcome::ClaimedBy(by) if by == id => ClaimOutcome::AlreadyLoaded,
             outcome => outcome,
         };
@@ -90,7 +90,7 @@ pub(crate) fn claim(
     Ok(CommandResult::Claims(outcomes))
 }
 
-/// The job of a chunk that comes in its turn, or again.
+/// Returns the job, provided that the chunk is the next one or a repeat.
 fn require_chunk(writes: &WriteSet<'_>, id: JobId, chunk: u32) -> Outcome<Job> {
     let job = require(writes, id)?;
     if job.phase != JobPhase::Claiming {
@@ -98,13 +98,13 @@ fn require_chunk(writes: &WriteSet<'_>, id: JobId, chunk: u32) -> Outcome<Job> {
     }
     if chunk > job.chunks {
         let error = format!("chunk {chunk} of the listing of job {id} comes before chunk {}", job.chunks);
-        // Several are on their way at a time, and one before it was lost: listing again sets it right.
+        // Several chunks are in flight at once, and an earlier one was lost. Listing again fixes this.
         return refuse(Error::conflict(error).retryable(true));
     }
     Ok(job)
 }
 
-/// Records files that whoever listed them did not send to be claimed.
+/// Records files that the leader skipped without sending them to be claimed.
 pub(crate) fn skip_unsent(
     writes: &mut WriteSet<'_>,
     id: JobId,
@@ -137,13 +137,12 @@ pub(crate) fn skip_unsent(
     Ok(CommandResult::Claims(Vec::new()))
 }
 
-/// Whether the names of files that are skipped for this reason are recorded up to a limit only: there may be as
-/// many as the bucket has.
+/// Whether only a limited number of names is recorded for this skip reason, because it may apply to every file in the bucket.
 fn is_limited(reason: SkipReason) -> bool {
     reason.is_routine() || reason == SkipReason::Rejected
 }
 
-/// What a COPY says about the files that it may take.
+/// The options of a COPY that determine which files it may claim.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClaimRule {
     pub force: bool,
@@ -152,13 +151,14 @@ pub struct ClaimRule {
 }
 
 impl ClaimRule {
-    /// What would become of a file with this resolved ledger entry, if a COPY that has taken `taken` files claimed it.
+    /// Returns the outcome of claiming a file with this resolved ledger entry, for a COPY that has already claimed `taken`
+    /// files.
     pub fn outcome(self, entry: &LedgerEntry, version: &FileVersion, taken: u32) -> ClaimOutcome {
         decide(None, self, taken, entry, version)
     }
 }
 
-/// What would become of a listed file if a COPY that has taken `taken` files claimed it now.
+/// Returns the outcome that claiming a listed file would have now, for a COPY that has already claimed `taken` files.
 pub fn preview_claim(
     view: &dyn ReadView,
     table: &Table,
@@ -170,8 +170,8 @@ pub fn preview_claim(
     Ok(rule.outcome(&ledger_entry(view, table, store, &file.path)?, &file.version, taken))
 }
 
-/// What becomes of a file that the job itself has claimed as `own`, or not yet, given what its ledger entry
-/// means and how many files the job has taken.
+/// Decides the outcome for a file, given its resolved ledger entry and the number of files claimed so far. `own` is the file's
+/// index if this job has already claimed it.
 fn decide(
     own: Option<FileIndex>,
     rule: ClaimRule,
@@ -185,7 +185,7 @@ fn decide(
     if version.size == 0 {
         return ClaimOutcome::Empty;
     }
-    // FORCE loads whatever the ledger says, and puts its claim beside what is there.
+    // FORCE loads regardless of the ledger, and adds its claim to the existing ones.
     if !rule.force {
         match entry.loaded_by.as_ref().map(|loaded| loaded.verdict(version)) {
             Some(LoadVerdict::Same) => return ClaimOutcome::AlreadyLoaded,
@@ -202,7 +202,7 @@ fn decide(
     ClaimOutcome::Claimed(FileIndex(taken))
 }
 
-/// Takes over the version of a newer listing, as long as no slice has been made of the older one.
+/// Updates a file to the version from a newer listing, unless a slice has already been planned for it.
 fn repin(writes: &mut WriteSet<'_>, job: &mut Job, index: FileIndex, file: &ListedFile) -> Outcome<()> {
     let id = job.id;
     let planned = writes.read::<jobs::FilePart>(&keys::file_part(id, index, 0))?.is_some();
@@ -232,7 +232,7 @@ fn skip(
         names: Vec::new(),
     });
     let counted = job.skipped.entry(reason).or_default();
-    // A COPY that runs every minute over a folder that is loaded must not fill the state with it.
+    // A COPY that runs every minute over an already loaded directory must not fill the state with names.
     if !is_limited(reason) || *counted < MAX_SKIPPED_NAMES {
         group.names.push(file.name.clone());
     }
@@ -240,7 +240,7 @@ fn skip(
     *counted += 1;
 }
 
-/// Takes back what an earlier proposal of the same chunk recorded as skipped.
+/// Removes the skipped files recorded by an earlier proposal of the same chunk.
 fn forget_skipped(writes: &mut WriteSet<'_>, job: &mut Job, chunk: u32) -> Outcome<()> {
     let key = keys::skipped_chunk(job.id, chunk);
     let Some(groups) = writes.read::<Vec<SkippedFiles>>(&key)? else { return Ok(()) };

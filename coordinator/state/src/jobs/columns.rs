@@ -1,14 +1,13 @@
-//! Columns that a load brings: their field ids, and the slices that run again when the table's columns
-//! have become others than those that the slices wrote.
+//! Schema evolution during a load: reserves field ids for new columns, and reopens slices when the table's columns no longer
+//! match those that the slices wrote.
 //!
-//! A field id means one column for ever: data files say by ids which values are whose. So ids are handed
-//! out here, before anything is written, and never again, whether or not their column comes to be. Live loads
-//! of one table that bring the same column (name and type) share its id: whichever commits first adds it, and the
-//! others add to it. Whoever brings a column of the same name and another type has an id of its own, and finds at
-//! its commit that the name is taken.
+//! Data files identify columns by field id, so an id refers to the same column forever. Ids are therefore assigned here, before
+//! anything is written, and are never reused, even if the column is never added. Live loads of one table that add the same
+//! column (name and type) share its id: the first to commit adds the column, and the others append to it. A load that adds the
+//! same name with a different type gets its own id, and finds at commit that the name is taken.
 //!
-//! Must never: share an id that the table's metadata knows already (its column was dropped, or renamed), let a slice
-//! run while some are still to be reopened.
+//! Never shares an id that is already in the table's metadata, because its column may have been dropped or renamed. Never lets
+//! a slice run while others are still to be reopened.
 
 use stevedore_types::Error;
 use stevedore_types::ids::{JobId, SliceIndex, SliceKey, TableId};
@@ -76,7 +75,7 @@ pub(crate) fn reserve(
                 None => {
                     last += 1;
                     let first = last;
-                    // Its nested fields have the ids after it.
+                    // Nested fields get the following ids.
                     new_iceberg_field(&column, first, &mut last);
                     first
                 }
@@ -103,7 +102,7 @@ pub(crate) fn reserve(
     Ok(CommandResult::Columns(ColumnsOutcome::Reserved(record)))
 }
 
-/// The job's table, while the job may load into it.
+/// Returns the job's table, unless it has been dropped.
 fn target(writes: &WriteSet<'_>, job: &Job) -> Outcome<Option<Table>> {
     let Some(table) = job.table else { return Ok(None) };
     Ok(catalog::table_by_id(writes.view(), table)?.filter(|table| table.dropped_on_ms.is_none()))
@@ -129,7 +128,7 @@ fn check(wanted: &[WantedColumn]) -> Outcome<()> {
     }
 }
 
-/// The columns that the other live loads of a table bring, with their ids.
+/// Returns the columns that the table's other live loads are adding, with their ids.
 fn columns_of_others(
     writes: &WriteSet<'_>,
     id: JobId,
@@ -141,7 +140,7 @@ fn columns_of_others(
         if other != id
             && let Some(record) = jobs::job_columns(writes.view(), other)?
         {
-            // An id that the metadata knows has had its column: it may be dropped by now.
+            // An id in the metadata already belongs to a column, which may since have been dropped.
             columns.extend(record.columns.into_iter().filter(|column| column.id > last_column_id));
         }
     }

@@ -1,8 +1,8 @@
-//! Commit: the one command before which nothing happened and after which everything did.
+//! Commits a job in one atomic command: nothing is visible before it, and everything after it.
 //!
-//! It checks again all that it rests on. Somebody else's commit to the same table is no obstacle:
-//! the answer is [`CommitOutcome::Moved`], and the committer rebases. A table that was truncated,
-//! replaced, overwritten or dropped is one: the job is aborted.
+//! The command checks all of its preconditions again. If another commit to the same table came first, it returns
+//! [`CommitOutcome::Moved`] and the committer rebases. If the table was truncated, replaced, overwritten or dropped, the job is
+//! aborted.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,7 @@ use crate::result::{CommandResult, CommitOutcome, CommitSummary};
 use crate::write_set::{Outcome, WriteSet, next, refuse};
 use crate::{streams, transactions};
 
-/// Running → Committing. A load that brings columns commits without this step: until then its slices may have to run
-/// again.
+/// Running → Committing. A load that adds columns skips this step, because its slices may have to run again up until the commit.
 pub(crate) fn begin(writes: &mut WriteSet<'_>, id: JobId) -> Outcome<CommandResult> {
     let mut job = require(writes, id)?;
     if job.phase == JobPhase::Committing || job.phase.is_committed() {
@@ -121,7 +120,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
     Ok(CommandResult::Commit(CommitOutcome::Committed(summary)))
 }
 
-/// What a compaction gives way to: statements that rest on the files whose place it takes.
+/// Returns the conflict if the job is a compaction that must yield to a statement that depends on the files it replaces.
 fn in_the_way(writes: &WriteSet<'_>, job: &Job) -> Outcome<Option<Error>> {
     let Some(table) = job.table.filter(|_| job.kind == JobKind::Compact) else { return Ok(None) };
     let who = match jobs::row_change(writes.view(), table)? {
@@ -132,7 +131,7 @@ fn in_the_way(writes: &WriteSet<'_>, job: &Job) -> Outcome<Option<Error>> {
     Ok(who.map(|who| error(who).retryable(true)))
 }
 
-/// Checks that the commit is the one of this job.
+/// Checks that the commit names the right tables for this job.
 fn check_targets(spec: &JobSpec, commit: &JobCommit) -> Outcome<()> {
     let unique: BTreeSet<_> = commit.tables.iter().map(|target| target.table).collect();
     if unique.len() != commit.tables.len() {
@@ -153,7 +152,7 @@ fn check_targets(spec: &JobSpec, commit: &JobCommit) -> Outcome<()> {
     Ok(())
 }
 
-/// Checks that the data files are laid out as the table has it now.
+/// Checks that the data files match the table's current schema and partition spec.
 pub(crate) fn check_layout(table: &Table, target: &TableCommit, job: JobId) -> Outcome<()> {
     if (table.schema_id, table.spec_id) == (target.schema_id, target.spec_id) {
         return Ok(());
@@ -165,7 +164,7 @@ pub(crate) fn check_layout(table: &Table, target: &TableCommit, job: JobId) -> O
     )))
 }
 
-/// The table as it stands; the inner error: what the job rests on is gone for good.
+/// Returns the current table. The inner error means that the job can never commit to it.
 pub(crate) fn check_table(
     writes: &WriteSet<'_>,
     spec: &JobSpec,
@@ -205,7 +204,7 @@ pub(crate) fn swap_metadata_location(
     tables::put(writes, &table)
 }
 
-/// Ends the loading: from here on the job's claims count as `loaded_by`.
+/// Marks the job as committed. From now on its claims count as `loaded_by`.
 pub(crate) fn finish(
     writes: &mut WriteSet<'_>,
     job: &mut Job,

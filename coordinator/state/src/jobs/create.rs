@@ -1,4 +1,4 @@
-//! Creating a job, and what the other steps share: reading and writing its record.
+//! Creates jobs, and has the shared helpers that read and write a job's record.
 
 use stevedore_types::Error;
 use stevedore_types::file_identity::StoreIdentity;
@@ -14,7 +14,7 @@ use crate::{catalog, keys, ledger, transactions, worker_groups};
 const MAX_SPEC_BYTES: usize = 60 * 1024;
 const MAX_KEY_BYTES: usize = 512;
 
-/// The job, or a refusal.
+/// Returns the job, or refuses the command if it does not exist.
 pub(crate) fn require(writes: &WriteSet<'_>, id: JobId) -> Outcome<Job> {
     match jobs::job(writes.view(), id)? {
         Some(job) => Ok(job),
@@ -22,7 +22,6 @@ pub(crate) fn require(writes: &WriteSet<'_>, id: JobId) -> Outcome<Job> {
     }
 }
 
-/// The job's specification.
 pub(crate) fn require_spec(writes: &WriteSet<'_>, id: JobId) -> Outcome<JobSpec> {
     match jobs::job_spec(writes.view(), id)? {
         Some(spec) => Ok(spec),
@@ -30,7 +29,7 @@ pub(crate) fn require_spec(writes: &WriteSet<'_>, id: JobId) -> Outcome<JobSpec>
     }
 }
 
-/// The number of a store, handed out where it has none.
+/// Returns the number of a store, assigning one if it has none.
 pub(crate) fn intern_store(writes: &mut WriteSet<'_>, store: &StoreIdentity) -> Outcome<u32> {
     if let Some(number) = ledger::store_number(writes.view(), store)? {
         return Ok(number);
@@ -43,7 +42,7 @@ pub(crate) fn intern_store(writes: &mut WriteSet<'_>, store: &StoreIdentity) -> 
     Ok(number)
 }
 
-/// The refusal of a step that the job's phase does not allow.
+/// The error for a step that the job's phase does not allow.
 pub(crate) fn wrong_phase(job: &Job, step: &str) -> Error {
     let error = Error::conflict(format!("job {} is {}: {step}", job.id, job.phase.as_str()));
     match &job.error {
@@ -68,7 +67,7 @@ pub(crate) fn create(writes: &mut WriteSet<'_>, id: JobId, spec: &JobSpec) -> Ou
             return refuse(Error::invalid(format!("an idempotency key has 1 to {MAX_KEY_BYTES} bytes")));
         }
         if let Some(job) = jobs::job_by_key(writes.view(), key)? {
-            // A job whose specification is gone was trimmed, and its key with it.
+            // If the specification is missing, the job was trimmed along with its key.
             if jobs::job_spec(writes.view(), job)?.is_some_and(|known| known.request != spec.request) {
                 return refuse(
                     Error::conflict(format!(
@@ -169,7 +168,7 @@ pub(crate) fn create_for_query(
     Ok(created)
 }
 
-/// Checks that what the plan rests on still stands; answers the table's ledger generation.
+/// Checks that the plan's target table is still valid. Returns the table's ledger generation.
 fn check_target(writes: &WriteSet<'_>, spec: &JobSpec) -> Outcome<u64> {
     if spec.kind == JobKind::Copy && spec.store.is_none() {
         return refuse(Error::invalid("a COPY names the store of its files"));

@@ -7,15 +7,15 @@ use crate::jobs::{Job, SliceState, slice};
 use crate::keys::{self, Key};
 use crate::view::ReadView;
 
-/// Records read at a time.
+/// Records per scan.
 const PAGE: usize = 1_000;
 
-/// What the accepted slices of a job have written, and what that stands for.
+/// The data files that a job's accepted slices have written, and those that they replace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DataFiles {
-    /// As the workers describe them: Iceberg JSON; of an unload, which name each is to get.
+    /// The workers' descriptions: Iceberg JSON, or for an unload, the final name of each file.
     pub written: Vec<String>,
-    /// Locations of data files whose rows are in the written ones, as far as they are still there.
+    /// Locations of the replaced data files. Their remaining rows are in the written files.
     pub removed: Vec<String>,
 }
 
@@ -32,7 +32,7 @@ pub fn data_files(view: &dyn ReadView, job: &Job) -> Result<DataFiles> {
     Ok(files)
 }
 
-/// Texts under a prefix that the slice and a number within it follow.
+/// Returns the strings of accepted slices under `prefix`. Each key ends with a slice index and a number within the slice.
 fn of_accepted_slices(view: &dyn ReadView, job: &Job, prefix: &Key) -> Result<Vec<String>> {
     let mut texts = Vec::new();
     let mut after = None;
@@ -59,14 +59,14 @@ fn of_accepted_slices(view: &dyn ReadView, job: &Job, prefix: &Key) -> Result<Ve
     }
 }
 
-/// The location of a removed file, if this is what the report says of it: at feature level 0 they are told among those
-/// that were written, and reports of that time may be read later.
+/// Returns the location if this entry describes a removed file. At feature level 0, removed files are reported among the
+/// written ones, and such reports may still be read at later levels.
 fn removed_at_level_0(reported: &str) -> Option<String> {
     #[derive(serde::Deserialize)]
     struct Removed {
         removed: String,
     }
-    // Data files are described at length; the others in a few words.
+    // Check the prefix first, to avoid parsing the long descriptions of written files.
     let is_short = reported.starts_with("{\"removed\":");
     is_short.then(|| serde_json::from_str::<Removed>(reported).ok()).flatten().map(|file| file.removed)
 }

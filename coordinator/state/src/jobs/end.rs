@@ -1,5 +1,5 @@
-//! How jobs end. Ending is one small command whatever the number of files: the claims of an ended
-//! job mean nothing from then on, or «loaded», and are made explicit later.
+//! Ends jobs. This takes one small command regardless of the number of files: the claims of an ended job implicitly become void
+//! or count as loaded, and are finalized later.
 
 use stevedore_types::Error;
 use stevedore_types::ids::JobId;
@@ -15,11 +15,11 @@ const MAX_ERROR_CHARS: usize = 4000;
 
 pub(crate) fn end(writes: &mut WriteSet<'_>, id: JobId, ending: &JobEnding) -> Outcome<CommandResult> {
     let mut job = require(writes, id)?;
-    // The first end in the log wins, and a commit is one: the answer says what it was.
+    // The first ending in the log wins, and a commit counts as one. The result reports which it was.
     if job.phase.is_loading() {
         match ending {
             JobEnding::Aborted(error) => abort(writes, &mut job, error.clone())?,
-            // Its files are getting their names: that is gone through with, so that all of them are there.
+            // The output files are being renamed. Let that finish, so that the output is complete.
             JobEnding::Cancelled if job.kind == JobKind::Unload && job.phase == JobPhase::Committing => {}
             JobEnding::Cancelled => {
                 job.error = Some(Error::cancelled("the job was cancelled; nothing was loaded"));
@@ -30,13 +30,13 @@ pub(crate) fn end(writes: &mut WriteSet<'_>, id: JobId, ending: &JobEnding) -> O
     Ok(CommandResult::Job { phase: job.phase })
 }
 
-/// Aborts a job that can still load.
+/// Aborts a job that is still loading.
 pub(crate) fn abort(writes: &mut WriteSet<'_>, job: &mut Job, error: Error) -> Outcome<()> {
     job.error = Some(clipped(error));
     leave_loading(writes, job, JobPhase::Aborted)
 }
 
-/// Aborts a job, if it can still load.
+/// Aborts a job if it is still loading.
 pub(crate) fn abort_by_id(writes: &mut WriteSet<'_>, id: JobId, error: Error) -> Outcome<()> {
     match jobs::job(writes.view(), id)? {
         Some(mut job) if job.phase.is_loading() => abort(writes, &mut job, error),
@@ -44,13 +44,13 @@ pub(crate) fn abort_by_id(writes: &mut WriteSet<'_>, id: JobId, error: Error) ->
     }
 }
 
-/// Moves a job out of the phases in which it can load, and writes it.
+/// Moves a job out of the loading phases and writes its record.
 pub(crate) fn leave_loading(writes: &mut WriteSet<'_>, job: &mut Job, phase: JobPhase) -> Outcome<()> {
     job.phase = phase;
     job.ended_on_ms = Some(writes.now_ms);
     if let Some(table) = job.table {
         writes.delete(keys::load(table, job.number));
-        // Also a load that took nothing has listed files and can say why it left them.
+        // Even a load that claimed nothing has listed files, and can report why it skipped them.
         if job.kind == JobKind::Copy {
             jobs::history_index::add(writes, table, job)?;
         }
@@ -64,7 +64,7 @@ pub(crate) fn leave_loading(writes: &mut WriteSet<'_>, job: &mut Job, phase: Job
     if phase.is_committed() { Ok(()) } else { transactions::lost_job(writes, job) }
 }
 
-/// Writes a job that may have become ended or settled, and keeps the indexes of both.
+/// Writes a job that may have ended or been finalized, and updates the indexes for both.
 pub(crate) fn finish(writes: &mut WriteSet<'_>, job: &Job) -> Outcome<()> {
     if job.phase.is_ended() {
         writes.delete(keys::live_job(job.number));
@@ -75,7 +75,7 @@ pub(crate) fn finish(writes: &mut WriteSet<'_>, job: &Job) -> Outcome<()> {
     put(writes, job)
 }
 
-/// The error, short enough for the job's record.
+/// Truncates an error to fit in the job's record.
 pub(crate) fn clipped(error: Error) -> Error {
     let text = error.to_string();
     if text.len() <= MAX_ERROR_CHARS {

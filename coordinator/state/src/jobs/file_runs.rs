@@ -1,13 +1,13 @@
-//! File tasks of a slice as they are recorded: whole files that follow each other are one entry.
+//! Run-length encoding of a slice's file tasks: consecutive whole files are stored as one entry.
 //!
-//! A slice of ten thousand small files so takes a few bytes in a command and in the state, whose entries are small.
+//! A slice of ten thousand small files then takes only a few bytes in a command and in the state, where entries must be small.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use stevedore_types::ids::FileIndex;
 
 use super::SliceFile;
 
-/// A file task, and how many whole files it and those after it are.
+/// A file task, and the number of consecutive whole files that start with it.
 #[derive(Serialize, Deserialize)]
 struct Run {
     #[serde(flatten)]
@@ -49,7 +49,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     Ok(files)
 }
 
-/// A list of file tasks that is recorded so.
+/// A list of file tasks that is serialised as runs.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct FileRuns(#[serde(with = "super::file_runs")] pub(crate) Vec<SliceFile>);
@@ -71,7 +71,7 @@ mod tests {
         let text = serde_json::to_string(&FileRuns(files.clone())).unwrap();
         assert_eq!(text, r#"[{"f":0,"c":10000},{"f":7,"e":9,"n":2},{"f":20000,"c":2},{"f":30000}]"#);
         assert_eq!(serde_json::from_str::<FileRuns>(&text).unwrap().0, files);
-        // As they were recorded before.
+        // The older format, without runs.
         let old = serde_json::to_string(&files).unwrap();
         assert_eq!(serde_json::from_str::<FileRuns>(&old).unwrap().0, files);
     }

@@ -1,8 +1,8 @@
-//! One commit for all jobs that have rows to add to a table: one version of the table holds the rows of all.
+//! Group commit: one new table version contains the rows of all jobs that are ready to append to the table.
 //!
-//! Each job is checked as if it committed alone. One that has ended, or that can no longer commit, cannot leave a
-//! version that is written: the answer names it, nothing is committed, and the committer makes a version without
-//! its rows.
+//! Each job is checked as if it committed alone. A job that has ended or can no longer commit cannot be removed from a version
+//! that is already written. In that case nothing is committed, the result names the job, and the committer builds a new version
+//! without its rows.
 
 use std::collections::BTreeSet;
 

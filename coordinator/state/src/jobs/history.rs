@@ -1,10 +1,8 @@
-//! The load history of a table: every file that a COPY listed for it, newest job first, with what
-//! became of it.
+//! The load history of a table: every file that a COPY listed for it, with its outcome, newest job first.
 //!
-//! Comes in: a table and a place to go on from. Goes out: pages of bounded size. Files of a committed
-//! job come with their reports; of one that did not commit only those that it failed at, since of the
-//! others nothing is known. Files that were listed and not taken come with the reason. The history goes
-//! as far back as the details of jobs are kept, and begins anew with TRUNCATE.
+//! Takes a table and a cursor, and returns pages of bounded size. Files of a committed job include their reports. For a job
+//! that did not commit, only the files that failed are included, because nothing is known about the others. Skipped files
+//! include the reason. The history goes back as far as job details are retained, and TRUNCATE resets it.
 
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
@@ -15,7 +13,7 @@ use crate::jobs::{self, FileStatus, FileStatusKind, Job, SkipReason};
 use crate::keys;
 use crate::view::ReadView;
 
-/// Files of a job that are looked at for one page.
+/// Maximum number of a job's files read for one page.
 const FILES_A_READ: usize = 1000;
 
 /// A file in the load history of a table.
@@ -23,9 +21,9 @@ const FILES_A_READ: usize = 1000;
 pub struct HistoryEntry {
     /// The job that listed it.
     pub job: JobId,
-    /// When the job ended; its commit, if it committed.
+    /// When the job committed, or otherwise ended.
     pub ended_on_ms: Option<UnixMillis>,
-    /// The snapshot that the job's commit made.
+    /// The snapshot created by the job's commit.
     pub snapshot_id: Option<i64>,
     pub file: HistoryFile,
 }
@@ -33,20 +31,19 @@ pub struct HistoryEntry {
 /// What a job did with a file that it listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HistoryFile {
-    /// It took it.
+    /// The job claimed the file.
     Taken(Box<FileStatus>),
-    /// It left it alone.
+    /// The job skipped the file.
     Skipped {
         /// The name that users see.
         name: String,
-        /// Why.
         reason: SkipReason,
-        /// The job that had it, for [`SkipReason::Claimed`].
+        /// The job that had claimed the file, for [`SkipReason::Claimed`].
         by: Option<JobId>,
     },
 }
 
-/// Where to go on: within a job, after a file that it took or after a chunk of those it skipped.
+/// A position in the history: within a job, after a claimed file or after a chunk of skipped files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HistoryCursor {
     job_number: u64,
@@ -60,8 +57,8 @@ enum HistoryPosition {
     End,
 }
 
-/// A page of the load history of a table, newest job first, and where to go on; none: that was all. A
-/// page may be empty, and exceed its limit by the skipped files of one command.
+/// Returns a page of a table's load history, newest job first, and the cursor for the next page (`None` at the end). A page may
+/// be empty, and may exceed `limit` by the skipped files of one command.
 pub fn load_history(
     view: &dyn ReadView,
     table: &Table,
@@ -75,7 +72,7 @@ pub fn load_history(
         Some(HistoryCursor { job_number, place: HistoryPosition::End }) => {
             (Some(key(job_number)), HistoryPosition::Taken(None))
         }
-        // Newer jobs come first, so the job itself comes after the next newer number.
+        // Newer jobs sort first, so scanning after the next higher number finds this job.
         Some(cursor) => (Some(key(cursor.job_number.saturating_add(1))), cursor.place),
     };
     let Some((key, value)) = view.scan(&prefix, after_job.as_deref(), 1)?.pop() else {
@@ -83,7 +80,7 @@ pub fn load_history(
     };
     let number = u64::MAX - keys::last_u64(&key)?;
     let cursor = |place| Some(HistoryCursor { job_number: number, place });
-    // A cursor into a job that was trimmed meanwhile goes on with the next one from its start.
+    // If the cursor's job has since been trimmed, continue from the start of the next job.
     let place = match after {
         Some(cursor) if cursor.place != HistoryPosition::End && cursor.job_number != number => {
             HistoryPosition::Taken(None)

@@ -9,11 +9,11 @@ use crate::jobs::{self, Job, SkippedFiles};
 use crate::keys;
 use crate::write_set::{Outcome, WriteSet};
 
-/// The latest runs are left whole: their clients may still be listing their files.
+/// Number of recent runs that are never compacted, because their clients may still be listing their files.
 const WHOLE_RUNS: usize = 8;
-/// Runs before those that are compacted when a run ends.
+/// Number of older runs that are compacted when a run ends.
 const COMPACTED_RUNS: usize = 8;
-/// Records of skipped files that are read of one run.
+/// Maximum number of skipped-file records read per run.
 const MAX_CHUNKS: usize = 64;
 
 /// Adds a COPY that has ended.
@@ -28,8 +28,8 @@ pub(super) fn add(writes: &mut WriteSet<'_>, table: TableId, job: &Job) -> Outco
     Ok(writes.put(keys::history(table, job.ledger_generation, job.number), &job.id)?)
 }
 
-/// Removes from earlier runs the names of skipped files that `latest` makes redundant, and from the index the runs that
-/// have nothing else. The counts stay in the jobs' records.
+/// Removes the names of skipped files that `latest` makes redundant from earlier runs, and removes runs with nothing else left
+/// from the index. The counts stay in the jobs' records.
 fn compact_earlier_runs(writes: &mut WriteSet<'_>, table: TableId, latest: &Job) -> Outcome<()> {
     let index = keys::histories(table, latest.ledger_generation);
     let runs = writes.view().scan(&index, None, WHOLE_RUNS + COMPACTED_RUNS)?;

@@ -1,7 +1,7 @@
-//! Leases: attempts are handed out, taken back, and fail.
+//! Leases: granting, revoking and failing the attempts of a slice.
 //!
-//! Only the current attempt of a slice may report. Whatever ends it without acceptance (release,
-//! failure, steal) throws away in the same command what it had staged.
+//! Only the current attempt of a slice may report. A command that ends an attempt without accepting it (release, failure,
+//! steal) also discards what the attempt had staged.
 
 use stevedore_types::Error;
 use stevedore_types::ids::{Attempt, AttemptKey, JobId, SliceIndex, SliceKey, WorkerId};
@@ -17,7 +17,8 @@ use crate::keys;
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
-/// Slices that one is cut into at most: one of very many files is cut again, until a single file is at fault.
+/// Maximum number of slices that one slice is split into. A piece with several files is split again until the faulty file is
+/// isolated.
 const MAX_PIECES: usize = 1_000;
 
 pub(crate) fn require_slice(writes: &WriteSet<'_>, key: SliceKey) -> Outcome<Slice> {
@@ -65,8 +66,8 @@ pub(crate) fn lease(
     Ok(CommandResult::Leased { attempt: slice.attempt })
 }
 
-/// Throws away what the current attempt staged. (Reports on files are overwritten by the next
-/// attempt, and do not count before their own attempt is accepted.)
+/// Discards what the current attempt has staged. File reports are left in place: the next attempt overwrites them, and they
+/// count only once their own attempt is accepted.
 pub(crate) fn discard(writes: &mut WriteSet<'_>, key: SliceKey, slice: &mut Slice) {
     for number in 0..u32::try_from(slice.staged.data_files).unwrap_or(u32::MAX) {
         writes.delete(keys::data_file(key.job, key.slice, number));
@@ -79,7 +80,7 @@ pub(crate) fn discard(writes: &mut WriteSet<'_>, key: SliceKey, slice: &mut Slic
     slice.notes.clear();
 }
 
-/// The job and slice of an attempt that holds its lease, or a refusal.
+/// Returns the job and slice of an attempt, or refuses the command if the attempt does not hold the lease.
 fn require_current(writes: &WriteSet<'_>, attempt: AttemptKey) -> Outcome<(Job, Slice)> {
     let job = require(writes, attempt.slice.job)?;
     if job.phase != JobPhase::Running {
@@ -92,7 +93,7 @@ fn require_current(writes: &WriteSet<'_>, attempt: AttemptKey) -> Outcome<(Job, 
     Ok((job, slice))
 }
 
-/// The refusal of an attempt that is not the current one.
+/// The error for an attempt that is not the current one.
 pub(crate) fn stale(attempt: AttemptKey, slice: &Slice) -> Error {
     let state = match &slice.state {
         SliceState::Pending => "waits for a worker".to_owned(),
@@ -148,8 +149,8 @@ pub(crate) fn fail(
     Ok(CommandResult::Job { phase: job.phase })
 }
 
-/// Makes the slice pending again, or, once it has failed too often, cuts it into its files to find
-/// the poisonous one, or, if it is a single file, aborts the job.
+/// Makes the slice pending again. After too many failures, it instead splits the slice to isolate the faulty file, or aborts
+/// the job if the slice has only one file.
 fn put_back(
     writes: &mut WriteSet<'_>,
     mut job: Job,

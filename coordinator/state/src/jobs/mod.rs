@@ -1,11 +1,11 @@
-//! Jobs: one COPY, INSERT, CREATE TABLE AS or unload from its submission to its end.
+//! Jobs: one COPY, INSERT, CREATE TABLE AS or unload, from submission to completion.
 //!
-//! Owns: their records (job, files, slices, reports, data files), the commands that move them
-//! through their phases, the reads. A phase only moves forward; ending is one way.
+//! Owns their records (job, files, slices, reports, data files), the commands that advance their phases, and read access. A
+//! phase only moves forward, and ending is irreversible.
 //!
-//! The records of a job are split by how often they change: the specification never does, the job's
-//! own record holds counters and is small, a file's record is written when it is claimed, a slice's
-//! file list when it is planned, its state at every lease and report.
+//! A job's records are split by how often they change. The specification never changes. The job's own record is small and holds
+//! counters. A file's record is written when the file is claimed. A slice's file list is written when the slice is planned, and
+//! its state on every lease and report.
 
 pub(crate) mod claim;
 pub(crate) mod columns;
@@ -44,13 +44,14 @@ use crate::accounts::Requester;
 use crate::result::CommitSummary;
 use crate::streams::StreamMove;
 
-/// Failures of a slice after which it is cut into its files, or its only file aborts the job.
+/// After this many failures a slice is split into its files. If it has only one file, the job is aborted.
 pub const MAX_SLICE_FAILURES: u32 = 5;
 
-/// New columns of one load at most.
+/// Maximum number of columns that one load may add.
 pub const MAX_NEW_COLUMNS: usize = 1_000;
 
-/// Names of files that one job records as already loaded, and as over MAX_FILES; beyond it they are counted only.
+/// Maximum number of names that a job records for files that are already loaded, and for files over MAX_FILES. Further files
+/// are only counted.
 pub const MAX_SKIPPED_NAMES: u64 = 1000;
 
 /// What kind of statement a job runs.
@@ -67,12 +68,12 @@ pub enum JobKind {
     Update,
     /// MERGE INTO.
     Merge,
-    /// Writes small files of a table together; no row changes.
+    /// Compacts the small files of a table without changing any row.
     Compact,
 }
 
 impl JobKind {
-    /// Whether a statement changes rows that are there.
+    /// Whether the statement modifies existing rows.
     pub fn changes_rows(self) -> bool {
         matches!(self, Self::Delete | Self::Update | Self::Merge)
     }
@@ -99,51 +100,50 @@ pub enum ErrorMode {
     /// The first bad row fails the statement.
     #[default]
     Abort,
-    /// The N-th does.
+    /// The N-th bad row fails the statement.
     AbortN,
     /// Bad rows are dropped and counted.
     Continue,
-    /// A file with a bad row is left out.
+    /// A file with a bad row is skipped.
     SkipFile,
-    /// A file with N is.
+    /// A file with N bad rows is skipped.
     SkipFileN,
-    /// A file with N % is.
+    /// A file with N% bad rows is skipped.
     SkipFilePercent,
 }
 
 impl ErrorMode {
-    /// Whether a file is loaded whole or left out whole, so that all of it must be seen before any of it
-    /// is loaded.
+    /// Whether each file is loaded or skipped as a whole, so that it must be read completely before any of it is loaded.
     pub fn takes_whole_files(self) -> bool {
         matches!(self, Self::SkipFile | Self::SkipFileN | Self::SkipFilePercent)
     }
 }
 
-/// ON_ERROR with its number.
+/// ON_ERROR with its limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OnError {
     pub mode: ErrorMode,
-    /// N, where the mode has one.
+    /// N, if the mode has one.
     pub limit: u64,
 }
 
-/// What a job is; never changes.
+/// The immutable specification of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
     pub kind: JobKind,
-    /// The statement, secrets masked.
+    /// The statement text, with secrets masked.
     pub statement: String,
-    /// The target; none for CREATE TABLE AS and for what is unloaded.
+    /// The target table. `None` for CREATE TABLE AS and unloads.
     pub table: Option<TableId>,
     /// `database.table`, for messages.
     pub table_name: String,
-    /// The table's epoch that the plan rests on.
+    /// The table epoch that the plan is based on.
     pub epoch: u64,
-    /// The schema that the plan rests on.
+    /// The schema that the plan is based on.
     pub schema_id: i32,
-    /// The partition spec that the plan rests on.
+    /// The partition spec that the plan is based on.
     pub spec_id: i32,
-    /// Where the files are; none for a query.
+    /// The store that holds the files. `None` for a query.
     pub store: Option<StoreIdentity>,
     /// ON_ERROR.
     pub on_error: OnError,
@@ -151,29 +151,29 @@ pub struct JobSpec {
     pub purge: bool,
     /// MAX_FILES.
     pub max_files: Option<u32>,
-    /// The client's key, unique while the job is remembered.
+    /// The client's key, unique for as long as the job is retained.
     pub idempotency_key: Option<String>,
-    /// A digest of what the client asked for under the key: statement, database, settings.
+    /// A digest of the request made with the idempotency key: statement, database and settings.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub request: String,
-    /// The streams that it reads, whose offsets its commit moves; each once.
+    /// The streams that the job reads, without duplicates. Its commit advances their offsets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consumes: Vec<StreamMove>,
-    /// The planner's own, opaque here: JSON under 32 KiB, without secrets in the clear.
+    /// The planner's data, opaque here: JSON under 32 KiB, with no plaintext secrets.
     pub plan: String,
-    /// The transaction whose statement it is.
+    /// The transaction that the job belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<TransactionId>,
-    /// The workers that it runs on.
+    /// The worker group that runs the job.
     #[serde(default, skip_serializing_if = "WorkerGroup::is_default")]
     pub group: WorkerGroup,
-    /// Who asked for it; none where the cluster has no users, and for upkeep.
+    /// The requester. `None` for maintenance jobs and in a cluster without users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked_by: Option<Requester>,
 }
 
 impl JobSpec {
-    /// A job that takes no files; the target is the caller's to set.
+    /// Creates the spec of a job that reads no files. The caller must set the target.
     pub fn without_files(kind: JobKind, statement: String, plan: String, group: WorkerGroup) -> Self {
         Self {
             kind,
@@ -199,15 +199,15 @@ impl JobSpec {
     }
 }
 
-/// Where a job stands. Declared in order: a phase never goes back.
+/// The phases of a job, in order. A job never returns to an earlier phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobPhase {
-    /// Files are listed and claimed, slices planned.
+    /// Files are being listed and claimed, and slices planned.
     Claiming,
-    /// Slices run.
+    /// Slices are running.
     Running,
-    /// Every slice is accepted; the committer is at work.
+    /// Every slice is accepted, and the commit is in progress.
     Committing,
     /// Committed; loaded files are being deleted.
     Purging,
@@ -220,7 +220,7 @@ pub enum JobPhase {
 }
 
 impl JobPhase {
-    /// Whether nothing more will happen.
+    /// Whether the phase is final.
     pub fn is_ended(self) -> bool {
         self >= Self::Committed
     }
@@ -230,7 +230,7 @@ impl JobPhase {
         matches!(self, Self::Purging | Self::Committed)
     }
 
-    /// Whether it can still load something: its claims hold.
+    /// Whether the job can still load rows, so that its claims are in force.
     pub fn is_loading(self) -> bool {
         self < Self::Purging
     }
@@ -253,22 +253,22 @@ impl JobPhase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SkipReason {
-    /// Loaded before.
+    /// Already loaded.
     AlreadyLoaded,
-    /// Loaded before, with other content.
+    /// Already loaded, but its content has changed.
     Changed,
-    /// A live job holds it.
+    /// Claimed by a live job.
     Claimed,
-    /// It has no bytes.
+    /// The file is empty.
     Empty,
-    /// MAX_FILES are claimed already.
+    /// MAX_FILES files are already claimed.
     OverMaxFiles,
     /// An earlier load rejected all of its rows, and nothing has changed since. Feature level 2.
     Rejected,
 }
 
 impl SkipReason {
-    /// Whether every repeated COPY skips files for this reason, so that the load history shows them for the latest only.
+    /// Whether every repeated COPY skips files for this reason. The load history shows such files only for the latest runs.
     pub fn is_routine(self) -> bool {
         matches!(self, Self::AlreadyLoaded | Self::OverMaxFiles)
     }
@@ -286,39 +286,37 @@ impl SkipReason {
     }
 }
 
-/// A job's counters and standing.
+/// A job's status and counters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     pub id: JobId,
-    /// Counts jobs: newer ones have greater numbers.
+    /// A sequence number. Newer jobs have higher numbers.
     pub number: u64,
     pub kind: JobKind,
-    /// The target; after its commit also that of CREATE TABLE AS.
+    /// The target table. For CREATE TABLE AS, it is set by the commit.
     pub table: Option<TableId>,
     /// The ledger generation that its claims are in.
     pub ledger_generation: u64,
     /// The interned store identity of its files.
     pub store: u32,
-    /// Where it stands.
     pub phase: JobPhase,
-    /// The transaction whose statement it is.
+    /// The transaction that the job belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<TransactionId>,
-    /// The workers that it runs on.
+    /// The worker group that runs the job.
     #[serde(default, skip_serializing_if = "WorkerGroup::is_default")]
     pub group: WorkerGroup,
-    /// Its rows are in its transaction's own version of the table: it waits, Committing, for the transaction's commit.
+    /// The job's rows are in its transaction's private version of the table. The job stays in Committing until the transaction
+    /// commits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prepared: bool,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
-    /// When it ended; when it committed, if it is purging.
+    /// When the job ended, or when it committed if it is still purging.
     pub ended_on_ms: Option<UnixMillis>,
     /// Why it was aborted.
     pub error: Option<Error>,
-    /// What its commit did.
     pub committed: Option<CommitSummary>,
-    /// Counts commits in log order, whatever the clocks said.
+    /// A sequence number of commits in log order, independent of clocks.
     pub commit_number: u64,
     /// Files claimed.
     pub files: u32,
@@ -327,17 +325,17 @@ pub struct Job {
     pub chunks: u32,
     /// Files not claimed, by reason.
     pub skipped: BTreeMap<SkipReason, u64>,
-    /// Files that have a slice for their first part.
+    /// Number of files whose first part is in a slice.
     pub planned_files: u32,
-    /// Parts that those files should have.
+    /// Total number of parts that those files should have.
     pub expected_parts: u32,
-    /// Parts that have a slice.
+    /// Number of parts that are in a slice.
     pub planned_parts: u32,
-    /// Slices, those that were cut included.
+    /// Number of slices, including those that were split.
     pub slices: u32,
-    /// Slices that were cut into their files.
+    /// Number of slices that were split into their files.
     pub cut_slices: u32,
-    /// The slice from which on accepted ones are to run again, while there are such.
+    /// The next slice to reopen, while accepted slices are being reopened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reopening: Option<SliceIndex>,
     pub accepted_slices: u32,
@@ -357,15 +355,15 @@ pub struct Job {
     pub errors: u64,
     /// Data files of accepted slices.
     pub data_files: u64,
-    /// Bytes of those.
+    /// Total size of those data files.
     pub output_bytes: u64,
     /// Files purged.
     pub purged: u32,
-    /// Files whose ledger entries are explicit.
+    /// Number of files whose ledger entries are finalized.
     pub settled_files: u32,
-    /// Whether all are: the job can be trimmed.
+    /// Whether all ledger entries are finalized, so that the job can be trimmed.
     pub settled: bool,
-    /// What its user should know though nothing failed; [`MAX_NOTES`] at most, each once.
+    /// Non-fatal notes for the user: at most [`MAX_NOTES`], without duplicates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
@@ -376,7 +374,7 @@ impl Job {
         self.reopening.is_none() && self.accepted_slices + self.cut_slices == self.slices
     }
 
-    /// Counts a slice that is accepted.
+    /// Adds an accepted slice to the counters.
     pub(crate) fn count_accepted(&mut self, slice: &Slice) {
         let totals = &slice.staged;
         self.accepted_slices += 1;
@@ -390,7 +388,7 @@ impl Job {
         self.output_bytes = self.output_bytes.saturating_add(totals.output_bytes);
     }
 
-    /// Takes back what [`Job::count_accepted`] counted.
+    /// Reverts [`Job::count_accepted`].
     pub(crate) fn uncount_accepted(&mut self, slice: &Slice) {
         let totals = &slice.staged;
         self.accepted_slices = self.accepted_slices.saturating_sub(1);
@@ -405,15 +403,15 @@ impl Job {
     }
 }
 
-/// The columns that the files of a load have and its table had not when they were looked at. A load with this
-/// record stays Running until its commit, since its slices may have to run again.
+/// The columns that a load's files have but its table lacked when they were compared. A load with this record stays in Running
+/// until it commits, because its slices may have to run again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobColumns {
-    /// The table's schema that they are added to: slices write its columns and these.
+    /// The table schema that the columns are added to. Slices write its columns plus these.
     pub schema_id: i32,
-    /// In order. Those with the id 0 the table has by now.
+    /// In order. Id 0 marks a column that the table now has.
     pub columns: Vec<Column>,
-    /// How often they were reserved anew after slices had run.
+    /// How many times ids were reserved again after slices had run.
     #[serde(default)]
     pub rounds: u32,
 }
@@ -430,7 +428,7 @@ impl JobColumns {
 pub struct JobFile {
     /// The path within the store.
     pub path: String,
-    /// What users see.
+    /// The name shown to users.
     pub name: String,
     /// The version that reads are pinned to.
     pub version: FileVersion,
@@ -439,14 +437,12 @@ pub struct JobFile {
 /// Files of one chunk of the listing that were skipped for one reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SkippedFiles {
-    /// Why.
     pub reason: SkipReason,
-    /// The job that holds them, for [`SkipReason::Claimed`].
+    /// The job that has claimed them, for [`SkipReason::Claimed`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<JobId>,
-    /// How many.
     pub count: u64,
-    /// Their names, perhaps not all (see [`MAX_SKIPPED_NAMES`]).
+    /// Their names, possibly incomplete (see [`MAX_SKIPPED_NAMES`]).
     pub names: Vec<String>,
 }
 
@@ -471,16 +467,16 @@ fn whole() -> u32 {
 pub struct SliceFile {
     #[serde(rename = "f")]
     pub file: FileIndex,
-    /// Where the part begins. Both 0: the whole file.
+    /// The start offset of the part. If start and end are both 0, the task is the whole file.
     #[serde(rename = "s", default, skip_serializing_if = "is_zero")]
     pub range_start: u64,
-    /// Where it ends.
+    /// The end offset of the part.
     #[serde(rename = "e", default, skip_serializing_if = "is_zero")]
     pub range_end: u64,
-    /// The part, from 0.
+    /// The part number, counted from 0.
     #[serde(rename = "p", default, skip_serializing_if = "is_first")]
     pub part: u32,
-    /// Of how many. A file's part 0 is planned first.
+    /// The file's total number of parts. Part 0 is planned first.
     #[serde(rename = "n", default = "whole", skip_serializing_if = "is_whole")]
     pub parts: u32,
 }
@@ -492,56 +488,54 @@ impl SliceFile {
     }
 }
 
-/// Where a slice stands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SliceState {
-    /// Waits for a worker.
+    /// Waiting for a worker.
     Pending,
-    /// A worker holds it.
+    /// Leased to a worker.
     Leased {
         worker: WorkerId,
-        /// The incarnation of its process.
+        /// The incarnation of the worker's process.
         incarnation: String,
-        /// Since when.
+        /// When the lease was granted.
         since_ms: UnixMillis,
     },
-    /// Done: the report of the current attempt counts.
+    /// Done. The report of the current attempt is accepted.
     Accepted,
-    /// Cut into its files.
+    /// Split into its files.
     Cut {
         /// The first slice that replaces it.
         first: SliceIndex,
-        /// How many do.
+        /// The number of slices that replace it.
         count: u32,
     },
 }
 
-/// A slice's standing. Its files are read by [`slice_files`].
+/// The status of a slice. [`slice_files`] returns its files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slice {
-    /// Where it stands.
     pub state: SliceState,
-    /// The last attempt handed out; 0: none yet.
+    /// The latest attempt, or 0 if there has been none.
     pub attempt: Attempt,
-    /// Attempts that failed.
+    /// Number of failed attempts.
     pub failures: u32,
-    /// How the last one did.
+    /// The error of the last failed attempt.
     pub last_error: Option<Error>,
-    /// File tasks in it.
+    /// Number of file tasks.
     pub tasks: u32,
     /// Input bytes.
     pub bytes: u64,
-    /// Chunks of the current attempt's report so far.
+    /// Number of report chunks that the current attempt has staged.
     pub staged_chunks: u32,
-    /// Sums over them.
+    /// Totals over the staged chunks.
     pub staged: SliceTotals,
-    /// Notes in them, which become the job's once the slice is accepted.
+    /// Notes from the staged chunks. They move to the job when the slice is accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
 
-/// Sums over a slice's report.
+/// Totals over a slice's report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SliceTotals {
     /// File reports.
@@ -555,28 +549,28 @@ pub struct SliceTotals {
     pub output_bytes: u64,
     /// Rejected rows.
     pub errors: u64,
-    /// Rows that were in the table and have other values now.
+    /// Existing rows that were updated.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub rows_updated: u64,
-    /// Rows that were in the table.
+    /// Existing rows that were deleted.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub rows_deleted: u64,
-    /// Data files that those stand for.
+    /// Number of existing data files that the new ones replace.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub removed_files: u64,
 }
 
-/// What became of a file, or of a part of one.
+/// The outcome of a file, or of a part of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileOutcome {
     /// All or some rows are in the data files.
     Loaded,
-    /// No row is in the data files: skip_file, or undecodable under continue.
+    /// No rows were loaded: the file was skipped by skip_file, or could not be decoded under continue.
     LeftOut,
-    /// No bytes, or no record.
+    /// The file has no bytes or no records.
     Empty,
-    /// It ended its job.
+    /// The file caused its job to fail.
     Failed,
 }
 
@@ -586,23 +580,22 @@ pub struct FileReport {
     pub file: FileIndex,
     #[serde(default, skip_serializing_if = "is_first")]
     pub part: u32,
-    /// What became of it.
     pub outcome: FileOutcome,
     /// Rows in the data files.
     pub rows: u64,
     /// Rejected rows.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub errors: u64,
-    /// The first error; empty: none.
+    /// The first error, or empty if there was none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub first_error: String,
-    /// Its line within the part, from 1; 0: none.
+    /// The line of the first error within the part, counted from 1. 0 if there is none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub first_error_line: u64,
-    /// Physical lines of the part, so that parts add up.
+    /// Physical lines in the part, used to compute line numbers across parts.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lines: u64,
-    /// A remark on a file that loaded; empty: none. Kept with the job, not with the file.
+    /// A note about a file that loaded, or empty. It is stored with the job, not with the file.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
 }
@@ -611,27 +604,27 @@ pub struct FileReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FilePart {
     pub slice: SliceIndex,
-    /// Of how many parts.
+    /// The file's total number of parts.
     pub parts: u32,
-    /// The attempt that reported; the report counts once the slice is accepted under it.
+    /// The attempt that reported. The report counts once that attempt is accepted.
     pub attempt: Attempt,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<FileReport>,
 }
 
-/// A file of a job as users see it.
+/// The status of a job's file, as shown to users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileStatusKind {
-    /// Not reported yet, or its job ended before.
+    /// Not reported yet, or the job ended first.
     Pending,
-    /// All its rows.
+    /// All rows were loaded.
     Loaded,
-    /// All but the rejected ones.
+    /// All rows except the rejected ones were loaded.
     PartiallyLoaded,
-    /// Left out, or it ended its job.
+    /// The file was skipped, or caused its job to fail.
     Failed,
-    /// It had no record.
+    /// The file had no records.
     Empty,
 }
 
@@ -648,46 +641,45 @@ impl FileStatusKind {
     }
 }
 
-/// A file of a job with its parts' accepted reports merged.
+/// A file of a job, with the accepted reports of its parts merged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileStatus {
     pub file: FileIndex,
     /// The path within the store.
     pub path: String,
-    /// What users see.
+    /// The name shown to users.
     pub name: String,
     /// The version read.
     pub version: FileVersion,
-    /// What became of it.
     pub status: FileStatusKind,
     /// Rows loaded.
     pub rows: u64,
     /// Rejected rows.
     pub errors: u64,
-    /// The first error in file order; empty: none.
+    /// The first error in file order, or empty if there was none.
     pub first_error: String,
-    /// Its line in the file, from 1; 0: none.
+    /// The line of the first error in the file, counted from 1. 0 if there is none.
     pub first_error_line: u64,
-    /// What PURGE did with it, once it has.
+    /// The outcome of PURGE, once it has processed the file.
     pub purge: Option<PurgeOutcome>,
 }
 
-/// What PURGE found when it came to delete a file.
+/// The outcome of purging a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PurgeOutcome {
-    /// The version loaded was there, and was deleted.
+    /// The loaded version was deleted.
     Deleted,
-    /// It was gone already.
+    /// The file no longer existed.
     Gone,
-    /// There was another version, which stays.
+    /// The file had changed and was kept.
     Changed,
-    /// The store did not delete it.
+    /// The store did not delete the file.
     Kept,
 }
 
 impl PurgeOutcome {
-    /// Whether the path was free afterwards.
+    /// Whether no file remained at the path.
     pub fn is_gone(self) -> bool {
         !matches!(self, Self::Changed | Self::Kept)
     }

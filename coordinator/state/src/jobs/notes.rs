@@ -1,15 +1,15 @@
-//! Notes of a load: what its user should know of it though nothing failed.
+//! Notes: non-fatal information about a load for its user.
 //!
-//! Comes in: remarks of workers on files that loaded (they count once their slice is accepted), and those that the
-//! leader makes while it lists. Kept: the first ones, short, each once.
+//! Workers add notes about files that loaded, which count once their slice is accepted. The leader adds notes while listing.
+//! Only the first few are kept, truncated and without duplicates.
 
-/// Notes of one job at most.
+/// Maximum number of notes per job.
 pub const MAX_NOTES: usize = 8;
 
-/// Characters of a note at most.
+/// Maximum length of a note, in characters.
 pub const MAX_NOTE_CHARS: usize = 300;
 
-/// Adds a note on one line, cut to its length, unless it is there already or there are enough.
+/// Adds a note as one truncated line, unless it is a duplicate or the limit is reached.
 pub(crate) fn add(notes: &mut Vec<String>, note: &str) {
     let note = note.trim();
     if note.is_empty() || notes.len() >= MAX_NOTES {
@@ -26,7 +26,6 @@ pub(crate) fn add(notes: &mut Vec<String>, note: &str) {
     }
 }
 
-/// Adds several.
 pub(crate) fn add_all<'a>(notes: &mut Vec<String>, new: impl IntoIterator<Item = &'a String>) {
     for note in new {
         add(notes, note);

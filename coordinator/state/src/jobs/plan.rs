@@ -1,9 +1,8 @@
-//! Planning: slices are added in chunks, and sealing checks that every file of the listing has its
-//! place before anything runs.
+//! Planning. Slices are added in chunks, and `SealJob` checks that every claimed file is in a slice before anything runs.
 //!
-//! What a leader had on its way when it lost its leadership may arrive between the commands of the next one, which may
-//! plan for other workers. Each part of a file goes into one slice in any case; whoever finds that slices came between
-//! is refused, and plans what is left then.
+//! Commands that a former leader had in flight may arrive between those of the new leader, which may plan for different
+//! workers. Each part of a file still goes into exactly one slice: a plan that conflicts with such interleaved slices is
+//! refused, and the leader then plans what remains.
 
 use stevedore_types::Error;
 use stevedore_types::ids::{Attempt, JobId, SliceIndex, SliceKey};
@@ -31,7 +30,7 @@ pub(crate) fn plan(
         return planned_before(writes, &job, first, slices);
     }
     if first.0 > job.slices {
-        // Several commands are on their way at a time, and one before it was lost.
+        // Several commands are in flight at once, and an earlier one was lost.
         let error = format!("slices from {first} of job {id} come before slice {}", job.slices);
         return refuse(came_between(error));
     }
@@ -49,7 +48,7 @@ pub(crate) fn plan(
     Ok(CommandResult::Planned { slices: job.slices })
 }
 
-/// A refusal of what rests on a state that is not there any more: looking at it again sets it right.
+/// The error for a command based on stale state. The proposer fixes it by reading the state again.
 fn came_between(what: String) -> Error {
     Error::conflict(what).retryable(true)
 }
@@ -69,7 +68,7 @@ fn planned_before(
     Ok(CommandResult::Planned { slices: job.slices })
 }
 
-/// Gives a file task its slice: each part of each file exactly once.
+/// Assigns a file task to a slice. Each part of each file is assigned exactly once.
 fn place(writes: &mut WriteSet<'_>, job: &mut Job, slice: SliceIndex, file: &SliceFile) -> Outcome<()> {
     let bad = |what: &str| {
         let error = format!("part {} of file {} of job {} {what}", file.part, file.file, job.id);
@@ -100,7 +99,7 @@ fn place(writes: &mut WriteSet<'_>, job: &mut Job, slice: SliceIndex, file: &Sli
     Ok(())
 }
 
-/// Appends a slice, pending.
+/// Appends a pending slice.
 pub(crate) fn add_slice(
     writes: &mut WriteSet<'_>,
     job: &mut Job,
@@ -125,7 +124,7 @@ pub(crate) fn add_slice(
     Ok(())
 }
 
-/// Writes a slice's standing and keeps the indexes of pending and leased slices with it.
+/// Writes a slice's record and updates the indexes of pending and leased slices.
 pub(crate) fn put_slice(writes: &mut WriteSet<'_>, key: SliceKey, slice: &Slice) -> Outcome<()> {
     let SliceKey { job, slice: index } = key;
     let pending = keys::pending_slice(job, index);
@@ -157,7 +156,7 @@ pub(crate) fn seal(
     notes: &[String],
 ) -> Outcome<CommandResult> {
     let mut job = require(writes, id)?;
-    // Slices that were cut since are among the job's, so only files can be compared.
+    // Splitting may have added slices since then, so only the file count can be compared.
     let sealed_before = job.phase > JobPhase::Claiming
         && !matches!(job.phase, JobPhase::Aborted | JobPhase::Cancelled)
         && job.files == files;

@@ -1,5 +1,5 @@
-//! PURGE: what became of the files of a committed job, recorded file by file, so that whoever takes
-//! over goes on where the other stopped.
+//! PURGE. Records the outcome for each file of a committed job, so that a new leader can continue where the previous one
+//! stopped.
 
 use stevedore_types::Error;
 use stevedore_types::ids::{FileIndex, JobId};
@@ -45,7 +45,7 @@ pub(crate) fn record(
             && let Some(stored) = writes.read::<LedgerEntry>(&key)?
         {
             let mut entry = resolve(writes.view(), stored, &mut |job| jobs::job(writes.view(), job))?;
-            // Another load under FORCE may be the one that counts: it read the same file.
+            // The recorded load may be another one that used FORCE and read the same file.
             if let Some(loaded) = &mut entry.loaded_by {
                 loaded.purged |= loaded.version.same_content(&status.version);
             }

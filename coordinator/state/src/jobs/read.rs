@@ -1,5 +1,5 @@
-//! Reads of jobs, their files, slices and data files. Lists are read in pages: pass the last item
-//! of a page to get the next; a page shorter than its limit is the last.
+//! Read access to jobs and their files, slices and data files. Lists are paged: pass the last item of a page to get the next
+//! one. A page shorter than its limit is the last.
 
 use std::collections::BTreeMap;
 
@@ -16,28 +16,27 @@ use crate::jobs::{
 use crate::keys;
 use crate::view::ReadView;
 
-/// A job's standing.
+/// Returns a job's status and counters.
 pub fn job(view: &dyn ReadView, id: JobId) -> Result<Option<Job>> {
     keys::read(view, &keys::job(id))
 }
 
-/// What a job is.
 pub fn job_spec(view: &dyn ReadView, id: JobId) -> Result<Option<JobSpec>> {
     keys::read(view, &keys::job_spec(id))
 }
 
-/// The job of an idempotency key.
+/// Looks up a job by idempotency key.
 pub fn job_by_key(view: &dyn ReadView, idempotency_key: &str) -> Result<Option<JobId>> {
     keys::read(view, &keys::job_key(idempotency_key))
 }
 
-/// The jobs that have not ended, oldest first (purging ones among them).
+/// The jobs that have not ended, including purging ones, oldest first.
 pub fn live_jobs(view: &dyn ReadView) -> Result<Vec<JobId>> {
     keys::read_all(view, &keys::live_jobs())
 }
 
-/// The workers' slots that live jobs could use now, by group: their slices that wait or run. A job that has none yet is
-/// about to have one.
+/// Returns the number of worker slots that live jobs could use now, per group: their pending and running slices. A job that has
+/// no slices yet counts as one.
 pub fn wanted_slots(view: &dyn ReadView) -> Result<BTreeMap<WorkerGroup, u64>> {
     let mut wanted = BTreeMap::new();
     for id in live_jobs(view)? {
@@ -57,7 +56,7 @@ pub fn live_jobs_of_table(view: &dyn ReadView, table: TableId) -> Result<Vec<Job
     keys::read_all(view, &keys::loads(table))
 }
 
-/// A live job that changes rows of a table, and so rests on the files that hold them.
+/// Returns a live job that modifies rows of the table, and so depends on its current data files.
 pub fn row_change(view: &dyn ReadView, table: TableId) -> Result<Option<Job>> {
     for id in live_jobs_of_table(view, table)? {
         if let Some(job) = job(view, id)?.filter(|job| job.kind.changes_rows()) {
@@ -67,7 +66,7 @@ pub fn row_change(view: &dyn ReadView, table: TableId) -> Result<Option<Job>> {
     Ok(None)
 }
 
-/// Ended jobs that want `SettleLedger`, oldest first.
+/// Ended jobs that need `SettleLedger`, oldest first.
 pub fn unsettled_jobs(view: &dyn ReadView, limit: usize) -> Result<Vec<JobId>> {
     view.scan(&keys::unsettled_jobs(), None, limit)?
         .iter()
@@ -75,7 +74,7 @@ pub fn unsettled_jobs(view: &dyn ReadView, limit: usize) -> Result<Vec<JobId>> {
         .collect()
 }
 
-/// Jobs that ended before a time, oldest first: those that `TrimJobs` would forget.
+/// Jobs that ended before `before_ms`, oldest first. These are the jobs that `TrimJobs` would delete.
 pub fn ended_before(view: &dyn ReadView, before_ms: UnixMillis, limit: usize) -> Result<Vec<Job>> {
     let mut ended = Vec::new();
     for (key, value) in view.scan(&keys::ended_jobs(), None, limit)? {
@@ -88,7 +87,7 @@ pub fn ended_before(view: &dyn ReadView, before_ms: UnixMillis, limit: usize) ->
     Ok(ended)
 }
 
-/// All jobs, newest first; `before`: the number of the last job of the page before.
+/// All jobs, newest first. `before` is the number of the last job on the previous page.
 pub fn jobs(view: &dyn ReadView, before: Option<u64>, limit: usize) -> Result<Vec<Job>> {
     let after = before.map(keys::job_by_number);
     let mut jobs = Vec::new();
@@ -103,7 +102,7 @@ pub fn job_file(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<Opti
     keys::read(view, &keys::job_file(job, file))
 }
 
-/// How many parts of a file have slices, and of how many parts it is; `None`: it is not planned yet. They are
+/// Returns the number of planned parts of a file and its total number of parts, or `None` if it is not planned yet. Parts are
 /// planned in order.
 pub fn planned_parts(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result<Option<(u32, u32)>> {
     let Some(first) = keys::read::<FilePart>(view, &keys::file_part(job, file, 0))? else { return Ok(None) };
@@ -118,12 +117,12 @@ pub fn planned_parts(view: &dyn ReadView, job: JobId, file: FileIndex) -> Result
     Ok(Some((planned, first.parts)))
 }
 
-/// The columns that a load brings; `None` for one that takes the table as it is.
+/// Returns the columns that a load adds, or `None` if it leaves the schema unchanged.
 pub fn job_columns(view: &dyn ReadView, job: JobId) -> Result<Option<JobColumns>> {
     keys::read(view, &keys::job_columns(job))
 }
 
-/// The claimed files of a job as they were listed, in claiming order.
+/// The claimed files of a job as they were listed, in claim order.
 pub fn job_files(
     view: &dyn ReadView,
     job: JobId,
@@ -137,7 +136,7 @@ pub fn job_files(
         .collect()
 }
 
-/// The claimed files of a job with what became of them, in claiming order.
+/// The claimed files of a job with their outcomes, in claim order.
 pub fn file_statuses(
     view: &dyn ReadView,
     job: &Job,
@@ -152,7 +151,7 @@ pub fn file_statuses(
         .collect()
 }
 
-/// What became of a file of a committed job.
+/// Returns the outcome of a file of a committed job.
 pub(crate) fn committed_file_status(
     view: &dyn ReadView,
     job: &Job,
@@ -162,7 +161,7 @@ pub(crate) fn committed_file_status(
     SliceLookup { view, job, known: BTreeMap::new(), may_have_purged: true }.status(index, file).map(Some)
 }
 
-/// Looks up whether a part's report counts, each slice once.
+/// Determines whether a part's report is accepted, reading each slice only once.
 struct SliceLookup<'a> {
     view: &'a dyn ReadView,
     job: &'a Job,
@@ -172,8 +171,8 @@ struct SliceLookup<'a> {
 
 impl SliceLookup<'_> {
     fn counts(&mut self, part: &FilePart) -> Result<bool> {
-        // Every report of a committed job is of the attempt that was accepted: its slice could not
-        // have been accepted before that attempt had reported on each of its parts anew.
+        // Every report of a committed job comes from the accepted attempt, because a slice is accepted only after that attempt
+        // has reported on each of its parts.
         if self.job.phase.is_committed() {
             return Ok(true);
         }
@@ -202,7 +201,7 @@ impl SliceLookup<'_> {
                 _ => merged.pending = true,
             }
         }
-        // Only a committed job purges: spare the others the look.
+        // Only committed jobs purge, so skip the lookup for the others.
         let purge = match self.may_have_purged && self.job.phase.is_committed() {
             true => keys::read(self.view, &keys::purged_file(self.job.id, index))?,
             false => None,
@@ -222,7 +221,7 @@ impl SliceLookup<'_> {
     }
 }
 
-/// The reports of a file's parts, in order, as one.
+/// The reports of a file's parts, merged in order.
 #[derive(Debug, Default)]
 struct Merged {
     pending: bool,
@@ -274,8 +273,8 @@ impl Merged {
     }
 }
 
-/// The skipped files of a job, a few chunks of its listing at a time: the groups, and the chunk to
-/// pass as `after` for more.
+/// Reads the skipped files of a job, a few listing chunks at a time. Returns the groups, and the chunk to pass as `after` for
+/// the next page.
 pub fn skipped_files(
     view: &dyn ReadView,
     job: JobId,
@@ -293,7 +292,7 @@ pub fn skipped_files(
     Ok((groups, if page.len() < limit { None } else { next }))
 }
 
-/// A slice's standing.
+/// Returns the status of a slice.
 pub fn slice(view: &dyn ReadView, job: JobId, slice: SliceIndex) -> Result<Option<Slice>> {
     keys::read(view, &keys::slice(job, slice))
 }
@@ -321,7 +320,7 @@ pub fn slices(
         .collect()
 }
 
-/// The slices of a job that wait for a worker, in order.
+/// The slices of a job that are waiting for a worker, in order.
 pub fn pending_slices(
     view: &dyn ReadView,
     job: JobId,
@@ -335,7 +334,7 @@ pub fn pending_slices(
         .collect()
 }
 
-/// The slices of a job that a worker holds, in order.
+/// The slices of a job that are leased to a worker, in order.
 pub fn leased_slices(
     view: &dyn ReadView,
     job: JobId,
@@ -351,8 +350,8 @@ pub fn leased_slices(
     Ok(leased)
 }
 
-/// The files of a purging job that PURGE may delete and has not dealt with: those fully loaded.
-/// With where to go on; none: that was all.
+/// Returns the fully loaded files of a purging job that PURGE has not processed yet, and the cursor for the next page (`None`
+/// at the end).
 pub fn purgeable_files(
     view: &dyn ReadView,
     job: &Job,

@@ -1,5 +1,5 @@
-//! Reports: chunks staged under the current attempt of a slice; the last one accepts the slice,
-//! if its sums agree with what was staged.
+//! Reports. Chunks are staged under the current attempt of a slice. The last chunk accepts the slice if its totals match what
+//! was staged.
 
 use stevedore_types::Error;
 use stevedore_types::ids::AttemptKey;
@@ -145,7 +145,7 @@ fn accept(
             slice.staged.files
         )));
     }
-    // A query has no files to count rows by.
+    // A query has no file reports to check the row counts against.
     let rows_agree = tasks == 0 || (totals.rows == slice.staged.rows && totals.errors == slice.staged.errors);
     if totals.removed_files != slice.staged.removed_files {
         return refuse(Error::invalid(format!(
@@ -199,7 +199,7 @@ fn too_many_errors(writes: &WriteSet<'_>, attempt: AttemptKey, job: &Job, limit:
             && let Some(record) = jobs::job_file(writes.view(), job.id, file.file)?
         {
             let line = match report.first_error_line {
-                // Lines of a later part count from its own beginning.
+                // Line numbers in later parts are relative to the start of the part.
                 line if line > 0 && file.part == 0 => format!(", line {line}"),
                 _ => String::new(),
             };

@@ -1,5 +1,5 @@
-//! Trimming: the records of jobs that ended long ago go, a bounded number at a time. What the ledger
-//! needs of them is explicit by then: only settled jobs are trimmed.
+//! Trimming deletes the records of old jobs in bounded batches. Only finalized jobs are trimmed, so the ledger no longer
+//! depends on them.
 
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::JobId;
@@ -16,7 +16,7 @@ pub(crate) fn trim(writes: &mut WriteSet<'_>, before_ms: UnixMillis, limit: u32)
     let mut deleted = 0;
     let mut passed: Option<Vec<u8>> = None;
     while deleted < limit {
-        // A job's record and indexes go first, so that nobody sees half a job; its details follow.
+        // Delete a job's record and indexes before its details, so that readers never see a partial job.
         let begun = writes.view().scan(&keys::trimmed_jobs(), None, 1)?.pop();
         if let Some((key, value)) = begun {
             let id: JobId = keys::decode(&key, &value)?;
@@ -50,7 +50,7 @@ pub(crate) fn trim(writes: &mut WriteSet<'_>, before_ms: UnixMillis, limit: u32)
     Ok(CommandResult::Progress { done: false })
 }
 
-/// Forgets a job that has not ended, as if it had never been.
+/// Deletes a job that has not ended, as if it had never existed.
 pub(crate) fn forget_live(writes: &mut WriteSet<'_>, job: &Job) -> Outcome<()> {
     writes.delete(keys::live_job(job.number));
     if let Some(table) = job.table {

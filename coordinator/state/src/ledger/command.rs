@@ -1,4 +1,4 @@
-//! Commands that add to a table's ledger what a COPY has found out, beside its claims. All are of feature level 2.
+//! Commands that record in a table's ledger what a COPY has discovered, other than its claims. All require feature level 2.
 
 use std::collections::BTreeSet;
 
@@ -18,16 +18,16 @@ use crate::write_set::{Outcome, WriteSet, refuse};
 /// Each claim reads one entry for each linked store.
 const MAX_LINKED_STORES: usize = 32;
 
-/// A change of the ledger of a job's table, for the store that the job reads. It lasts until TRUNCATE, whatever becomes
-/// of the job.
+/// A change to the ledger of a job's table, for the store that the job reads. It lasts until TRUNCATE, regardless of the job's
+/// outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LedgerChange {
-    /// These are other names of the store: a file that is loaded or claimed under one name is so under all.
+    /// These stores are aliases of the job's store. A file that is loaded or claimed under one of them counts under all.
     LinkStores(Vec<StoreIdentity>),
-    /// The files at these paths were loaded by another route. A path that has a load of its own keeps it.
+    /// The files at these paths were loaded by another route. A path that already has a load keeps it.
     AdoptLoads(Vec<(String, LoadedBy)>),
-    /// Each path is a symbolic link to the path beside it, or is no longer a link. Claims and loads count for both.
+    /// Pairs of a symbolic link and its target, or `None` if the path is no longer a link. Claims and loads apply to both paths.
     LinkFiles(Vec<(String, Option<String>)>),
     /// All rows of these files of the job were rejected.
     RecordRejections {
@@ -71,7 +71,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, id: JobId, change: &LedgerChange) -
     Ok(CommandResult::Done)
 }
 
-/// Makes one group of the job's store, the given ones, and all that any of them is linked with.
+/// Merges the job's store, the given stores and all their existing aliases into one group.
 fn link(writes: &mut WriteSet<'_>, job: &Job, table: TableId, stores: &[StoreIdentity]) -> Outcome<()> {
     let mut group = BTreeSet::from([job.store]);
     for store in stores {

@@ -10,19 +10,20 @@ use crate::keys;
 use crate::view::ReadView;
 use crate::write_set::WriteSet;
 
-/// The links that a target lists, since a claim reads an entry for each. Further ones still know their target and these links.
+/// Maximum number of links recorded on a target, because a claim reads one entry for each. Further links still find their
+/// target and the recorded links.
 const MAX_LINKS: usize = 64;
 
 /// The record of one path.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Links {
-    /// The file that the path leads to, if it is a link.
+    /// The path's target, if it is a link.
     target: Option<String>,
-    /// The links that lead to the path.
+    /// The links that point to the path.
     links: BTreeSet<String>,
 }
 
-/// The links that a table knows in one store.
+/// The links recorded for a table in one store.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FileLinks {
     pub(crate) table: TableId,
@@ -58,7 +59,7 @@ impl FileLinks {
         Ok(links)
     }
 
-    /// Records where a path leads now; `None`: it is no longer a link.
+    /// Records the current target of a path. `None` means that it is no longer a link.
     pub(crate) fn set(self, writes: &mut WriteSet<'_>, path: &str, target: Option<&str>) -> Result<()> {
         let mut own = self.read(writes.view(), path)?;
         let former = std::mem::replace(&mut own.target, target.map(str::to_owned));

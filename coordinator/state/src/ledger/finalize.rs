@@ -1,5 +1,4 @@
-//! Making ledger entries explicit, and clearing away what TRUNCATE left behind. Both change nothing
-//! that a reader could tell.
+//! Finalizes ledger entries, and deletes those made obsolete by TRUNCATE. Neither has any effect that readers can observe.
 
 use stevedore_types::ids::{FileIndex, JobId, TableId};
 
@@ -25,7 +24,7 @@ pub(crate) fn settle(writes: &mut WriteSet<'_>, id: JobId, limit: u32) -> Outcom
         let Some(file) = jobs::job_file(writes.view(), id, FileIndex(index))? else { continue };
         let Some(table) = job.table else { continue };
         let key = keys::ledger_entry(table, job.ledger_generation, job.store, &file.path);
-        // No entry: its generation has been swept.
+        // The entry is missing if its generation has been swept.
         let Some(stored) = writes.read::<LedgerEntry>(&key)? else { continue };
         let entry = resolve(writes.view(), stored, &mut |other| known.job(writes.view(), other))?;
         if entry.is_empty() {

@@ -1,12 +1,12 @@
-//! The ledger: which files a table has loaded, and which jobs hold a claim.
+//! The ledger records which files a table has loaded, and which jobs hold claims on them.
 //!
-//! An entry per (table, ledger generation, store, path). Its claims say which jobs took the file;
-//! what a claim *means* follows from its job: of a live job it holds the file, of a committed one
-//! whose report says «loaded» it is as good as `loaded_by`, of any other it is nothing. So ending a
-//! job of any size is one small command. Whoever rewrites an entry makes this explicit
-//! ([`resolve`]); `SettleLedger` does it for a whole ended job, after which its record can go.
+//! There is one entry per (table, ledger generation, store, path). Its claims list the jobs that took the file. The meaning of
+//! a claim depends on its job. A live job's claim holds the file. A committed job's claim is equivalent to `loaded_by` if the
+//! job reported the file as loaded. Any other claim is void. Ending a job of any size is therefore one small command. Any
+//! command that rewrites an entry makes this meaning explicit ([`resolve`]). `SettleLedger` does so for all files of an ended
+//! job, after which the job's record can be deleted.
 //!
-//! Must never lose a `loaded_by`, except by TRUNCATE, which starts a new generation.
+//! Never loses a `loaded_by`, except through TRUNCATE, which starts a new generation.
 
 pub(crate) mod command;
 mod file_links;
@@ -33,7 +33,7 @@ use crate::view::ReadView;
 /// A ledger entry as stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerEntry {
-    /// The load that counts.
+    /// The latest committed load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loaded_by: Option<LoadedBy>,
     /// Claims, in the order in which they were made.
@@ -42,12 +42,12 @@ pub struct LedgerEntry {
 }
 
 impl LedgerEntry {
-    /// Whether there is nothing to remember.
+    /// Whether the entry has neither a load nor a claim.
     pub fn is_empty(&self) -> bool {
         self.loaded_by.is_none() && self.claims.is_empty()
     }
 
-    /// Adds the resolved entry of the same file under another name. The later load counts.
+    /// Merges in the resolved entry of the same file under another name. The later load wins.
     pub fn merge(&mut self, other: Self) {
         let loads = self.loaded_by.take().into_iter().chain(other.loaded_by);
         self.loaded_by = loads.max_by_key(|loaded| loaded.commit_number);
@@ -55,11 +55,11 @@ impl LedgerEntry {
     }
 }
 
-/// A job's claim of a file.
+/// A job's claim on a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     pub job: JobId,
-    /// The file within it.
+    /// The file's index within the job.
     pub file: FileIndex,
 }
 
@@ -67,7 +67,7 @@ pub struct Claim {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedBy {
     pub job: JobId,
-    /// The file within it.
+    /// The file's index within the job.
     pub file: FileIndex,
     /// The version that was read.
     pub version: FileVersion,
@@ -77,16 +77,16 @@ pub struct LoadedBy {
     pub errors: u64,
     /// When the job committed.
     pub loaded_on_ms: UnixMillis,
-    /// The number of the job's commit: of several loads the last in the log counts.
+    /// The job's commit number. Among several loads, the last one in the log wins.
     pub commit_number: u64,
-    /// PURGE deleted this version: when another appears under the path, it is a new file.
+    /// PURGE deleted this version, so a different version at the same path is a new file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub purged: bool,
 }
 
 impl LoadedBy {
-    /// What this load says about a file found under its path now. A listing older than the purge
-    /// still shows the purged version itself, modification time included: that is no new file.
+    /// Compares this load with the file that is now at its path. A listing taken before the purge still shows the purged
+    /// version, with the same modification time, and that does not count as a new file.
     pub fn verdict(&self, found: &FileVersion) -> LoadVerdict {
         if self.purged {
             if self.version == *found { LoadVerdict::Same } else { LoadVerdict::New }
@@ -98,23 +98,22 @@ impl LoadedBy {
     }
 }
 
-/// See [`LoadedBy::verdict`].
+/// The result of [`LoadedBy::verdict`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoadVerdict {
-    /// It is loaded.
+    /// The file is already loaded.
     Same,
-    /// Other content under a path that is loaded.
+    /// The path was loaded, but its content has changed.
     Changed,
     /// A new file.
     New,
 }
 
-/// Jobs that were looked up already, for who asks for many entries.
+/// A cache of job lookups, for callers that resolve many entries.
 #[derive(Default)]
 pub(crate) struct KnownJobs(BTreeMap<JobId, Option<Job>>);
 
 impl KnownJobs {
-    /// A job's record.
     pub(crate) fn job(&mut self, view: &dyn ReadView, id: JobId) -> Result<Option<Job>> {
         if let Some(known) = self.0.get(&id) {
             return Ok(known.clone());
@@ -125,9 +124,8 @@ impl KnownJobs {
     }
 }
 
-/// What an entry means once its claims' jobs are looked up: `loaded_by`, and the claims of jobs
-/// that can still load. `job` answers a job's record; it is a parameter so that callers who ask for
-/// many entries look a job up once.
+/// Resolves an entry by looking up the jobs of its claims. Returns `loaded_by` and the claims of jobs that are still loading.
+/// `job` returns a job's record; it is a parameter so that callers that resolve many entries can cache lookups.
 pub fn resolve(
     view: &dyn ReadView,
     entry: LedgerEntry,

@@ -1,4 +1,4 @@
-//! Reads of the ledger.
+//! Read access to the ledger.
 
 use stevedore_types::Result;
 use stevedore_types::file_identity::StoreIdentity;
@@ -9,7 +9,7 @@ use crate::keys;
 use crate::ledger::{LedgerEntry, StoreLedger};
 use crate::view::ReadView;
 
-/// What the ledger of a table says about a path: `loaded_by`, and the claims of live jobs.
+/// Returns the resolved ledger entry of a path: `loaded_by`, and the claims of live jobs.
 pub fn ledger_entry(
     view: &dyn ReadView,
     table: &Table,
@@ -19,7 +19,7 @@ pub fn ledger_entry(
     StoreLedger::open(view, table, std::slice::from_ref(store))?.entry(view, path)
 }
 
-/// Tables that want `SweepLedger`.
+/// Tables that need `SweepLedger`.
 pub fn sweepable_ledgers(view: &dyn ReadView, limit: usize) -> Result<Vec<TableId>> {
     view.scan(&keys::sweepable_ledgers(), None, limit)?
         .iter()
@@ -32,7 +32,7 @@ pub(crate) fn store_number(view: &dyn ReadView, store: &StoreIdentity) -> Result
     keys::read(view, &store_key(store))
 }
 
-/// The key of an interned store identity: its parts, each ended, so that no two can be confused.
+/// The key of an interned store identity. Its parts are delimited, so that different identities cannot collide.
 pub(crate) fn store_key(store: &StoreIdentity) -> keys::Key {
     keys::stores().text(&store.kind).end().text(&store.endpoint).end().text(&store.container)
 }

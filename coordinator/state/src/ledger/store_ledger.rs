@@ -1,4 +1,4 @@
-//! Reads of a table's ledger for one store under all of its names, and for uploads of local files.
+//! Read access to a table's ledger for one store with all its aliases, and for uploaded local files.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::{jobs, keys};
 pub struct Rejection {
     /// The version that was read.
     pub version: FileVersion,
-    /// A digest of all else that decided the outcome: format, transform, options, the table's columns. Opaque here.
+    /// A digest of everything else that determined the outcome: format, transform, options and the table's columns. Opaque here.
     pub fingerprint: String,
 }
 
@@ -35,7 +35,7 @@ pub struct StoreLedger {
 }
 
 impl StoreLedger {
-    /// For these stores and all that are linked with them.
+    /// Opens the ledger for these stores and all their aliases.
     pub fn open(view: &dyn ReadView, table: &Table, stores: &[StoreIdentity]) -> Result<Self> {
         let mut ledger = Self::empty(table);
         for store in stores {
@@ -47,7 +47,7 @@ impl StoreLedger {
         Ok(ledger)
     }
 
-    /// For the stages of all users who have uploaded local files for the table.
+    /// Opens the ledger for the stages of all users who have uploaded local files for the table.
     pub fn of_uploads(view: &dyn ReadView, table: &Table) -> Result<Self> {
         Self::empty(table).with_uploads(view)
     }
@@ -74,7 +74,7 @@ impl StoreLedger {
         keys::ledger_entry(self.table, self.generation, store, path)
     }
 
-    /// Whether a store is one of this ledger's.
+    /// Whether this ledger includes a store.
     pub fn covers(&self, view: &dyn ReadView, store: &StoreIdentity) -> Result<bool> {
         Ok(store_number(view, store)?.is_some_and(|number| self.stores.contains(&number)))
     }
@@ -95,7 +95,7 @@ impl StoreLedger {
         Ok(merged)
     }
 
-    /// As [`StoreLedger::entry`], together with the paths that are linked with this one.
+    /// Like [`StoreLedger::entry`], but includes the paths that are linked with this one.
     pub fn entry_with_links(&self, view: &dyn ReadView, path: &str) -> Result<LedgerEntry> {
         let mut merged = self.entry(view, path)?;
         for links in self.file_links() {
@@ -106,7 +106,7 @@ impl StoreLedger {
         Ok(merged)
     }
 
-    /// Of paths with their present targets, those for which the ledger has another target.
+    /// Takes paths with their current link targets, and returns those for which the ledger has a different target.
     pub fn changed_links(
         &self,
         view: &dyn ReadView,
@@ -139,7 +139,7 @@ impl StoreLedger {
         })
     }
 
-    /// The entry of one path with this prefix that is loaded or claimed.
+    /// Returns the entry of any one loaded or claimed path with this prefix.
     pub fn first_under(&self, view: &dyn ReadView, prefix: &str) -> Result<Option<LedgerEntry>> {
         for store in &self.stores {
             let (prefix, mut after) = (self.key(*store, prefix), None);
@@ -179,8 +179,8 @@ impl StoreLedger {
     }
 }
 
-/// Where else the ledger may have the files that a job claims: under another name of the store, under a symbolic link, or
-/// in the stage of another user who has uploaded them.
+/// Other names under which the ledger may have a job's files: an alias of the store, a symbolic link, or the stage of another
+/// user who uploaded them.
 pub(crate) struct OtherNames {
     stores: StoreLedger,
     /// The job's own store, if it has links.
@@ -203,7 +203,7 @@ impl OtherNames {
         })
     }
 
-    /// The loads and claims of a file under these names. They may include those under its own.
+    /// Returns the loads and claims of a file under these names. They may include those under its own name.
     pub(crate) fn entry(&self, view: &dyn ReadView, path: &str) -> Result<LedgerEntry> {
         let mut merged = self.stores.entry(view, path)?;
         if let Some(links) = &self.links {

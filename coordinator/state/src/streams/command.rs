@@ -1,4 +1,4 @@
-//! The commands on streams.
+//! Commands that change streams.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::ids::TableId;
@@ -7,29 +7,25 @@ use super::{StreamMove, define};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
 
-/// A change of streams.
+/// A change to streams.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StreamCommand {
     /// CREATE STREAM.
     Create {
-        /// What it is.
         stream: NewStream,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is dropped.
+        /// Drops an existing stream of the same name first.
         or_replace: bool,
     },
     /// DROP STREAM.
     Drop {
         database: String,
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
-    /// Moves the offsets of streams that were read, all or none.
+    /// Atomically advances the offsets of streams that were read.
     Consume {
-        /// The streams.
         moves: Vec<StreamMove>,
     },
 }
@@ -42,15 +38,15 @@ pub struct NewStream {
     pub table: TableId,
     /// APPEND_ONLY.
     pub append_only: bool,
-    /// Where it begins.
+    /// The initial offset.
     pub offset: Option<i64>,
     pub comment: String,
-    /// Who creates it.
+    /// The user who creates the stream.
     pub owner: String,
 }
 
 impl StreamCommand {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } => "create_stream",

@@ -1,4 +1,4 @@
-//! CREATE and DROP STREAM, and the moving of offsets.
+//! CREATE and DROP STREAM, and advancing offsets.
 
 use stevedore_types::Error;
 use stevedore_types::ids::{DatabaseId, StreamId};
@@ -93,7 +93,7 @@ pub(crate) fn drop(
     Ok(CommandResult::Dropped { existed: true })
 }
 
-/// Drops every stream of a database that goes.
+/// Drops every stream of a database that is being dropped.
 pub(crate) fn drop_all(writes: &mut WriteSet<'_>, database: DatabaseId) -> Outcome<()> {
     for stream in streams_of(writes.view(), database)? {
         remove(writes, &stream);
@@ -101,7 +101,7 @@ pub(crate) fn drop_all(writes: &mut WriteSet<'_>, database: DatabaseId) -> Outco
     Ok(())
 }
 
-/// Refuses a name that a stream of the database has.
+/// Refuses the command if the database has a stream of this name.
 pub(crate) fn check_no_stream(writes: &WriteSet<'_>, database: &str, name: &str) -> Outcome<()> {
     if stream(writes.view(), database, name)?.is_none() {
         return Ok(());
@@ -111,7 +111,7 @@ pub(crate) fn check_no_stream(writes: &WriteSet<'_>, database: &str, name: &str)
     refuse(error.about(name))
 }
 
-/// Moves the offsets of streams that [`unmoved`] answered.
+/// Advances the offsets of the streams returned by [`unmoved`].
 pub(crate) fn advance(writes: &mut WriteSet<'_>, streams: Vec<Stream>, moves: &[StreamMove]) -> Outcome<()> {
     for (mut stream, wanted) in streams.into_iter().zip(moves) {
         stream.offset = wanted.to;

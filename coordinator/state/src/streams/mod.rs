@@ -1,9 +1,9 @@
-//! Streams: where each of them stands in the history of its table.
+//! Streams, and their offsets in the history of their tables.
 //!
-//! Owns: their definitions and offsets. An offset moves by one command that names the offset it rests on: that of
-//! the statement's commit, in which its rows and the offset become true together, or [`StreamCommand::Consume`].
-//! Of two who read a stream from the same offset, one moves it. Must never know what changed: that is in the
-//! table's metadata.
+//! Owns their definitions and offsets. An offset is advanced by a single command that names the expected old offset. This is
+//! either the statement's commit, which applies the rows and the offset atomically, or [`StreamCommand::Consume`]. If two
+//! readers start from the same offset, only one can advance it. This module never knows what changed; that is in the table's
+//! metadata.
 
 pub(crate) mod command;
 pub(crate) mod define;
@@ -17,32 +17,31 @@ use stevedore_types::ids::{DatabaseId, StreamId, TableId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stream {
-    /// Its id; OR REPLACE makes another stream.
+    /// OR REPLACE creates a stream with a new id.
     pub id: StreamId,
     pub database: DatabaseId,
-    /// Its name; no table of the database has it.
+    /// Distinct from all table names in the database.
     pub name: String,
-    /// The table whose changes it shows. A table that is dropped or replaced leaves it without one.
+    /// The table whose changes the stream shows. If it is dropped or replaced, the stream has no table.
     pub table: TableId,
     /// Shows insertions only.
     pub append_only: bool,
-    /// What was consumed last: the changes behind this snapshot are shown. None: the table was empty.
+    /// The last consumed snapshot. The stream shows the changes after it. `None` if the table was empty.
     pub offset: Option<i64>,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
-    /// When it was consumed last, or created.
+    /// When the stream was last consumed, or else created.
     pub updated_on_ms: UnixMillis,
     pub comment: String,
-    /// Who created it.
+    /// The user who created the stream.
     pub owner: String,
 }
 
-/// A consumption: the changes between two snapshots.
+/// The consumption of a stream's changes between two snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamMove {
     pub stream: StreamId,
-    /// The offset that it rests on.
+    /// The expected current offset.
     pub from: Option<i64>,
-    /// The offset afterwards.
+    /// The new offset.
     pub to: Option<i64>,
 }

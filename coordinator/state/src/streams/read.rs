@@ -1,4 +1,4 @@
-//! Reads of streams.
+//! Read access to streams.
 
 use stevedore_types::ids::{DatabaseId, StreamId, TableId};
 use stevedore_types::schema::CHANGE_COLUMNS;
@@ -8,7 +8,7 @@ use super::{Stream, StreamMove};
 use crate::view::ReadView;
 use crate::{catalog, keys};
 
-/// A stream by its names.
+/// Looks up a stream by database and name.
 pub fn stream(view: &dyn ReadView, database: &str, name: &str) -> Result<Option<Stream>> {
     let Some(database) = catalog::database(view, database)? else { return Ok(None) };
     let id: Option<StreamId> = keys::read(view, &keys::stream_name(database.id, name))?;
@@ -19,7 +19,7 @@ pub fn stream_by_id(view: &dyn ReadView, id: StreamId) -> Result<Option<Stream>>
     keys::read(view, &keys::stream(id))
 }
 
-/// The streams of a database, by name.
+/// The streams of a database, sorted by name.
 pub fn streams_of(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Stream>> {
     let mut streams = Vec::new();
     for (key, value) in keys::scan_all(view, &keys::stream_names(database))? {
@@ -28,12 +28,12 @@ pub fn streams_of(view: &dyn ReadView, database: DatabaseId) -> Result<Vec<Strea
     Ok(streams)
 }
 
-/// Whether a column of this name could not be read in a stream: it is one of the stream's own.
+/// Whether this is the name of a stream's metadata column, which would hide a table column of the same name.
 pub fn is_change_column(name: &str) -> bool {
     CHANGE_COLUMNS.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
 
-/// Why a table may not take a column of this name, if a stream on it would hide the column.
+/// Returns an error if a stream on the table would hide a column of this name.
 pub fn hides_column(view: &dyn ReadView, table: TableId, name: &str) -> Result<Option<Error>> {
     if !is_change_column(name) {
         return Ok(None);
@@ -51,7 +51,7 @@ pub fn hides_column(view: &dyn ReadView, table: TableId, name: &str) -> Result<O
     Ok(None)
 }
 
-/// The streams of consumptions as they stand; the inner error: one of them was consumed otherwise.
+/// Returns the streams that `moves` refer to. The inner error means that one of them was consumed or dropped in the meantime.
 pub fn unmoved(view: &dyn ReadView, moves: &[StreamMove]) -> Result<std::result::Result<Vec<Stream>, Error>> {
     let mut streams = Vec::with_capacity(moves.len());
     for wanted in moves {
@@ -63,7 +63,7 @@ pub fn unmoved(view: &dyn ReadView, moves: &[StreamMove]) -> Result<std::result:
             Some(stream) => format!("stream '{}' was consumed by another statement meanwhile", stream.name),
             None => "a stream that was to be consumed was dropped meanwhile".to_owned(),
         };
-        // Who asks may be a statement, or the COMMIT of a transaction.
+        // The caller may be a statement or the COMMIT of a transaction.
         let error = Error::conflict(lost)
             .hint("nothing was changed; run the statement again, in a transaction all of its statements");
         return Ok(Err(error.retryable(true)));

@@ -1,4 +1,4 @@
-//! The commands on tasks, runs and notification integrations.
+//! Commands that change tasks, runs and notification integrations.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Error;
@@ -10,52 +10,47 @@ use super::{TaskDefinition, Webhook, define, integrations, runs};
 use crate::result::CommandResult;
 use crate::write_set::{Outcome, WriteSet};
 
-/// A change of tasks, their runs, or notification integrations.
+/// A change to tasks, their runs, or notification integrations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TaskCommand {
-    /// CREATE TASK. It begins suspended.
+    /// CREATE TASK. The task is initially suspended.
     Create {
         name: String,
-        /// Who creates it.
+        /// The user who creates the task.
         owner: String,
-        /// What it does.
         definition: TaskDefinition,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is dropped.
+        /// Drops an existing task of the same name first.
         or_replace: bool,
     },
-    /// ALTER TASK: the whole of what it is afterwards.
+    /// ALTER TASK, with the complete new definition.
     Alter {
         name: String,
-        /// The version that this rests on.
+        /// The version that the change is based on.
         version: u64,
-        /// What it does afterwards.
         definition: TaskDefinition,
-        /// Whether it is resumed afterwards.
+        /// Whether the task is resumed after the change.
         started: bool,
-        /// The next tick, if it is resumed and has a schedule.
+        /// The next tick, if the task is resumed and has a schedule.
         next_tick_ms: Option<UnixMillis>,
     },
-    /// As `Alter`, by a user who becomes the one that the task runs as.
+    /// Like `Alter`, but also changes the user that the task runs as.
     AlterAs {
-        /// The user.
+        /// The user who alters the task, and whom it now runs as.
         owner: String,
         name: String,
-        /// The version that this rests on.
+        /// The version that the change is based on.
         version: u64,
-        /// What it does afterwards.
         definition: TaskDefinition,
-        /// Whether it is resumed afterwards.
+        /// Whether the task is resumed after the change.
         started: bool,
-        /// The next tick, if it is resumed and has a schedule.
+        /// The next tick, if the task is resumed and has a schedule.
         next_tick_ms: Option<UnixMillis>,
     },
-    /// DROP TASK; refused while another one waits for it.
+    /// DROP TASK. Refused while another task runs after it.
     Drop {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
     /// EXECUTE TASK.
@@ -64,31 +59,29 @@ pub enum TaskCommand {
         /// The id of the run.
         run: Uuid,
     },
-    /// Takes a tick of a schedule: a run begins, or is recorded as skipped.
+    /// Consumes a tick of a schedule. Starts a run, or records it as skipped.
     TakeTick(Tick),
-    /// The statements of a run begin.
+    /// Records that a run has started executing its statements.
     BeginRun { run: TaskRun },
-    /// Statements of a run are done.
+    /// Records the progress of a run.
     AdvanceRun {
         run: TaskRun,
-        /// How many are.
+        /// The number of completed statements.
         step: u32,
-        /// The last of them.
+        /// The last completed statement.
         query: Uuid,
     },
-    /// A run ended. Those that wait for it begin.
+    /// Ends a run and starts the tasks that were waiting for it.
     EndRun {
         run: TaskRun,
-        /// How.
         end: RunEnd,
-        /// Its last statement.
+        /// The run's last statement.
         query: Option<Uuid>,
     },
-    /// Deletes runs that ended before a time, oldest first.
+    /// Deletes runs that ended before `before_ms`, oldest first.
     TrimRuns {
-        /// Ended before this.
         before_ms: UnixMillis,
-        /// Runs at most.
+        /// Maximum number of runs.
         limit: u32,
     },
     /// CREATE NOTIFICATION INTEGRATION.
@@ -97,48 +90,46 @@ pub enum TaskCommand {
         enabled: bool,
         webhook: Webhook,
         comment: String,
-        /// An existing one is no error.
         if_not_exists: bool,
-        /// An existing one is changed.
+        /// Updates an existing integration in place.
         or_replace: bool,
     },
-    /// ALTER NOTIFICATION INTEGRATION: the whole of what it is afterwards.
+    /// ALTER NOTIFICATION INTEGRATION, with the complete new definition.
     AlterIntegration {
         name: String,
-        /// The version that this rests on.
+        /// The version that the change is based on.
         version: u64,
         enabled: bool,
         webhook: Webhook,
         comment: String,
     },
-    /// DROP NOTIFICATION INTEGRATION; refused while a task names it.
+    /// DROP NOTIFICATION INTEGRATION. Refused while a task uses it.
     DropIntegration {
         name: String,
-        /// A missing one is no error.
         if_exists: bool,
     },
-    /// A failure was told, or cannot be.
+    /// Removes a failure notification that was delivered or is undeliverable.
     EndNotification {
         /// The run that failed.
         run: TaskRun,
     },
 }
 
-/// A tick of a schedule, with those behind it that are due as well.
+/// A tick of a schedule, together with any later ticks that are also due.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tick {
     /// The task's name.
     pub name: String,
     pub task: TaskId,
-    /// The version that the schedule is of.
+    /// The task version that the schedule comes from.
     pub version: u64,
-    /// The first tick that is due: what the task has as its next one.
+    /// The first tick that is due. Must equal the task's next tick.
     pub first_ms: UnixMillis,
-    /// The last tick that is due: the one that runs.
+    /// The last tick that is due. This is the one that runs.
     pub last_ms: UnixMillis,
-    /// How many are due, at least.
+    /// A lower bound on the number of ticks that are due.
     pub due: u32,
-    /// The tick after them.
+    /// The first tick after the due ones.
     pub next_ms: Option<UnixMillis>,
     /// The id of the run.
     pub run: Uuid,
@@ -151,14 +142,14 @@ pub enum RunEnd {
     /// All statements succeeded.
     Succeeded,
     Failed(Error),
-    /// One was cancelled.
+    /// A statement was cancelled.
     Cancelled(Error),
-    /// None was run, for this reason.
+    /// No statement was run, for this reason.
     Skipped(String),
 }
 
 impl TaskCommand {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } => "create_task",

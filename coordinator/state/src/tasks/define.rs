@@ -1,5 +1,5 @@
-//! CREATE, ALTER and DROP TASK, and the rules of graphs: those named in AFTER exist, nobody waits for
-//! himself, and a task has one root.
+//! CREATE, ALTER and DROP TASK, and the rules for task graphs: tasks named in AFTER must exist, there are no cycles, and each
+//! task has one root.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,7 @@ pub(crate) fn create(
     }
     check(writes, name, definition)?;
     let id = TaskId(writes.count(|counters| next(&mut counters.tasks))?);
-    // A run of the task that this one replaces goes on, and still keeps the next one from beginning.
+    // A run of the replaced task continues, and still blocks the next run.
     let (live, graph) = existing.map_or((None, None), |existing| (existing.live, existing.graph));
     let task = Task {
         id,
@@ -125,7 +125,7 @@ pub(crate) fn drop(writes: &mut WriteSet<'_>, name: &str, if_exists: bool) -> Ou
     Ok(CommandResult::Dropped { existed: true })
 }
 
-/// Whether a task may be like this.
+/// Validates a task definition.
 fn check(writes: &WriteSet<'_>, name: &str, definition: &TaskDefinition) -> Outcome<()> {
     if definition.schedule.is_some() && !definition.after.is_empty() {
         return refuse(Error::invalid(format!(
@@ -169,7 +169,7 @@ fn check(writes: &WriteSet<'_>, name: &str, definition: &TaskDefinition) -> Outc
     Ok(())
 }
 
-/// A way from a task back to itself, by AFTER.
+/// Finds a cycle of AFTER dependencies through `start`.
 fn circle(after: &BTreeMap<String, Vec<String>>, start: &str) -> Option<Vec<String>> {
     let mut seen: BTreeSet<&str> = BTreeSet::new();
     let mut paths: Vec<Vec<&str>> = vec![vec![start]];
@@ -188,7 +188,7 @@ fn circle(after: &BTreeMap<String, Vec<String>>, start: &str) -> Option<Vec<Stri
     None
 }
 
-/// The tasks without AFTER that a task leads back to.
+/// Returns the tasks without AFTER that `start` transitively depends on.
 fn roots<'a>(after: &'a BTreeMap<String, Vec<String>>, start: &'a str) -> BTreeSet<&'a str> {
     let mut roots = BTreeSet::new();
     let mut seen: BTreeSet<&str> = BTreeSet::new();

@@ -1,10 +1,9 @@
-//! Scheduled tasks: their definitions, their runs, the notifications of failed ones.
+//! Scheduled tasks: their definitions, their runs, and failure notifications.
 //!
-//! Owns: which runs there are. A tick of a schedule is taken by one command that names the task's version
-//! and the tick's time, and is refused once the task has moved on: whoever leads, a tick becomes one run.
-//! A run belongs to the graph that its root's run began; the end of a run begins those that wait for it,
-//! in the same command. Must never compute a schedule: the next tick is stamped into the command by whoever
-//! knows calendars and time zones.
+//! Owns the set of runs. A tick of a schedule is consumed by a single command that names the task's version and the tick's
+//! time, and is refused if the task has since advanced. A tick therefore produces one run, even across leader changes. A run
+//! belongs to the graph started by its root's run. The command that ends a run also starts the runs that wait for it. This
+//! module never computes a schedule: the proposer handles calendars and time zones, and puts the next tick in the command.
 
 pub(crate) mod command;
 pub(crate) mod define;
@@ -29,14 +28,14 @@ use uuid::Uuid;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Schedule {
-    /// Each so many milliseconds.
+    /// At a fixed interval.
     Interval {
-        /// The interval.
+        /// The interval in milliseconds.
         ms: u64,
     },
     /// By a cron expression in a time zone.
     Cron {
-        /// Six fields: second, minute, hour, day of the month, month, day of the week; a seventh is the year.
+        /// Six fields (second, minute, hour, day of month, month, day of week), and optionally a seventh for the year.
         expression: String,
         /// An IANA name.
         timezone: String,
@@ -58,80 +57,76 @@ impl fmt::Display for Schedule {
     }
 }
 
-/// What a task does, and when: all that CREATE and ALTER say.
+/// What a task does and when, as given in CREATE and ALTER.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskDefinition {
-    /// The database that names without one are of: that of the session which created it.
+    /// The default database for unqualified names, taken from the session that created the task.
     pub database: String,
     pub warehouse: WorkerGroup,
-    /// SCHEDULE; excludes `after`.
+    /// SCHEDULE. Mutually exclusive with `after`.
     pub schedule: Option<Schedule>,
     /// AFTER: names of tasks.
     pub after: Vec<String>,
     /// WHEN, as written.
     pub condition: Option<String>,
-    /// SUSPEND_TASK_AFTER_NUM_FAILURES; none: never.
+    /// SUSPEND_TASK_AFTER_NUM_FAILURES. `None` means never.
     pub suspend_after: Option<u32>,
     /// ERROR_INTEGRATION.
     pub error_integration: Option<String>,
     pub comment: String,
-    /// The session's settings while it runs.
+    /// The session settings for its runs.
     pub settings: BTreeMap<String, String>,
-    /// What stands behind AS, as written.
+    /// The text after AS, as written.
     pub body: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
-    /// Its id; OR REPLACE makes another task.
+    /// OR REPLACE creates a task with a new id.
     pub id: TaskId,
     pub name: String,
-    /// The user who last wrote its statements or its condition; it runs as them.
+    /// The user who last changed its statements or its condition. The task runs as this user.
     pub owner: String,
-    /// What it does.
     pub definition: TaskDefinition,
-    /// Counts its changes, from 1.
+    /// Starts at 1 and is incremented by each change.
     pub version: u64,
     /// Whether it is resumed.
     pub started: bool,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
-    /// The next tick, of a started task with a schedule.
+    /// The next tick, if the task is resumed and has a schedule.
     pub next_tick_ms: Option<UnixMillis>,
-    /// When it was created or altered last.
+    /// When it was created or last altered.
     pub last_committed_on_ms: UnixMillis,
-    /// When it was suspended last.
     pub last_suspended_on_ms: Option<UnixMillis>,
     /// Failures since the last success.
     pub failures: u32,
-    /// Its run that has not ended.
+    /// Its current run.
     pub live: Option<TaskRun>,
-    /// The run of its own that began the graph which has not ended.
+    /// Its run that started the current, unfinished graph.
     pub graph: Option<TaskRun>,
     /// When its last graph ended.
     pub idle_since_ms: Option<UnixMillis>,
 }
 
-/// Where a run stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunState {
-    /// It is to begin.
+    /// Waiting to start.
     Scheduled,
-    /// Its statements run.
+    /// Its statements are running.
     Executing,
-    /// All of them succeeded.
+    /// All statements succeeded.
     Succeeded,
-    /// One of them failed.
+    /// A statement failed.
     Failed,
-    /// One of them was cancelled.
+    /// A statement was cancelled.
     Cancelled,
-    /// None was run.
+    /// No statement was run.
     Skipped,
 }
 
 impl RunState {
-    /// As TASK_HISTORY has it.
+    /// The name shown in TASK_HISTORY.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Scheduled => "SCHEDULED",
@@ -143,44 +138,41 @@ impl RunState {
         }
     }
 
-    /// Whether nothing more happens to it.
+    /// Whether the state is final.
     pub fn is_ended(self) -> bool {
         !matches!(self, Self::Scheduled | Self::Executing)
     }
 }
 
-/// A run of a task, with the definition that it runs by.
+/// A run of a task, with the definition that it executes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     pub number: TaskRun,
-    /// Its id: what the ids of its statements are made from.
+    /// The ids of the run's statements are derived from this id.
     pub id: Uuid,
     pub task: TaskId,
     /// The task's name.
     pub name: String,
-    /// Whom it runs as.
+    /// The user that it runs as.
     pub owner: String,
-    /// What it does.
     pub definition: TaskDefinition,
-    /// The run that began its graph; its own number for a root.
+    /// The run that started its graph. For a root, this is its own number.
     pub graph: TaskRun,
-    /// The id of that run.
+    /// The id of the graph's root run.
     pub graph_id: Uuid,
-    /// The task of that run.
+    /// The graph's root task.
     pub root: TaskId,
-    /// The name of that task.
+    /// The name of the root task.
     pub root_name: String,
-    /// The tick, or the time of what caused it.
+    /// The time of the tick, or of the event that triggered the run.
     pub scheduled_on_ms: UnixMillis,
-    /// Where it stands.
     pub state: RunState,
     /// When its first statement began.
     pub begun_on_ms: Option<UnixMillis>,
-    /// When it ended.
     pub completed_on_ms: Option<UnixMillis>,
-    /// Statements that are done.
+    /// Number of completed statements.
     pub step: u32,
-    /// The last statement that was begun.
+    /// The last statement that was started.
     pub query: Option<Uuid>,
     /// Why it failed.
     pub error: Option<Error>,
@@ -188,53 +180,50 @@ pub struct Run {
     pub remark: Option<String>,
 }
 
-/// The id of a statement of a run, and of its job: the same on every leader.
+/// Returns the id of a run's statement and of its job. It is the same on every leader.
 pub fn statement_id(run: Uuid, step: usize) -> Uuid {
     derived_id(run, &u64::try_from(step).unwrap_or(u64::MAX).to_be_bytes())
 }
 
-/// Runs of one graph that have not ended.
+/// Counts the unfinished runs of a graph.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Graph {
     pub(crate) live: u32,
 }
 
-/// Where notifications go.
+/// A destination for notifications.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationIntegration {
     pub name: String,
     pub enabled: bool,
     pub webhook: Webhook,
     pub comment: String,
-    /// When it was created.
     pub created_on_ms: UnixMillis,
-    /// Counts its changes, from 1.
+    /// Starts at 1 and is incremented by each change.
     pub version: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
-    /// url: sealed, since many services put their secret into it.
+    /// Encrypted, because many services put a secret in the URL.
     pub url: Sealed,
-    /// What of the url may be shown: scheme and host.
+    /// The part of the URL that is safe to display: scheme and host.
     pub shown_url: String,
     pub method: String,
-    /// authorization_header.
     pub authorization_header: Option<Sealed>,
 }
 
-/// A failure that is to be told.
+/// A pending failure notification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
     /// The run that failed.
     pub run: TaskRun,
-    /// Where to.
+    /// The integration to send it to.
     pub integration: String,
-    /// Since when.
     pub created_on_ms: UnixMillis,
 }
 
-/// A task by its name.
+/// Looks up a task that must exist.
 ///
 /// # Errors
 /// Not found.

@@ -1,4 +1,4 @@
-//! Reads of tasks, runs and notification integrations.
+//! Read access to tasks, runs and notification integrations.
 
 use stevedore_types::Result;
 use stevedore_types::clock::UnixMillis;
@@ -12,7 +12,7 @@ pub fn task(view: &dyn ReadView, name: &str) -> Result<Option<Task>> {
     keys::read(view, &keys::task(name))
 }
 
-/// All tasks, by name.
+/// All tasks, sorted by name.
 pub fn tasks(view: &dyn ReadView) -> Result<Vec<Task>> {
     keys::read_all(view, &keys::tasks())
 }
@@ -26,7 +26,7 @@ pub fn live_task_runs(view: &dyn ReadView) -> Result<Vec<TaskRun>> {
     keys::read_all(view, &keys::live_task_runs())
 }
 
-/// Runs of all tasks, or of those of a name, newest first, before one.
+/// Returns the runs older than `before`, newest first, for all tasks or for those named `of`.
 pub fn task_runs(
     view: &dyn ReadView,
     of: Option<&str>,
@@ -47,24 +47,23 @@ pub fn task_runs(
     Ok(runs)
 }
 
-/// Whether a run ended before a time.
+/// Whether any run ended before `before_ms`.
 pub fn has_old_task_runs(view: &dyn ReadView, before_ms: UnixMillis) -> Result<bool> {
     let Some((key, value)) = view.scan(&keys::ended_task_runs(), None, 1)?.pop() else { return Ok(false) };
     let oldest = task_run(view, keys::decode(&key, &value)?)?;
     Ok(oldest.and_then(|run| run.completed_on_ms).is_none_or(|ended| ended < before_ms))
 }
 
-/// A notification integration.
 pub fn integration(view: &dyn ReadView, name: &str) -> Result<Option<NotificationIntegration>> {
     keys::read(view, &keys::integration(name))
 }
 
-/// All notification integrations, by name.
+/// All notification integrations, sorted by name.
 pub fn integrations(view: &dyn ReadView) -> Result<Vec<NotificationIntegration>> {
     keys::read_all(view, &keys::integrations())
 }
 
-/// Failures that are to be told, oldest first.
+/// Pending failure notifications, oldest first.
 pub fn notifications(view: &dyn ReadView, limit: usize) -> Result<Vec<Notification>> {
     view.scan(&keys::notifications(), None, limit)?
         .iter()

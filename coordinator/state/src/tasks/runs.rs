@@ -1,4 +1,4 @@
-//! Runs: how they begin, go on and end.
+//! Starts, advances and ends task runs.
 
 use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
@@ -29,7 +29,7 @@ impl Root {
     }
 }
 
-/// A run of a task; one without a root begins a graph.
+/// Creates a run of a task. A run without a root starts a new graph.
 fn new_run(
     writes: &mut WriteSet<'_>,
     task: &Task,
@@ -62,7 +62,7 @@ fn new_run(
     })
 }
 
-/// Has a run begin. The task's record is the caller's to write.
+/// Starts a run. The caller must write the task's record.
 fn start(writes: &mut WriteSet<'_>, task: &mut Task, run: &Run) -> Outcome<()> {
     task.live = Some(run.number);
     if run.graph == run.number {
@@ -75,7 +75,7 @@ fn start(writes: &mut WriteSet<'_>, task: &mut Task, run: &Run) -> Outcome<()> {
     index(writes, run)
 }
 
-/// Records a run that does not take place.
+/// Records a skipped run.
 fn skip(writes: &mut WriteSet<'_>, mut run: Run, remark: String) -> Outcome<()> {
     run.state = RunState::Skipped;
     run.remark = Some(remark);
@@ -156,7 +156,7 @@ pub(crate) fn take_tick(writes: &mut WriteSet<'_>, tick: &Tick) -> Outcome<Comma
     Ok(CommandResult::TaskRun { run: Some(run.number) })
 }
 
-/// The id of the row that stands for missed ticks.
+/// The id of the history row that represents missed ticks.
 fn skipped_id(run: Uuid) -> Uuid {
     Uuid::from_u128(!run.as_u128())
 }
@@ -270,7 +270,7 @@ fn count_failures(writes: &WriteSet<'_>, task: &mut Task, state: RunState) {
     }
 }
 
-/// Begins the runs of those that waited for this one last.
+/// Starts the tasks for which this run was the last unfinished predecessor.
 fn start_followers(writes: &mut WriteSet<'_>, run: &Run) -> Outcome<()> {
     let all = tasks(writes.view())?;
     for mut follower in all.iter().cloned() {
@@ -280,7 +280,7 @@ fn start_followers(writes: &mut WriteSet<'_>, run: &Run) -> Outcome<()> {
         if writes.read::<TaskRun>(&keys::graph_member(run.graph, follower.id))?.is_some() {
             continue;
         }
-        // Suspended predecessors are passed over, as if they were not there.
+        // Suspended predecessors are ignored.
         let mut ready = true;
         for name in &follower.definition.after {
             let Some(predecessor) = all.iter().find(|task| task.name == *name) else { continue };
@@ -309,7 +309,7 @@ fn start_followers(writes: &mut WriteSet<'_>, run: &Run) -> Outcome<()> {
     Ok(())
 }
 
-/// The graph ends with its last run.
+/// Removes a run from its graph. The graph ends with its last run.
 fn end_in_graph(writes: &mut WriteSet<'_>, run: &Run) -> Outcome<()> {
     let mut graph: Graph = writes.read(&keys::task_graph(run.graph))?.unwrap_or(Graph { live: 1 });
     graph.live = graph.live.saturating_sub(1);
@@ -337,7 +337,7 @@ pub(crate) fn trim(writes: &mut WriteSet<'_>, before_ms: UnixMillis, limit: u32)
             if run.completed_on_ms.is_none_or(|ended| ended >= before_ms) {
                 return Ok(CommandResult::Progress { done: true });
             }
-            // What is still to be told needs the run.
+            // A pending notification still needs the run.
             if writes.read::<Notification>(&keys::notification(number))?.is_some() {
                 continue;
             }

@@ -1,4 +1,5 @@
-//! Accounts: there is always an administrator, grants are of objects and not of names, and nothing is left of who went.
+//! Accounts: an administrator always exists, grants belong to objects rather than names, and dropped users and roles leave
+//! nothing behind.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ fn grant(privilege: P, object: Object, to: Grantee) -> Command {
 }
 
 impl World {
-    /// With the administrator `root`.
+    /// Creates a state with the administrator `root`.
     fn with_root() -> Self {
         let mut world = Self::new();
         world.ok(create("root", Some(ACCOUNT_ADMIN)));
@@ -98,7 +99,7 @@ fn an_administrator_who_can_sign_in_is_always_left() {
     world.ok(role("chief"));
     world.ok(create("ada", Some("chief")));
     world.ok(grant_role(ACCOUNT_ADMIN, to_role("chief")));
-    // Each may go while the other is there.
+    // Either administrator may be removed while the other remains.
     world.ok(alter("root", UserChange::Disabled(true)));
     for refused in [
         drop_user("ada"),
@@ -146,7 +147,7 @@ fn grants_are_of_objects_and_not_of_their_names() {
     assert!(!world.may("ada", P::Select, &second));
     world.ok(Command::UndropTable { database: "default".into(), name: "t".into() });
     assert!(world.may("ada", P::Select, &first));
-    // On a database it holds for all that is and will be in it.
+    // A grant on a database applies to all its current and future objects.
     let database = Object::Database(catalog::database(&world.state, "default").unwrap().unwrap().id);
     world.ok(grant(P::Insert, database.clone(), to_user("ada")));
     assert!(world.may("ada", P::Insert, &second) && !world.may("ada", P::Drop, &database));
@@ -168,7 +169,7 @@ fn what_is_created_has_an_owner_whose_task_keeps_him() {
     world.ok(account(AccountCommand::GiveOwnership { object: task.clone(), to: to_role(ACCOUNT_ADMIN) }));
     world.ok(drop_role("etl"));
     assert_eq!(owner(&world.state, &table).unwrap(), None);
-    // Another role of the name has nothing of it.
+    // A new role of the same name inherits nothing.
     world.ok(role("etl"));
     world.ok(grant_role("etl", to_user("ada")));
     assert!(!world.rights("ada").sees(&table).unwrap());
@@ -197,7 +198,7 @@ fn a_session_works_with_the_roles_that_it_chooses_among_its_own() {
     assert_eq!(with(None, false), (true, true, Some("reader".into())));
     assert_eq!(with(None, true), (true, false, Some("reader".into())));
     assert_eq!(with(Some("writer"), true), (false, true, Some("writer".into())));
-    // One that he does not have does not help.
+    // Setting a role that the user lacks has no effect.
     assert_eq!(with(Some(ACCOUNT_ADMIN), true), (true, false, Some("reader".into())));
 }
 
@@ -216,7 +217,7 @@ fn a_session_may_have_more_roles_than_its_user() {
     assert!(rights(&["reader", "unheard of"]).may(P::Select, &table).unwrap());
     assert_eq!(rights(&["reader", "unheard of"]).roles(), [PUBLIC, "reader"].map(str::to_owned).into());
     assert!(rights(&[ACCOUNT_ADMIN]).is_unlimited());
-    // Nothing of it stays.
+    // None of its privileges remain.
     assert!(!world.may("ada", P::Select, &table));
 }
 
@@ -260,7 +261,7 @@ fn new_token(user: &str, name: &str, lives_ms: i64) -> NewToken {
 }
 
 impl World {
-    /// The number of a new token, or of the one that is there.
+    /// Returns the id of the new or existing token.
     fn make_token(&mut self, token: NewToken, if_not_exists: bool, or_replace: bool) -> (u64, bool) {
         match self.ok(account(AccountCommand::CreateToken { token, if_not_exists, or_replace })) {
             CommandResult::Created { id, created } => (id, created),
@@ -324,7 +325,7 @@ fn a_user_has_none_of_the_files_of_who_had_the_name_before() {
     let mut world = World::with_root();
     let stage = |world: &World| user(&world.state, "ada").unwrap().unwrap().stage;
     world.ok(create("ada", None));
-    // What was there before there were accounts is found by the name.
+    // Files from before accounts existed are found by the user's name.
     assert_eq!(stage(&world), None);
     world.ok(alter("ada", UserChange::Disabled(true)));
     assert_eq!(stage(&world), None);

@@ -1,6 +1,6 @@
 use super::*;
 
-/// A running job with so many files in one slice.
+/// Creates a running job with `files` files in one slice.
 fn running(files: u32) -> (World, TableId, JobId) {
     running_with(files, |_| {})
 }
@@ -52,7 +52,7 @@ fn what_a_lost_attempt_staged_does_not_count() {
     assert_eq!(result, CommandResult::Leased { attempt: Attempt(2) });
     assert_eq!(world.data_files(job), Vec::<String>::new());
     assert_eq!(world.statuses(job)[0].status, FileStatusKind::Pending);
-    // The new attempt starts at chunk 0 and adds up by itself.
+    // The new attempt starts at chunk 0, with its own totals.
     world.ok(report(attempt_key(job, 0, 2), 0, vec![loaded(0, 0, 3)], vec!["kept".into()]));
     assert_eq!(world.data_files(job), ["kept"]);
     assert_eq!(world.statuses(job)[0].rows, 3);
@@ -298,7 +298,7 @@ fn the_parts_of_a_file_add_up_and_the_first_error_is_that_of_the_lowest_part() {
     }
     let status = world.statuses(job).remove(0);
     assert_eq!((status.rows, status.errors), (30, 3));
-    // Part 0 has 10 lines, the error is in the fourth of part 1.
+    // Part 0 has 10 lines, and the error is on line 4 of part 1.
     assert_eq!((status.first_error_line, status.status), (14, FileStatusKind::PartiallyLoaded));
 }
 

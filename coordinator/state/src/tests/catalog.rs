@@ -86,7 +86,7 @@ fn tables_are_found_renamed_dropped_and_brought_back() {
     assert_eq!(world.refused(Command::CreateTable(other.clone())).kind(), ErrorKind::AlreadyExists);
     other.if_not_exists = true;
     assert_eq!(world.ok(Command::CreateTable(other.clone())), CommandResult::Table { table, created: false });
-    // The same proposal, tried again after its result was forgotten.
+    // Retry the same proposal after its result was evicted.
     assert_eq!(world.ok(Command::CreateTable(new_table("t"))), CommandResult::Table { table, created: true });
 
     let rename = |from: &str, to: &str| Command::RenameTable {

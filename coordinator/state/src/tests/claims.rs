@@ -112,7 +112,7 @@ fn a_committed_force_is_what_counts_from_then_on() {
     world.load(one);
     let forced = world.copy_with(2, table, |spec| spec.force = true);
     world.claim_files(forced, vec![listed("a", 2)]);
-    // The clock of a new leader is behind: the log's order counts.
+    // The new leader's clock is behind, but log order decides.
     world.now_ms -= 500;
     world.load(forced);
     assert_eq!(world.entry(table, "a").loaded_by.unwrap().job, forced);
@@ -198,12 +198,12 @@ fn a_half_listed_job_never_runs() {
     world.claim(job, &["a", "b"]);
     let slices = vec![NewSlice { files: vec![SliceFile::whole(FileIndex(0))], bytes: 1 }];
     world.ok(Command::PlanSlices { job, first: SliceIndex(0), slices: slices.clone() });
-    // A lease, a seal with the planner's count, a seal with the true count: none starts it.
+    // The job cannot be started by a lease, or by SealJob with either the planner's count or the true count.
     world.refused(lease(job, 0, "w", false));
     world.refused(Command::SealJob { job, files: 1, slices: 1, notes: Vec::new() });
     let error = world.refused(Command::SealJob { job, files: 2, slices: 1, notes: Vec::new() });
     assert!(error.to_string().contains("2 files claimed and 1 planned"), "{error}");
-    // The same slices again change nothing; a second place for a file is refused.
+    // Planning the same slices again changes nothing. Planning a file twice is refused.
     world.ok(Command::PlanSlices { job, first: SliceIndex(0), slices: slices.clone() });
     let error = world.refused(Command::PlanSlices { job, first: SliceIndex(1), slices });
     assert!(error.to_string().contains("planned twice"), "{error}");
@@ -255,20 +255,20 @@ fn a_leader_that_plans_for_other_workers_goes_on_from_what_is_planned() {
         first: SliceIndex(first),
         slices: slices.to_vec(),
     };
-    // The first leader cuts 'b' into 4, and is lost after two of them.
+    // The first leader splits 'b' into 4 parts, and is lost after planning two of them.
     world.ok(plan(0, &[slice(&[whole(0)]), slice(&[part(0, 4)]), slice(&[part(1, 4)])]));
     let planned = |world: &World| -> Vec<Option<(u32, u32)>> {
         (0..4).map(|n| read::planned_parts(&world.state, job, FileIndex(n)).unwrap()).collect()
     };
     assert_eq!(planned(&world), [Some((1, 1)), Some((2, 4)), None, None]);
-    // What it had on its way comes before what the next leader plans, which would cut and gather otherwise.
+    // Its in-flight command arrives before the plan of the next leader, which would split and group the files differently.
     world.ok(plan(3, &[slice(&[part(2, 4)])]));
     let error = world.refused(plan(3, &[slice(&[part(2, 4), part(3, 4)]), slice(&[whole(2), whole(3)])]));
     assert!(error.to_string().contains("was planned otherwise") && error.is_retryable(), "{error}");
-    // The next leader looks again, and goes on from there.
+    // The next leader reads the state again and continues from there.
     assert_eq!(planned(&world)[1], Some((3, 4)));
     world.ok(plan(4, &[slice(&[part(3, 4)]), slice(&[whole(2), whole(3)])]));
-    // Whatever of the first one still comes is refused, and doubles nothing.
+    // Late commands from the first leader are refused and duplicate nothing.
     for late in [plan(4, &[slice(&[part(3, 4)]), slice(&[whole(2)])]), plan(6, &[slice(&[whole(2)])])] {
         let error = world.refused(late);
         assert!(error.kind() == ErrorKind::Conflict && error.is_retryable(), "{error}");
@@ -320,7 +320,7 @@ fn an_idempotency_key_finds_the_job_of_the_first_call() {
     assert_eq!(again, CommandResult::JobCreated { job: one, existing: true });
     assert!(read::job(&world.state, job_id(2)).unwrap().is_none());
     assert_eq!(read::job_by_key(&world.state, "k").unwrap(), Some(one));
-    // Two at once under one key: the second is told that its own request will not run.
+    // Two different requests use one key: the second is refused.
     let mut other = copy_spec(table);
     keyed(&mut other);
     other.request = "another statement".into();
@@ -404,7 +404,7 @@ fn files_that_were_not_sent_are_counted_and_named_up_to_a_limit_and_never_twice(
     );
     let (skipped, _) = read::skipped_files(&world.state, job, None, 100).unwrap();
     assert_eq!(skipped.iter().map(|group| group.names.len()).collect::<Vec<_>>(), [1_000, 3]);
-    // A gap; a reason that only the ledger may find; more names than files.
+    // Refused: a gap in the chunks, a reason that only the ledger may determine, and more names than files.
     world.refused(Command::SkipFiles { job, chunk: 3, skipped: Vec::new() });
     let changed = vec![group(SkipReason::Changed, 1, 0..1)];
     let error = world.refused(Command::SkipFiles { job, chunk: 2, skipped: changed });

@@ -26,7 +26,7 @@ fn refusals_are_remembered_too_and_leave_nothing_else() {
     let job = world.copy(1, table);
     let before: Vec<_> =
         world.state.pairs().filter(|(k, _)| k[0] != b'P').map(|(k, v)| (k.clone(), v.clone())).collect();
-    // The first file is fine, the second one refuses the command.
+    // The first file is valid, but the second causes the command to be refused.
     let mut bad = listed("b", 1);
     bad.path = String::new();
     world.refused(Command::ClaimFiles { job, chunk: 0, files: vec![listed("a", 1), bad] });
@@ -81,7 +81,7 @@ fn settling_changes_no_answer_and_lets_the_job_be_trimmed() {
     world.claim(cancelled, &["d"]);
     world.end(cancelled, JobEnding::Cancelled);
     let before: Vec<LedgerEntry> = ["a", "b", "c", "d"].map(|name| world.entry(table, name)).into();
-    // Not settled: it cannot be trimmed, or its loads would be forgotten.
+    // A job that is not finalized cannot be trimmed, or its loads would be lost.
     assert_eq!(world.ok(trim(i64::MAX)), CommandResult::Progress { done: true });
     assert_eq!(read::unsettled_jobs(&world.state, 9).unwrap(), [one, cancelled]);
 
@@ -218,7 +218,7 @@ fn history_says_why_a_listed_file_was_not_loaded_and_what_failed() {
     let holder = world.copy(2, table);
     world.claim(holder, &["held"]);
 
-    // A load that takes nothing: each file with its reason, over two chunks of the listing.
+    // A load that claims nothing shows each file with its reason, across two listing chunks.
     let nothing = world.copy_with(3, table, |spec| spec.max_files = Some(0));
     let empty = ListedFile { version: FileVersion { size: 0, ..version(1) }, ..listed("empty", 1) };
     world.claim_files(nothing, vec![listed("a", 1), listed("b", 2), listed("held", 1)]);
@@ -227,7 +227,7 @@ fn history_says_why_a_listed_file_was_not_loaded_and_what_failed() {
     world.ok(Command::SealJob { job: nothing, files, slices, notes: Vec::new() });
     world.commit(nothing);
 
-    // A load that a file failed: only that file is told of, not those that nothing is known of.
+    // A load that failed on a file shows only that file, because nothing is known about the others.
     let failed = world.copy(4, table);
     world.claim(failed, &["c", "d"]);
     world.plan(failed, 1);
@@ -270,7 +270,7 @@ fn history_says_why_a_listed_file_was_not_loaded_and_what_failed() {
     let of = |job| world.history(table, 9).into_iter().find(|entry| entry.job == job).unwrap();
     assert_eq!((of(one).snapshot_id, of(failed).snapshot_id), (Some(7), None));
 
-    // TRUNCATE begins it anew.
+    // TRUNCATE resets the history.
     world.truncate(table);
     assert!(world.history(table, 9).is_empty());
 }

@@ -12,7 +12,7 @@ fn wanted(columns: &[(&str, &str)]) -> Vec<WantedColumn> {
 }
 
 impl World {
-    /// Reserves over metadata whose last field id is 2.
+    /// Reserves columns against metadata whose last field id is 2.
     fn reserve(&mut self, job: JobId, columns: Vec<WantedColumn>) -> Vec<(String, i32)> {
         let command = Command::ReserveColumns { job, schema_id: 0, last_column_id: 2, columns };
         match self.ok(command) {
@@ -24,7 +24,7 @@ impl World {
         }
     }
 
-    /// A load that brings columns, claimed and not yet planned.
+    /// Creates a load that adds columns, with its files claimed but not yet planned.
     fn bringing(&mut self, number: u128, table: TableId, columns: &[(&str, &str)]) -> (JobId, Vec<i32>) {
         let job = self.copy(number, table);
         let names: Vec<String> = (0..3).map(|n| format!("{number}-{n}")).collect();
@@ -33,7 +33,7 @@ impl World {
         (job, reserved.into_iter().map(|(_, id)| id).collect())
     }
 
-    /// Flips a table to another schema, as ALTER TABLE does.
+    /// Changes a table's schema, as ALTER TABLE does.
     fn alter(&mut self, table: TableId, schema_id: i32, ids: Option<FieldIds>) -> TableCommitOutcome {
         let record = read::table_by_id(&self.state, table).unwrap().unwrap();
         let kind = TableChangeKind::Alter { comment: None };
@@ -58,12 +58,12 @@ fn loads_that_bring_the_same_column_share_its_id_and_no_other_is_handed_out_twic
     assert_eq!(a, [3, 4, 6]);
     let (b, ids) = world.bringing(2, table, &[("y", "INT"), ("x", "DOUBLE"), ("z", "INT")]);
     assert_eq!(ids, [6, 7, 8]);
-    // A name in another case is another column until its commit.
+    // Until the commit, a name in a different case is a different column.
     assert_eq!(world.bringing(3, table, &[("X", "INT")]).1, [9]);
-    // What was reserved for a job that is gone is not used again.
+    // Ids reserved for an ended job are not reused.
     world.end(b, JobEnding::Cancelled);
     assert_eq!(world.bringing(4, table, &[("z", "INT"), ("y", "INT")]).1, [10, 6]);
-    // Another table has ids of its own.
+    // Each table has its own ids.
     let other = world.table("other");
     assert_eq!(world.bringing(5, other, &[("x", "INT")]).1, [3]);
 }
@@ -74,7 +74,7 @@ fn an_id_that_the_metadata_knows_is_not_shared() {
     let table = world.table("t");
     let (_, a) = world.bringing(1, table, &[("x", "INT")]);
     assert_eq!(a, [3]);
-    // Meanwhile the column came to be, and was dropped: the metadata counts it.
+    // In the meantime the column was added and dropped, so its id is in the metadata.
     let job = world.copy(2, table);
     let columns = wanted(&[("x", "INT")]);
     let command = Command::ReserveColumns { job, schema_id: 0, last_column_id: 3, columns };
@@ -116,7 +116,7 @@ fn alter_table_steps_around_ids_that_were_reserved_meanwhile() {
     assert_eq!(moved, TableCommitOutcome::Moved { current_location: "wh/t/v0".into() });
     let committed = world.alter(table, 1, Some(FieldIds { after: 3, last: 4 }));
     assert!(matches!(committed, TableCommitOutcome::Committed { .. }));
-    // And loads step around its ids, whatever the metadata that they looked at says.
+    // Loads avoid the change's ids, regardless of the metadata that they read.
     let job = world.copy(2, table);
     let columns = wanted(&[("y", "INT")]);
     let command = Command::ReserveColumns { job, schema_id: 1, last_column_id: 2, columns };
@@ -151,7 +151,7 @@ fn slices_run_again_when_other_columns_are_reserved_and_what_they_reported_count
     let report = world.whole_report(first);
     let zombie = report.clone();
     world.ok(report);
-    // Not while slices run: they would write different columns.
+    // Refused while slices are running, because they would write different columns.
     let columns = wanted(&[("x", "DOUBLE"), ("y", "INT")]);
     let again = Command::ReserveColumns { job, schema_id: 0, last_column_id: 2, columns };
     assert_eq!(world.refused(again.clone()).kind(), ErrorKind::Conflict);
@@ -162,7 +162,7 @@ fn slices_run_again_when_other_columns_are_reserved_and_what_they_reported_count
     let CommandResult::Columns(ColumnsOutcome::Reserved(record)) = world.ok(again) else { panic!() };
     let ids: Vec<i32> = record.columns.iter().map(|column| column.id).collect();
     assert_eq!((record.rounds, ids.as_slice()), (1, [5, 6].as_slice()));
-    // Nothing runs and nothing commits until all of them are reopened.
+    // Nothing runs or commits until all slices are reopened.
     assert_eq!(world.refused(Command::CommitJob(stale.clone())).kind(), ErrorKind::Conflict);
     assert_eq!(world.ok(Command::ReopenSlices { job, limit: 2 }), CommandResult::Progress { done: false });
     assert_eq!(world.refused(lease(job, 0, "w", false)).kind(), ErrorKind::Conflict);
@@ -174,7 +174,7 @@ fn slices_run_again_when_other_columns_are_reserved_and_what_they_reported_count
     assert_eq!(reopened.output_bytes, 0);
     assert!(world.data_files(job).is_empty());
     assert!(world.statuses(job).iter().all(|file| file.status == FileStatusKind::Pending));
-    // A report of the earlier round is late.
+    // A late report from the earlier round is refused.
     assert_eq!(world.refused(zombie).kind(), ErrorKind::Conflict);
 
     world.accept_all(job);

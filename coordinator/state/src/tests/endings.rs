@@ -77,7 +77,7 @@ fn truncate_during_a_load_aborts_it_and_clears_the_ledger() {
     assert!(world.refused(Command::CreateJob { job: job_id(3), spec }).is_retryable());
     let after = world.copy(4, table);
     assert_eq!(world.claim(after, &["a", "b"]), [claimed(0), claimed(1)]);
-    // Settling the old loads does not bring their entries back.
+    // Finalizing the old loads does not restore their entries.
     world.ok(Command::SettleLedger { job: before, limit: 10 });
     world.ok(Command::SettleLedger { job: loading, limit: 10 });
     assert_eq!(world.entry(table, "a").loaded_by, None);
@@ -162,7 +162,7 @@ fn a_commit_aborts_when_any_of_its_tables_is_not_the_one_it_rests_on() {
     let mut second = commit.tables[0].clone();
     (second.table, second.uuid, second.expected_location) = (log, record.uuid, record.metadata_location);
     commit.tables.push(second);
-    // The same metadata as before, but another epoch. The job does not load into it by itself.
+    // The table gets the same metadata but a new epoch. It is not the job's own target.
     world.ok(Command::DropTable { database: "default".into(), name: "log".into(), if_exists: false });
     world.ok(Command::UndropTable { database: "default".into(), name: "log".into() });
     assert!(matches!(world.commit_with(commit), CommitOutcome::Aborted(_)));
@@ -213,7 +213,7 @@ fn create_table_as_creates_its_table_with_the_rows_or_not_at_all() {
 
 #[test]
 fn purge_is_recorded_file_by_file_and_a_path_that_appears_again_is_new() {
-    // The ledger's entries are made explicit before the purge, or after it.
+    // The ledger entries may be finalized before or after the purge.
     purge(true);
     purge(false);
 }
@@ -257,7 +257,7 @@ fn purge(settle_first: bool) {
     let found = vec![listed("a", 1), listed("c", 2), listed("d", 1)];
     assert_eq!(
         world.claim_files(two, found),
-        // A listing older than the purge still shows the very version that was purged.
+        // A listing taken before the purge still shows the exact version that was purged.
         [ClaimOutcome::AlreadyLoaded, ClaimOutcome::Changed, ClaimOutcome::AlreadyLoaded]
     );
     assert_eq!(world.claim_files(two, vec![again]), [claimed(0)]);

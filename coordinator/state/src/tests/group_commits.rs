@@ -1,4 +1,4 @@
-//! Several jobs in one version of their table: all of them, or none and the reason.
+//! Group commits: either all jobs commit in one table version, or none does and the result gives the reason.
 
 use stevedore_types::ids::StreamId;
 
@@ -55,7 +55,7 @@ fn each_job_has_its_own_result_and_ledger_entries() {
         assert_eq!(world.entry(table, file).loaded_by.unwrap().job, job, "{file}");
     }
     assert_eq!(world.rows(table), 6);
-    // Proposed again, by a leader that did not hear the answer: nothing changes.
+    // A leader that missed the result proposes again, and nothing changes.
     assert_eq!(world.commit_group(commit), GroupCommitOutcome::Ended(vec![plain, reader, purging]));
     assert_eq!(world.rows(table), 6);
 }

@@ -16,7 +16,7 @@ fn linked_stores_share_claims_and_loads_until_truncate() {
     let first = world.copy(1, table);
     let second = world.copy_with(2, table, |spec| spec.store = Some(other_store()));
     assert_eq!(world.claim(first, &["a"]), [claimed(0)]);
-    // The first job began before the link, and is bound by it all the same.
+    // The first job started before the link was recorded, but the link still applies to it.
     world.ok(change(second, LedgerChange::LinkStores(vec![store()])));
     assert_eq!(world.claim(second, &["a", "b"]), [ClaimOutcome::ClaimedBy(first), claimed(0)]);
     assert_eq!(world.claim(first, &["b"]), [ClaimOutcome::ClaimedBy(second)]);
@@ -101,7 +101,7 @@ fn runs_that_load_nothing_leave_the_history() {
     let mut lengths = Vec::new();
     for number in 1..=40 {
         let job = world.copy(number, table);
-        // Two schedules take turns, each with a changed file of its own.
+        // Two schedules alternate, each with its own changed file.
         let changed = listed(if number % 2 == 0 { "even" } else { "odd" }, if number <= 2 { 1 } else { 2 });
         world.claim_files(job, vec![listed("same", 1), changed]);
         world.load(job);

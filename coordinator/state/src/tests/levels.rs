@@ -1,4 +1,4 @@
-//! The feature level: who ends at it, and what is left out below it.
+//! Feature levels: which members stop at a level, and what is omitted at lower levels.
 
 use super::*;
 use crate::level::{feature_level, require_known_level};
@@ -19,7 +19,7 @@ fn a_member_that_does_not_know_the_level_ends_at_the_raising_and_never_starts_ag
     assert_eq!(world.state, before);
     require_known_level(&world.state).unwrap();
 
-    // As a newer version leaves it, on disk or in a snapshot.
+    // The state as a newer version would leave it, on disk or in a snapshot.
     let mut batch = WriteBatch::default();
     batch.put("Ml", format!("{{\"level\":{},\"version\":\"99.1\",\"more\":1}}", KNOWN_LEVEL + 1));
     world.state.write(&batch);
@@ -55,7 +55,7 @@ fn below_a_level_commands_say_less_and_do_what_they_did() {
     let known = Command::RecordPurged { job, files: vec![(file, PurgeOutcome::Changed)], notes: Vec::new() };
     assert_eq!(purged.at_level(0), known);
 
-    // What cannot be said in older words is not proposed.
+    // A command that an older level cannot express is not proposed.
     let compaction = JobSpec { kind: JobKind::Compact, ..copy_spec(TableId(1)) };
     assert_eq!(Command::CreateJob { job, spec: compaction }.at_level(0).level(), 1);
 }

@@ -1,4 +1,4 @@
-//! Compactions and commits that only take old snapshots away: never in the way of a statement.
+//! Compactions and commits that only expire snapshots never block a statement.
 
 use super::transactions::txn_id;
 use super::*;

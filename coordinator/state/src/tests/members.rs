@@ -1,4 +1,4 @@
-//! Coordinators: ids and names are one coordinator's, and who was removed stays known.
+//! Membership: ids and names are unique, and removed coordinators stay on record.
 
 use stevedore_types::ids::NodeId;
 
@@ -31,7 +31,7 @@ fn joined(id: u64, created: bool) -> CommandResult {
 }
 
 impl World {
-    /// Ids and names of those that take part.
+    /// The ids and names of the active members.
     fn members(&self) -> Vec<(u64, String)> {
         let all = read::members(&self.state).unwrap();
         let present = all.into_iter().filter(|member| member.removed_on_ms.is_none());
@@ -48,7 +48,7 @@ fn a_coordinator_gets_an_id_of_its_own_and_keeps_it() {
     let mut world = World::new();
     world.ok(describe(1, "a", "disk-1"));
     assert_eq!(world.ok(join("b", "disk-2")), joined(2, true));
-    // It had no answer, has moved, and asks again.
+    // The coordinator got no response, changed its address, and retries.
     assert_eq!(world.ok(join("b", "disk-2")), joined(2, false));
     assert_eq!(world.ok(join("c", "disk-3")), joined(3, true));
     world.ok(remove(3));
@@ -71,7 +71,7 @@ fn who_comes_back_with_another_disk_takes_the_place_of_the_lost_one() {
     world.ok(join("b", "disk-2"));
     assert_eq!(world.ok(join("b", "disk-3")), joined(3, true));
     assert_eq!(world.members(), named(&[(1, "a"), (3, "b")]));
-    // The lost disk was only away: it is not let in again.
+    // The lost disk comes back, but cannot rejoin.
     let told = world.refused(describe(2, "b", "disk-2")).to_string();
     assert!(told.contains("'b', was removed from the cluster as number 2"), "{told}");
     world.refused(join("b", "disk-2"));
@@ -104,6 +104,6 @@ fn names_ids_and_numbers_are_guarded() {
         world.ok(join(&format!("m{i}"), &format!("disk-m{i}")));
     }
     assert_eq!(world.refused(join("late", "disk-l")).kind(), ErrorKind::ResourceExhausted);
-    // One that replaces another is none too many.
+    // A replacement does not count towards the limit.
     world.ok(join("m1", "disk-new"));
 }

@@ -1,23 +1,23 @@
-//! The rules of exactly once, each with the interleaving that it guards against.
+//! Tests the exactly-once rules, each with the interleaving that it guards against.
 //!
 //! - `claims`: two loads over the same files, chunks proposed again, changed files, FORCE, MAX_FILES.
-//! - `attempts`: zombies, lost workers, reports that do not add up, poisonous files, ON_ERROR.
-//! - `columns`: field ids of columns that loads bring, slices that run again.
+//! - `attempts`: zombies, lost workers, inconsistent reports, faulty files, ON_ERROR.
+//! - `columns`: field ids of columns that loads add, slices that run again.
 //! - `endings`: commit against cancel, rebase, TRUNCATE, DROP and REPLACE during a load, PURGE.
-//! - `group_commits`: several jobs in one version of their table, and those that leave it.
-//! - `catalog`: DDL and its refusals.
+//! - `group_commits`: several jobs in one table version, and jobs that drop out of it.
+//! - `catalog`: DDL and its errors.
 //! - `accounts`: users, roles, grants, ownership.
-//! - `ledger_changes`: other names of a store, adopted loads, rejected files, the history of repeated runs.
+//! - `ledger_changes`: store aliases, adopted loads, rejected files, the history of repeated runs.
 //! - `levels`: members of different versions.
-//! - `upkeep`: retried proposals, settling, sweeping and trimming.
-//! - `upkeep_of_tables`: compactions that give way.
+//! - `cleanup`: retried proposals, finalizing, sweeping and trimming.
+//! - `maintenance`: compactions that yield to statements.
 //! - `statements`: retried statements that are not jobs.
-//! - `streams`: offsets that move with the commit of their reader.
-//! - `tasks`: ticks that are taken once, graphs, failures.
+//! - `streams`: offsets that advance with their reader's commit.
+//! - `tasks`: ticks that are consumed once, graphs, failures.
 //! - `transactions`: several jobs in one commit, snapshots, conflicts, what ends a transaction.
-//! - `worker_groups`: which groups jobs and tasks may name, when one is forgotten.
-//! - `sealing`: secrets that come under another key.
-//! - `restore`: a backup that becomes the beginning of a new cluster.
+//! - `worker_groups`: which groups jobs and tasks may name, and when a group is removed.
+//! - `sealing`: key rotation.
+//! - `restore`: starting a new cluster from a backup.
 //! - `properties`, `transaction_properties`: random logs.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    /// Plans every claimed file, so many to a slice, and seals.
+    /// Plans every claimed file, `per_slice` to a slice, and finishes planning.
     fn plan(&mut self, job: JobId, per_slice: usize) {
         let files: Vec<SliceFile> =
             (0..self.job(job).files).map(|n| SliceFile::whole(FileIndex(n))).collect();
@@ -170,7 +170,7 @@ impl World {
         }
     }
 
-    /// Runs and accepts every pending slice: two rows a file.
+    /// Runs and accepts every pending slice, with two rows per file.
     fn accept_all(&mut self, job: JobId) {
         for slice in read::pending_slices(&self.state, job, None, usize::MAX).unwrap() {
             let attempt = self.lease(job, slice.0, "w");
@@ -179,7 +179,7 @@ impl World {
         }
     }
 
-    /// A report in one chunk that loads everything, into one data file.
+    /// A single-chunk report that loads everything into one data file.
     fn whole_report(&self, attempt: AttemptKey) -> Command {
         let files = read::slice_files(&self.state, attempt.slice).unwrap();
         let reports: Vec<FileReport> = files.iter().map(|file| loaded(file.file.0, file.part, 2)).collect();
@@ -187,7 +187,7 @@ impl World {
         report(attempt, 0, reports, vec![json])
     }
 
-    /// A load of one file, whose rows wait for their commit.
+    /// Creates a load of one file that is ready to commit.
     fn ready(&mut self, number: u128, table: TableId, change: impl FnOnce(&mut JobSpec)) -> JobId {
         let job = self.copy_with(number, table, change);
         self.claim(job, &[&format!("f{number}.csv")]);
@@ -219,7 +219,7 @@ impl World {
         GroupCommit { jobs: jobs.to_vec(), table: self.table_commit(table, jobs) }
     }
 
-    /// The version of a table with the rows of jobs.
+    /// Builds a table version that contains the rows of `jobs`.
     fn table_commit(&self, table: TableId, jobs: &[JobId]) -> TableCommit {
         let table = read::table_by_id(&self.state, table).unwrap().unwrap();
         let rows: u64 = jobs.iter().map(|job| self.job(*job).rows).sum();
@@ -360,7 +360,7 @@ fn job_id(number: u128) -> JobId {
     JobId(Uuid::from_u128(number))
 }
 
-/// A file whose content is a number: equal numbers, equal content.
+/// A file version whose content is identified by a number.
 fn version(content: u64) -> FileVersion {
     FileVersion { size: 100, etag: Some(format!("e{content}")), version: None, last_modified_ms: 5 }
 }
@@ -405,7 +405,7 @@ fn with_errors(mut report: FileReport, errors: u64, line: u64) -> FileReport {
     report
 }
 
-/// A report in one chunk, with the totals that it adds up to.
+/// A single-chunk report with matching totals.
 fn report(attempt: AttemptKey, sequence: u32, files: Vec<FileReport>, data_files: Vec<String>) -> Command {
     let totals = SliceTotals {
         files: files.len() as u64,

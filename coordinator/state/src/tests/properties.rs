@@ -1,4 +1,4 @@
-//! Random logs over a few tables, files, jobs and workers. Whatever the order, the rules hold.
+//! Checks that the invariants hold for random logs over a few tables, files, jobs and workers.
 
 use proptest::prelude::*;
 use stevedore_types::sql_type::SqlType;
@@ -8,7 +8,7 @@ use super::*;
 const TABLES: [&str; 2] = ["t", "uu"];
 const JOBS: u8 = 4;
 
-/// A step that is made into a command by what the state is then, so that most do something.
+/// A step that is turned into a command based on the current state, so that most commands have an effect.
 #[derive(Debug, Clone)]
 enum Step {
     Copy { job: u8, table: u8, force: bool, purge: bool, max_files: Option<u32> },
@@ -48,7 +48,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         }),
         16 => (job(), prop::collection::vec((0u8..6, 0u8..2), 1..5))
             .prop_map(|(job, files)| Step::Claim { job, files }),
-        // Towards the commit, so that most jobs get there unless something comes between.
+        // Favour progress, so that most jobs commit unless something interferes.
         140 => (job(), prop::bool::weighted(0.15)).prop_map(|(job, left_out)| Step::Advance { job, left_out }),
         2 => (job(), 1u8..3).prop_map(|(job, per_slice)| Step::Plan { job, per_slice }),
         6 => (job(), 0u8..4, 0u8..2, any::<bool>())
@@ -82,13 +82,13 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 /// The job, whether it was forced, and the version it read.
 type Load = (JobId, bool, FileVersion);
 
-/// What a user who watches the commits knows.
+/// A model of what a user who watches the commits would know.
 #[derive(Default)]
 struct Oracle {
     /// Loads whose path has not been purged since, by table, ledger generation and path.
     loads: BTreeMap<(TableId, u64, String), Vec<Load>>,
     rows: BTreeMap<TableId, u64>,
-    /// What each field id was handed out for, by its name and type.
+    /// The name and type that each field id was assigned to.
     field_ids: BTreeMap<(TableId, i32), String>,
 }
 
@@ -98,7 +98,7 @@ const LAST_COLUMN: i32 = 2;
 struct Run {
     world: World,
     tables: Vec<TableId>,
-    /// The generation of jobs: a number that was trimmed or ended is used again for a new job.
+    /// The current generation of each job slot. A slot whose job ended or was trimmed is reused for a new job.
     ids: [u128; JOBS as usize],
     oracle: Oracle,
 }
@@ -268,7 +268,7 @@ impl Run {
         assert_eq!(*known, to, "field id {id} of table {table}");
     }
 
-    /// Does what the job waits for.
+    /// Performs the job's next step.
     fn advance(&mut self, job: u8, left_out: bool) {
         let Some(record) = self.found(job) else { return };
         match record.phase {
@@ -305,7 +305,7 @@ impl Run {
             return;
         }
         let Some(current) = read::slice(&self.world.state, id, SliceIndex(index)).unwrap() else { return };
-        // 0: the current attempt; else the number of some attempt, perhaps a zombie's.
+        // 0 means the current attempt. Any other value is an attempt number, possibly a zombie's.
         let number = if attempt == 0 { current.attempt.0 } else { u32::from(attempt) };
         let key = attempt_key(id, index, number);
         let files = read::slice_files(&self.world.state, key.slice).unwrap();
@@ -401,7 +401,7 @@ impl Run {
             == CommandResult::Done
         {
             let key = (record.table.unwrap(), record.ledger_generation, file.path.clone());
-            // What was deleted is what was loaded last: the path is free again.
+            // The deleted version is the one loaded last, so the path is free again.
             let loads = self.oracle.loads.entry(key).or_default();
             if loads.last().is_some_and(|(_, _, version)| version.same_content(&file.version)) {
                 loads.clear();
@@ -440,7 +440,7 @@ pub(super) fn replay(state: &mut MemoryState, log: &[Envelope]) {
     }
 }
 
-/// Few cases, unless PROPTEST_CASES asks for more.
+/// Runs few cases, unless PROPTEST_CASES asks for more.
 pub(super) fn config() -> ProptestConfig {
     let default = ProptestConfig::default();
     let cases = if std::env::var_os("PROPTEST_CASES").is_some() { default.cases } else { 64 };
@@ -460,7 +460,7 @@ proptest! {
             run.step(step);
             run.check();
         }
-        // The same log makes the same bytes; a snapshot of any prefix and the rest do too.
+        // The same log produces the same bytes, and so does a snapshot of any prefix plus the rest of the log.
         let log = &run.world.log;
         let cut = cut.index(log.len());
         let mut replayed = MemoryState::default();

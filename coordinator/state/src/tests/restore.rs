@@ -1,4 +1,4 @@
-//! A state that begins anew from a backup: what was going on is gone, and what happened since is made up for.
+//! Restoring from a backup: work in progress is dropped, and later changes are replayed.
 
 use super::*;
 use crate::catalog::views::{self, ViewChange, ViewCommand};
@@ -48,7 +48,7 @@ fn files_that_were_loaded_after_the_backup_are_not_loaded_again() {
     let files = vec![restored_file("kept", false), restored_file("purged", true)];
     world.restored(restore::record_loads(&world.state, 9, load, files));
     let next = world.copy(1, table);
-    // Another file appeared in the place of the one that was purged.
+    // A new file has appeared at the purged file's path.
     let files = vec![listed("kept", 1), listed("purged", 2), listed("new", 1)];
     assert_eq!(world.claim_files(next, files), [ClaimOutcome::AlreadyLoaded, claimed(0), claimed(1)]);
 
@@ -78,7 +78,7 @@ fn tables_move_to_their_newest_versions_and_streams_to_where_they_were() {
     let moved = StreamMove { stream, from: None, to: Some(77) };
     world.restored(restore::move_stream(&world.state, 9, &moved));
     assert_eq!(world.offset("s"), Some(77));
-    // What the backup has already changes nothing.
+    // Replaying a change that is already in the backup has no effect.
     world.restored(restore::move_stream(&world.state, 9, &StreamMove { to: Some(5), ..moved }));
     assert_eq!(world.offset("s"), Some(77));
 
@@ -116,10 +116,10 @@ fn sessions_of_before_the_restore_have_ended_and_tokens_have_not() {
     let before = known(&world);
     world.restored(restore::begin(&world.state, 9, "restored"));
     let after = known(&world);
-    // Beyond what may have been handed out after the backup.
+    // The stamps are higher than any that may have been assigned after the backup.
     assert!(after.0.stamp > before.0.stamp + 1_000 && after.1.stamp > before.1.stamp + 1_000);
     assert_eq!((after.0.stage, after.1.id), (before.0.stage, before.1.id));
-    // The name may have been another's meanwhile.
+    // Another user may have had the name in the meantime.
     world.ok(user("ada"));
     assert!(accounts::user(&world.state, "ada").unwrap().unwrap().stage.is_some());
 }

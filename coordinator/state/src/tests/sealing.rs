@@ -1,4 +1,4 @@
-//! The keys that secrets are sealed with: a change that nothing is lost in, whoever is slow.
+//! Sealing key rotation loses no secret, even if a coordinator lags behind.
 
 use stevedore_types::secret::Sealed;
 
@@ -7,7 +7,7 @@ use crate::catalog::{StageKind, StageSource};
 use crate::sealing::{SealingCommand, SealingKeys, SecretLocation};
 use crate::tasks::{TaskCommand, Webhook};
 
-/// A value sealed with a key; its nonce is `data`.
+/// A value encrypted with `key`, whose nonce is `data`.
 fn sealed(key: &str, data: &str) -> Sealed {
     Sealed { key_id: key.into(), data: format!("{data:=<16}ciphertext") }
 }
@@ -41,7 +41,7 @@ impl World {
         read::secrets(&self.state).unwrap().into_iter().map(|(_, sealed)| sealed.key_id).collect()
     }
 
-    /// As the leader does it, from what it sees.
+    /// Re-encrypts the secrets in `seen`, as the leader does.
     fn reseal(&mut self, key: &str, seen: Vec<(SecretLocation, Sealed)>) {
         for (place, old) in seen {
             let nonce = old.nonce().to_owned();
@@ -93,7 +93,7 @@ fn each_secret_comes_under_the_new_key_before_the_old_one_is_retired() {
     assert_eq!(world.events, [Event::SealingKeysChanged]);
     let begun = world.sealing_keys();
     assert_eq!((begun.key_id.as_str(), begun.older.clone()), ("new", vec!["old".to_owned()]));
-    // Begun twice, and retired too early.
+    // The rotation is started twice, and the old key is retired too early.
     world.ok(use_key("new"));
     world.ok(retire("new", &["old"]));
     assert_eq!(world.sealing_keys(), begun);
@@ -122,13 +122,13 @@ fn a_secret_that_changed_meanwhile_is_not_put_back() {
     world.ok(secret("c", "old", "1"));
     world.ok(use_key("new"));
     let seen = read::secrets(&world.state).unwrap();
-    // By a coordinator that has not heard of the new key yet: the next round finds it.
+    // A coordinator that has not seen the new key yet adds a secret. The next round finds it.
     world.ok(secret("c", "old", "2"));
     world.reseal("new", seen);
     assert_eq!(read::secrets(&world.state).unwrap()[0].1, sealed("old", "2"));
     world.ok(retire("new", &["old"]));
     assert_eq!(world.sealing_keys().older, ["old"]);
-    // And of one that is gone nothing comes back.
+    // Re-encrypting does not bring back a dropped secret.
     let seen = read::secrets(&world.state).unwrap();
     world.ok(Command::DropConnection { name: "c".into(), if_exists: false });
     world.reseal("new", seen);

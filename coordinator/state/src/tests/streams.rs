@@ -1,4 +1,4 @@
-//! Streams: names, offsets that move in the commit of their reader or not at all, and of two readers one.
+//! Streams: names, offsets that advance only with their reader's commit, and only one winner among two readers.
 
 use stevedore_types::ids::StreamId;
 
@@ -21,7 +21,7 @@ impl World {
         self.stream(name).unwrap().offset
     }
 
-    /// A load whose commit consumes.
+    /// Creates a load whose commit consumes streams.
     fn reader(&mut self, number: u128, table: TableId, consumes: Vec<StreamMove>) -> JobId {
         let job = self.copy_with(number, table, |spec| spec.consumes = consumes);
         self.claim(job, &[&format!("f{number}.csv")]);
@@ -135,7 +135,7 @@ fn the_commit_of_its_reader_moves_a_stream_and_nothing_else_of_the_reader_does()
     world.ok(Command::BeginCommit { job });
     assert_eq!(world.offset("s"), None);
 
-    // Somebody else committed to the target: the commit is to be made anew, and nothing is consumed.
+    // Another commit to the target came first, so this one must be rebased and nothing is consumed.
     let mut stale = world.commit_command(job);
     stale.tables[0].expected_location = "wh/target/older".into();
     assert!(matches!(world.commit_with(stale), CommitOutcome::Moved { .. }));
@@ -144,7 +144,7 @@ fn the_commit_of_its_reader_moves_a_stream_and_nothing_else_of_the_reader_does()
     let commit = world.commit_command(job);
     assert!(matches!(world.commit_with(commit.clone()), CommitOutcome::Committed(_)));
     assert_eq!(world.offset("s"), Some(40));
-    // The same commit again answers the same, whatever became of the stream.
+    // Repeating the commit returns the same result, even if the stream has changed since.
     world.ok(consume(vec![step(stream, Some(40), Some(50))]));
     assert!(matches!(world.commit_with(commit), CommitOutcome::Committed(_)));
     assert_eq!(world.offset("s"), Some(50));

@@ -1,4 +1,4 @@
-//! Scheduled tasks: ticks that are taken once, graphs, failures, and random logs over all of it.
+//! Scheduled tasks: ticks that are consumed once, graphs, failures, and random logs over all of these.
 
 use proptest::prelude::*;
 use stevedore_types::ids::TaskRun;
@@ -117,7 +117,7 @@ fn a_tick_is_taken_once_by_whoever_comes_first() {
     assert_eq!(world.refused(tick(&seen, 1, 2)).kind(), ErrorKind::Conflict);
     assert_eq!(world.task("t").next_tick_ms, Some(5_100));
     assert_eq!(world.task("t").live, Some(run));
-    // A schedule that was changed meanwhile has no such tick.
+    // A tick is refused if the schedule has changed in the meantime.
     world.end_run(run, RunEnd::Succeeded);
     let seen = world.task("t");
     world.resume("t", Some(9_000));
@@ -136,12 +136,12 @@ fn runs_of_a_task_do_not_overlap() {
         world.started(tick(&first, 1, 1));
         assert!(world.refused(execute(name, 2)).to_string().contains("is running"));
     }
-    // The tick of a cron expression is skipped, and that is recorded.
+    // A cron tick is skipped and recorded.
     let task = world.task("c");
     assert_eq!(world.ok(tick(&task, 1, 3)), CommandResult::TaskRun { run: None });
     assert_eq!(world.states("c"), [RunState::Scheduled, RunState::Skipped]);
     assert!(world.runs("c")[1].remark.as_ref().unwrap().contains("had not ended"));
-    // That of an interval waits, and is run at once.
+    // An interval tick waits, and then runs immediately.
     let task = world.task("i");
     assert_eq!(world.refused(tick(&task, 1, 3)).kind(), ErrorKind::Conflict);
     let live = task.live.unwrap();
@@ -183,14 +183,14 @@ fn a_graph_goes_from_its_root_to_those_that_wait_for_all() {
     assert_eq!((a.graph, a.root_name.as_str()), (root, "root"));
     world.end_run(a.number, RunEnd::Succeeded);
     assert!(world.runs("last").is_empty());
-    // The graph has not ended, so that the root may not begin again.
+    // The graph has not ended, so the root cannot start again.
     assert!(world.refused(execute("root", 2)).to_string().contains("do not overlap"));
     world.end_run(b.number, RunEnd::Succeeded);
     let last = world.runs("last")[0].clone();
     assert_eq!(last.graph, root);
     world.end_run(last.number, RunEnd::Succeeded);
     assert_eq!(world.task("root").graph, None);
-    // A failure stops what waits for it; a suspended task is passed over.
+    // A failure stops the tasks that depend on it. A suspended task is skipped.
     let root = world.started(execute("root", 3));
     world.end_run(root, RunEnd::Succeeded);
     let (a, b) = (world.runs("a")[1].number, world.runs("b")[1].number);
@@ -267,7 +267,7 @@ fn a_task_that_keeps_failing_is_suspended_and_told_of() {
     let in_use =
         world.refused(Command::Task(TaskCommand::DropIntegration { name: "hook".into(), if_exists: false }));
     assert!(in_use.to_string().contains("task 't' names it"), "{in_use}");
-    // What is still to be told is not forgotten.
+    // A run with a pending notification is not trimmed.
     world.ok(Command::Task(TaskCommand::EndNotification { run: told[0].run }));
     world.ok(Command::Task(TaskCommand::TrimRuns { before_ms: i64::MAX, limit: 100 }));
     assert_eq!(world.runs("t").iter().map(|run| run.number).collect::<Vec<_>>(), [told[1].run]);
@@ -363,7 +363,7 @@ proptest! {
             };
             world.run(command);
 
-            // Of each task one run at most is live, and the records agree on which.
+            // Each task has at most one live run, and the records agree on which.
             let live = read::live_task_runs(&world.state).unwrap();
             let runs: Vec<Run> =
                 live.iter().map(|run| read::task_run(&world.state, *run).unwrap().unwrap()).collect();
@@ -388,7 +388,7 @@ proptest! {
             prop_assert!(count == names.len() || world.log.iter().any(|e| matches!(
                 &e.command, Command::Task(TaskCommand::Drop { .. })
             )), "two runs of a task at a time: {runs:?}");
-            // No tick of a task began two runs.
+            // No tick of a task started two runs.
             let all = read::task_runs(&world.state, None, None, 1_000).unwrap();
             let mut ids: Vec<Uuid> = all.iter().map(|run| run.id).collect();
             ids.sort_unstable();

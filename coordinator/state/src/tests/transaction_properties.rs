@@ -1,5 +1,5 @@
-//! Random transactions beside each other, beside statements of their own and beside TRUNCATE. Whatever the order,
-//! each has happened as a whole or not at all.
+//! Runs random transactions concurrently with each other, with standalone statements and with TRUNCATE. In every order, each
+//! transaction is atomic.
 
 use proptest::prelude::*;
 use stevedore_types::ids::TransactionId;
@@ -47,10 +47,10 @@ struct Run {
     /// How many transactions each slot has had.
     generations: [u128; TRANSACTIONS as usize],
     jobs: u128,
-    /// The jobs of each transaction whose statements were answered.
+    /// The jobs of each transaction whose statements have returned.
     answered: BTreeMap<TransactionId, Vec<JobId>>,
     rows: BTreeMap<TableId, u64>,
-    /// What each transaction saw of each table at first, and has added.
+    /// What each transaction initially saw in each table, plus what it has added.
     seen: BTreeMap<(TransactionId, TableId), u64>,
 }
 
@@ -114,7 +114,7 @@ impl Run {
                 self.world.claim(job, &[&name]);
                 self.world.plan(job, 1);
                 if self.world.job(job).phase.is_ended() {
-                    // Others hold its only file, or have loaded it: there is nothing to commit.
+                    // Another job has claimed or loaded its only file, so there is nothing to commit.
                     return;
                 }
                 self.world.accept_all(job);
@@ -165,7 +165,7 @@ impl Run {
         }
     }
 
-    /// Commits as whoever looks at the tables as they are would, or with what was right before.
+    /// Commits based on the current tables, or on outdated ones if `stale` is set.
     fn commit(&mut self, id: TransactionId, stale: bool) {
         if !self.is_open(id) {
             return;

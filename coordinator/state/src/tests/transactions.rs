@@ -39,7 +39,7 @@ impl World {
         read::transaction(&self.state, id).unwrap().unwrap()
     }
 
-    /// A COPY of a file within a transaction, up to Committing.
+    /// Runs a COPY of one file within a transaction, up to Committing.
     fn statement(&mut self, number: u128, id: TransactionId, table: TableId, name: &str) -> JobId {
         let job = self.copy_with(number, table, |spec| spec.transaction = Some(id));
         self.claim(job, &[name]);
@@ -78,7 +78,7 @@ impl World {
         assert_eq!(self.transact(command), TransactionOutcome::Prepared { snapshot_id: Some(9) });
     }
 
-    /// The commit as it would be proposed: on the tables as they are, whether or not that is right.
+    /// Builds the commit against the current tables, whether or not that is valid.
     pub(super) fn commit_of(&self, id: TransactionId) -> TransactionCommand {
         let own = read::transaction_tables(&self.state, id).unwrap();
         let tables = own.into_iter().map(|own| {
@@ -122,7 +122,7 @@ fn all_tables_flip_in_one_command_and_not_before() {
     assert_eq!((world.rows(t), world.rows(u)), (0, 0));
     assert_eq!((world.seen(id, t).num_rows, world.seen(id, u).num_rows), (2, 2));
     assert_eq!(world.job(jobs[0]).phase, JobPhase::Committing);
-    // Until then its files are its own.
+    // Until the commit, the transaction holds the claims on its files.
     let other = world.copy(3, t);
     assert_eq!(world.claim(other, &["a"]), [ClaimOutcome::ClaimedBy(jobs[0])]);
     assert!(
@@ -139,7 +139,7 @@ fn all_tables_flip_in_one_command_and_not_before() {
     }
     assert!(world.entry(t, "a").loaded_by.is_some() && world.entry(u, "a").loaded_by.is_some());
     assert_eq!(read::transaction_of_session(&world.state, "s").unwrap(), None);
-    // Again, as a client whose answer was lost would.
+    // Retry, as a client would after losing the response.
     assert_eq!(world.transact(commit), TransactionOutcome::Committed);
     assert_eq!(world.rows(t), 2);
     let rolled_back = world.transact(TransactionCommand::RollBack { id });
@@ -147,7 +147,7 @@ fn all_tables_flip_in_one_command_and_not_before() {
 }
 
 impl World {
-    /// A COPY within a transaction that brings a column, prepared: the transaction's version has that schema then.
+    /// Prepares a COPY that adds a column within a transaction. The transaction's version of the table then has the new schema.
     fn evolve(
         &mut self,
         number: u128,
@@ -197,10 +197,10 @@ fn columns_of_a_transaction_are_its_own_until_it_commits() {
     let table = world.table("t");
     let id = world.begin(1, None);
     assert_eq!(world.evolve(1, id, table, "x", 1), 3);
-    // The next statement's columns come after those, and on the schema that they made.
+    // The next statement's columns get the following ids, and build on the evolved schema.
     assert_eq!(world.evolve(2, id, table, "y", 2), 4);
     assert_eq!((world.schema(table), world.seen(id, table).schema_id), (0, 2));
-    // Rows that others add do not stand in the way.
+    // Rows that others append cause no conflict.
     let other = world.copy(3, table);
     world.claim(other, &["other"]);
     world.load(other);
@@ -226,7 +226,7 @@ fn a_transaction_that_adds_columns_does_not_follow_a_table_whose_columns_changed
     let mut world = World::new();
     let (t, u) = two_tables(&mut world);
     let (one, two) = (world.begin(1, None), world.begin(2, None));
-    // The same column: one field id, and still two schemas of one number.
+    // Both add the same column and share its field id, but still create two schemas with the same id.
     assert_eq!(world.evolve(1, one, t, "x", 1), 3);
     assert_eq!(world.evolve(2, two, t, "x", 1), 3);
     let job = world.statement(3, two, u, "a");
@@ -296,7 +296,7 @@ fn what_a_transaction_sees_is_of_its_beginning() {
     let error = read::version_in(&world.state, &world.transaction(id), record).unwrap_err();
     assert!(error.to_string().contains("was created or replaced after the transaction began"), "{error}");
 
-    // Rows that it adds are built on what it sees, and added to what is there by then.
+    // Its rows are prepared on the version that it sees, and committed onto the latest version.
     let job = world.statement(4, id, t, "mine");
     world.prepare(id, job, TableChangeShape::Appended);
     let stale = TransactionCommand::Commit {
@@ -415,7 +415,7 @@ fn a_silent_client_loses_its_transaction_once_nothing_of_it_runs() {
     world.accept_all(job);
     world.ok(Command::BeginCommit { job });
     world.prepare(id, job, TableChangeShape::Appended);
-    // A sign that came meanwhile counts.
+    // Client activity in the meantime keeps the transaction open.
     assert_eq!(world.transact(idle(since)), TransactionOutcome::Open(id));
     let since = world.transaction(id).active_on_ms;
     assert!(matches!(world.transact(idle(since)), TransactionOutcome::RolledBack(_)));

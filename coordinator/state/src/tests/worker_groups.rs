@@ -1,4 +1,4 @@
-//! Worker groups: known from their first worker on, kept while anything names them.
+//! Worker groups: created by their first worker, and kept while anything refers to them.
 
 use stevedore_types::worker_group::WorkerGroup;
 

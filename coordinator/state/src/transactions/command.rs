@@ -1,4 +1,4 @@
-//! The commands on transactions.
+//! Commands that change transactions.
 
 use serde::{Deserialize, Serialize};
 use stevedore_types::Error;
@@ -13,97 +13,87 @@ use crate::streams::StreamMove;
 use crate::transactions::{TransactionJob, require_open, transaction, transaction_of_session};
 use crate::write_set::{Counters, Outcome, WriteSet, next, refuse};
 
-/// A change of transactions.
+/// A change to transactions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TransactionCommand {
-    /// BEGIN. Changes nothing where the transaction is there already, or its session is in another one.
+    /// BEGIN. Changes nothing if the transaction already exists, or if its session is in another one.
     Begin {
         id: TransactionId,
         /// The session whose statements belong to it.
         session: Option<String>,
-        /// Who begins it.
+        /// The user who begins the transaction.
         user: String,
         /// See [`ClientTransaction::idle_limit_ms`].
         idle_limit_ms: i64,
     },
-    /// A sign of its client.
+    /// Records client activity.
     Touch {
-        /// The transaction.
         id: TransactionId,
     },
-    /// Moves offsets of streams with its commit.
+    /// Registers stream offsets to advance when the transaction commits.
     Consume {
-        /// The transaction.
         id: TransactionId,
         moves: Vec<StreamMove>,
     },
     /// Puts a job's rows into the transaction's version of their table.
     Prepare(JobPreparation),
-    /// COMMIT: flips every table that it has changed and ends all its jobs, together.
+    /// COMMIT: atomically updates every table that the transaction has changed and ends all its jobs.
     Commit {
-        /// The transaction.
         id: TransactionId,
-        /// The tables that it has changed, all of them.
+        /// All tables that the transaction has changed.
         tables: Vec<TableCommit>,
     },
-    /// Rolls it back for a reason of our own. Its session stays in it until the client leaves.
+    /// A server-initiated rollback. The session stays in the failed transaction until the client ends it.
     Fail {
-        /// The transaction.
         id: TransactionId,
-        /// Why.
         error: Error,
-        /// The client is told.
+        /// Whether the error is being reported to the client.
         told: bool,
-        /// Only if this was the last sign of its client, and no statement runs.
+        /// If set, fail only if the client has been inactive since this time and no statement is running.
         idle_since_ms: Option<UnixMillis>,
     },
-    /// ROLLBACK: also of one that failed.
+    /// ROLLBACK, including that of a failed transaction.
     RollBack {
-        /// The transaction.
         id: TransactionId,
     },
-    /// Forgets one that changed nothing; whoever names it next begins it anew.
+    /// Deletes a transaction that has changed nothing. The next statement that names it begins it again.
     Renew {
-        /// The transaction.
         id: TransactionId,
     },
-    /// The files of versions that did not come to be are gone.
+    /// Records that the files of uncommitted table versions have been deleted.
     Swept {
-        /// The transaction.
         id: TransactionId,
     },
-    /// Forgets transactions that ended before a time, oldest first.
+    /// Deletes transactions that ended before `before_ms`, oldest first.
     Trim {
-        /// Ended before this.
         before_ms: UnixMillis,
-        /// At most.
+        /// Maximum number of transactions.
         limit: u32,
     },
 }
 
-/// A version of a table with the rows of a job of a transaction.
+/// A new table version that contains the rows of one job of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobPreparation {
     pub job: JobId,
     pub table: TableId,
     /// The metadata that `new_location` was built on.
     pub expected_location: String,
-    /// The metadata file written for it, under a name of its own.
+    /// The new metadata file, which has a unique name.
     pub new_location: String,
-    /// Its schema, where the job brings columns.
+    /// The new schema, if the job adds columns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_schema_id: Option<i32>,
-    /// What the version holds.
     pub contents: TableContents,
-    /// What the job does to the table.
+    /// How the job changes the table.
     pub shape: TableChangeShape,
-    /// The files written for the version, as far as they are worth remembering.
+    /// The files written for this version that are worth tracking.
     pub written: Vec<String>,
 }
 
 impl TransactionCommand {
-    /// The name, for logs and metrics.
+    /// The command's name in logs and metrics.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Begin { .. } => "begin_transaction",
@@ -256,7 +246,7 @@ pub(super) fn entry_of(
     record: &ClientTransaction,
     job: JobId,
 ) -> Outcome<(u32, TransactionJob)> {
-    // The newest first: it is nearly always the one.
+    // Search newest first, because the job is nearly always the latest.
     for index in (0..record.jobs).rev() {
         if let Some(entry) = writes.read::<TransactionJob>(&keys::transaction_job(record.id, index))?
             && entry.job == job

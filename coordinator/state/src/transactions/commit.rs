@@ -1,4 +1,4 @@
-//! Preparing the jobs of a transaction, and the one command that commits all of them.
+//! Prepares the jobs of a transaction, and commits all of them in one command.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ pub(crate) fn prepare(
         let error = job.error.unwrap_or_else(|| Error::cancelled(format!("job {} has ended", job.id)));
         return Ok(TransactionOutcome::RolledBack(error));
     }
-    // One that brings columns is running until then, since its slices may have to run again.
+    // A job that adds columns stays in Running until now, because its slices may have to run again.
     let brings_columns = jobs::job_columns(writes.view(), job.id)?.is_some();
     let is_ready = job.phase == JobPhase::Committing || (job.phase == JobPhase::Running && brings_columns);
     if !is_ready || !job.all_accepted() {
@@ -50,7 +50,7 @@ pub(crate) fn prepare(
     if job.table != Some(preparation.table) {
         return refuse(Error::invalid(format!("the preparation of job {} does not name its table", job.id)));
     }
-    // A live job's transaction is open: rolling back ends its jobs.
+    // A live job's transaction is always open, because a rollback ends its jobs.
     let mut record = super::require_open(writes, id)?;
     let own: Option<TransactionTable> = writes.read(&keys::transaction_table(id, preparation.table))?;
     let spec = require_spec(writes, job.id)?;
@@ -116,7 +116,7 @@ pub(crate) fn prepare(
     Ok(TransactionOutcome::Prepared { snapshot_id: preparation.contents.snapshot_id })
 }
 
-/// The one command of COMMIT.
+/// Applies COMMIT atomically.
 pub(crate) fn commit(
     writes: &mut WriteSet<'_>,
     id: TransactionId,
@@ -181,7 +181,7 @@ pub(crate) fn commit(
         }
     }
 
-    // Out of what is open first: its own commit is nothing to keep an older version for.
+    // Close the transaction first, so that its own commit does not preserve older table versions for it.
     close(writes, &record)?;
     leave_session(writes, &record)?;
     let ended =
@@ -209,7 +209,7 @@ pub(crate) fn commit(
     Ok(TransactionOutcome::Committed)
 }
 
-/// Ends the prepared jobs as committed, in the order in which their rows came.
+/// Marks the prepared jobs as committed, in the order in which they were prepared.
 fn commit_jobs(
     writes: &mut WriteSet<'_>,
     id: TransactionId,
@@ -235,14 +235,14 @@ fn commit_jobs(
             let flip = flips.iter().find(|(table, _)| table.id == prepared.table);
             flip.and_then(|(_, target)| target.contents.snapshot_id)
         };
-        // It waits for nothing any more: whoever drives jobs has its PURGE to do.
+        // The job is no longer waiting, so the job driver must pick it up for PURGE.
         job.prepared = false;
         finish(writes, &mut job, &spec, snapshot_id)?;
     }
     Ok(())
 }
 
-/// The table as it stands; the inner error: what the transaction rests on is gone for good.
+/// Returns the current table. The inner error means that the transaction can never commit to it.
 fn check_table(
     writes: &WriteSet<'_>,
     own: &TransactionTable,
@@ -260,7 +260,7 @@ fn check_table(
     if table.epoch != own.version.epoch || table.epoch != target.epoch {
         return Ok(Err(gone("was truncated or overwritten")));
     }
-    // A conflict that whoever proposes overlooked: rows that were changed are not those of a newer version.
+    // Catch a conflict that the proposer missed: changes to existing rows cannot be rebased onto a newer version.
     if (own.rewritten || own.overwritten) && target.expected_location != own.base_location {
         return Ok(Err(gone("was changed by another commit")));
     }

@@ -1,4 +1,4 @@
-//! How transactions end without a commit.
+//! Ends transactions without a commit.
 
 use stevedore_types::Error;
 use stevedore_types::clock::UnixMillis;
@@ -11,11 +11,11 @@ use crate::keys;
 use crate::result::TransactionOutcome;
 use crate::write_set::{Outcome, WriteSet};
 
-/// A job has ended without a commit: so has its transaction, unless its statement runs again.
+/// Fails the transaction of a job that ended without committing, unless the statement will be retried.
 pub(crate) fn lost_job(writes: &mut WriteSet<'_>, job: &Job) -> Outcome<()> {
     let Some(id) = job.transaction else { return Ok(()) };
     let error = job.error.clone().unwrap_or_else(|| Error::cancelled("a statement was cancelled"));
-    // A statement that met others' changes looks at the rows again, in a job of its own.
+    // A statement that lost a race with another change reads the rows again in a new job.
     if !job.prepared && error.is_lost_race() {
         return Ok(());
     }
@@ -56,7 +56,7 @@ pub(crate) fn fail(
     Ok(TransactionOutcome::RolledBack(record.error.unwrap_or_else(|| error.clone())))
 }
 
-/// The answer has the reason, if it was not the client's wish.
+/// Rolls back a transaction. If it had already failed, the result includes the reason.
 pub(crate) fn roll_back(writes: &mut WriteSet<'_>, id: TransactionId) -> Outcome<TransactionOutcome> {
     let record = require(writes, id)?;
     match record.phase {
@@ -71,7 +71,7 @@ pub(crate) fn roll_back(writes: &mut WriteSet<'_>, id: TransactionId) -> Outcome
     Ok(TransactionOutcome::RolledBack(record.reason()))
 }
 
-/// Takes an open transaction out of what is open, and forgets what it read.
+/// Removes a transaction from the open ones, and deletes the table versions preserved for it.
 pub(super) fn close(writes: &mut WriteSet<'_>, record: &ClientTransaction) -> Outcome<()> {
     writes.delete(keys::open_transaction(record.number));
     for (key, _) in keys::scan_all(writes.view(), &keys::kept_versions(record.id))? {
@@ -80,7 +80,7 @@ pub(super) fn close(writes: &mut WriteSet<'_>, record: &ClientTransaction) -> Ou
     Ok(())
 }
 
-/// Forgets an open transaction, as if it had never been; its jobs are the caller's to forget.
+/// Deletes an open transaction as if it had never existed. The caller must delete its jobs.
 pub(crate) fn forget(writes: &mut WriteSet<'_>, record: &ClientTransaction) -> Outcome<()> {
     close(writes, record)?;
     leave_session(writes, record)?;
@@ -93,7 +93,7 @@ pub(crate) fn forget(writes: &mut WriteSet<'_>, record: &ClientTransaction) -> O
     Ok(())
 }
 
-/// The session is in no transaction any more.
+/// Detaches the session from the transaction.
 pub(super) fn leave_session(writes: &mut WriteSet<'_>, record: &ClientTransaction) -> Outcome<()> {
     if let Some(session) = &record.session {
         let key = keys::session_transaction(session);
@@ -104,7 +104,7 @@ pub(super) fn leave_session(writes: &mut WriteSet<'_>, record: &ClientTransactio
     Ok(())
 }
 
-/// Rolls back an open transaction: all its jobs end, and their claims with them.
+/// Rolls back an open transaction, ending all its jobs and releasing their claims.
 pub(super) fn undo(
     writes: &mut WriteSet<'_>,
     mut record: ClientTransaction,
@@ -118,7 +118,7 @@ pub(super) fn undo(
     record.phase = phase;
     record.ended_on_ms = Some(writes.now_ms);
     record.error = error.map(clipped);
-    // Written before its jobs end: they find it ended, and leave it alone.
+    // Write the record before ending the jobs, so that they see an ended transaction and leave it unchanged.
     put(writes, &record)?;
     writes.put(keys::unswept_transaction(record.number), &record.id)?;
     let ended =

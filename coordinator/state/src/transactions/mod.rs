@@ -1,12 +1,12 @@
-//! Multi-statement transactions: several jobs, perhaps on several tables, that commit in one command.
+//! Multi-statement transactions: several jobs, possibly on several tables, that commit in one command.
 //!
-//! Owns: the record of a transaction, its jobs in order, its own versions of the tables that it changes, and the
-//! versions that it still reads of tables that others have changed since it began. A job of a transaction goes
-//! through its phases as any other, but it is *prepared* where another one commits: its rows are then in metadata
-//! that only the transaction knows. Until the transaction ends, such a job is Committing and holds its claims.
+//! Owns a transaction's record, its jobs in order, its private versions of the tables that it changes, and the preserved
+//! versions of tables that others have changed since it began. A job in a transaction goes through the usual phases, but is
+//! *prepared* instead of committed: its rows are then in metadata that only the transaction can see. The job stays in
+//! Committing and holds its claims until the transaction ends.
 //!
-//! Must never let a job of a transaction commit by itself, nor a table flip for a transaction without all others
-//! that belong to it. Whoever ends one of its jobs otherwise (TRUNCATE, DROP, a cancellation) has failed the whole.
+//! A job in a transaction never commits on its own, and a transaction never updates only some of its tables. Ending one of its
+//! jobs in any other way (TRUNCATE, DROP, cancellation) fails the whole transaction.
 
 pub(crate) mod command;
 pub(crate) mod commit;
@@ -30,27 +30,26 @@ use crate::keys;
 use crate::streams::StreamMove;
 use crate::write_set::{Outcome, WriteSet, refuse};
 
-/// Transactions that may be open at a time: each of them costs a look whenever a table changes.
+/// Maximum number of open transactions. Each costs one lookup whenever a table changes.
 pub const MAX_OPEN: usize = 1_000;
-/// Statements of one transaction that change something. All of them end in one command.
+/// Maximum number of writing statements per transaction. One command has to end all of them.
 pub const MAX_STATEMENTS: u32 = 1_000;
-/// Tables that one transaction may change: their commit is one command.
+/// Maximum number of tables that a transaction may change. One command has to commit all of them.
 pub const MAX_TABLES: u32 = 40;
 
-/// Streams that one transaction may consume.
+/// Maximum number of streams that a transaction may consume.
 pub const MAX_STREAMS: usize = 100;
 
-/// Where a transaction stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TransactionPhase {
     /// Statements may join it.
     Open,
-    /// It is rolled back, and its client's session is in it until the client says so as well.
+    /// It has been rolled back, but the session stays in it until the client also rolls back.
     Failed,
     /// Its changes are in the tables.
     Committed,
-    /// Nothing of it was changed.
+    /// None of its changes took effect.
     RolledBack,
 }
 
@@ -69,40 +68,38 @@ impl TransactionPhase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientTransaction {
     pub id: TransactionId,
-    /// Counts transactions.
+    /// A sequence number.
     pub number: u64,
-    /// The session whose statements belong to it; none: its statements name it.
+    /// The session whose statements belong to it. `None` if statements name the transaction explicitly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
-    /// Who began it.
+    /// The user who began it.
     pub user: String,
-    /// Where it stands.
     pub phase: TransactionPhase,
-    /// When it began: what it sees of tables is of this moment.
+    /// When it began. It sees tables as of this moment.
     pub begun_on_ms: UnixMillis,
-    /// The last sign of its client.
+    /// The time of the client's last activity.
     pub active_on_ms: UnixMillis,
-    /// It is rolled back without such a sign for so long, while no statement of it runs.
+    /// It is rolled back after this long without client activity, unless a statement is running.
     pub idle_limit_ms: i64,
-    /// The newest table when it began.
+    /// The highest table id when it began.
     pub last_table: u64,
-    /// Jobs so far.
+    /// Number of jobs so far.
     pub jobs: u32,
-    /// Those of them that are prepared.
+    /// Number of prepared jobs.
     #[serde(default)]
     pub prepared: u32,
-    /// Tables that it has changed so far.
+    /// Number of tables changed so far.
     pub tables: u32,
-    /// The streams whose offsets its commit moves; each once.
+    /// The streams whose offsets its commit advances, without duplicates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consumes: Vec<StreamMove>,
-    /// When it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_on_ms: Option<UnixMillis>,
-    /// Why it was rolled back, where its client did not ask for it.
+    /// Why it was rolled back, unless the client requested the rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Error>,
-    /// The client knows of that: a statement of it answered with an error.
+    /// Whether the failure has been reported to the client, as the error of a statement.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub told: bool,
 }
@@ -113,7 +110,7 @@ impl ClientTransaction {
         self.jobs > 0 || !self.consumes.is_empty()
     }
 
-    /// Adds what a statement consumes. Statements that read one stream read it alike.
+    /// Adds the streams that a statement consumes. All statements that read a stream must read the same range.
     fn consume(&mut self, moves: &[StreamMove]) -> Outcome<()> {
         for wanted in moves {
             match self.consumes.iter().find(|known| known.stream == wanted.stream) {
@@ -150,7 +147,6 @@ pub struct TableVersion {
     pub schema_id: i32,
     /// Its default partition spec.
     pub spec_id: i32,
-    /// What it holds.
     pub contents: TableContents,
 }
 
@@ -182,15 +178,15 @@ impl TableVersion {
     }
 }
 
-/// How a job changes its table: what a commit after other commits has to know.
+/// How a job changes its table. Needed to commit after other commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TableChangeShape {
-    /// Its rows come beside those that are there.
+    /// Rows are appended.
     Appended,
-    /// Rows that were there have changed or are gone.
+    /// Existing rows are updated or deleted.
     Rewritten,
-    /// Its rows are the only ones.
+    /// All existing rows are replaced.
     Overwritten,
 }
 
@@ -203,17 +199,17 @@ pub struct TransactionTable {
     pub name: String,
     /// The metadata that the first change was built on.
     pub base_location: String,
-    /// The schema of that metadata, where the transaction has added columns to it: they are its own until it
-    /// commits, so others may have added columns under the same ids and names.
+    /// The base schema, if the transaction has added columns to it. The columns are private until the commit, so others may
+    /// have added columns with the same ids and names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evolved_from: Option<i32>,
     /// The table with all changes so far.
     pub version: TableVersion,
-    /// Rows that were there have changed or are gone.
+    /// Existing rows were updated or deleted.
     pub rewritten: bool,
     /// INSERT OVERWRITE.
     pub overwritten: bool,
-    /// Where the commit put the table, once it has: elsewhere than `version` after a rebase.
+    /// The committed metadata location, once there is one. It differs from `version` after a rebase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub committed_location: Option<String>,
 }
@@ -221,7 +217,7 @@ pub struct TransactionTable {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionJob {
     pub job: JobId,
-    /// The version with its rows, once it is prepared.
+    /// The table version that contains the job's rows, once the job is prepared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prepared: Option<PreparedJob>,
 }
@@ -230,22 +226,22 @@ pub struct TransactionJob {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedJob {
     pub table: TableId,
-    /// Counts the prepared jobs of the transaction.
+    /// The job's position among the transaction's prepared jobs.
     pub order: u32,
-    /// What it does to it.
+    /// How the job changes the table.
     pub shape: TableChangeShape,
-    /// The snapshot that it made.
+    /// The snapshot that the job created.
     pub snapshot_id: Option<i64>,
-    /// The files of this version: they are nobody's if the transaction does not commit with it.
+    /// The files of this version. They are orphaned unless the transaction commits with this version.
     pub written: Vec<String>,
 }
 
-/// The error of what names a transaction that is not known, or not any more.
+/// The error for a transaction that never existed or has been deleted.
 pub(crate) fn unknown(id: TransactionId) -> Error {
     Error::not_found(format!("transaction {id} is not known"))
 }
 
-/// The error of what an ended transaction does not allow.
+/// The error for an operation on an ended transaction.
 fn over(record: &ClientTransaction) -> Error {
     match record.phase {
         TransactionPhase::Committed => {
@@ -255,7 +251,7 @@ fn over(record: &ClientTransaction) -> Error {
     }
 }
 
-/// The error of statements in a transaction that has failed.
+/// The error for a statement in a failed transaction.
 fn aborted(record: &ClientTransaction) -> Error {
     let reason = record.reason();
     Error::conflict("current transaction is aborted, commands ignored until end of transaction block")
@@ -269,7 +265,7 @@ pub(crate) fn require(writes: &WriteSet<'_>, id: TransactionId) -> Outcome<Clien
     }
 }
 
-/// The transaction, if statements may still join it.
+/// Returns the transaction, or refuses the command if it is not open.
 pub(crate) fn require_open(writes: &WriteSet<'_>, id: TransactionId) -> Outcome<ClientTransaction> {
     let record = require(writes, id)?;
     if record.phase == TransactionPhase::Open { Ok(record) } else { refuse(over(&record)) }
@@ -279,7 +275,7 @@ pub(crate) fn put(writes: &mut WriteSet<'_>, record: &ClientTransaction) -> Outc
     Ok(writes.put(keys::transaction(record.id), record)?)
 }
 
-/// A job joins its transaction when it is created.
+/// Adds a newly created job to its transaction.
 pub(crate) fn add_job(
     writes: &mut WriteSet<'_>,
     id: TransactionId,
@@ -304,7 +300,7 @@ pub(crate) fn add_job(
     put(writes, &record)
 }
 
-/// Before a table's record changes: open transactions keep the version that they began with.
+/// Preserves a table's current version for open transactions. Called before the table's record changes.
 pub(crate) fn keep_version(writes: &mut WriteSet<'_>, table: &Table) -> Outcome<()> {
     let open: Vec<TransactionId> = keys::read_all(writes.view(), &keys::open_transactions())?;
     if open.is_empty() {

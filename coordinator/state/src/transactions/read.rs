@@ -1,4 +1,4 @@
-//! Reads of transactions.
+//! Read access to transactions.
 
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::ids::{JobId, TableId, TransactionId};
@@ -16,7 +16,7 @@ pub fn transaction(view: &dyn ReadView, id: TransactionId) -> Result<Option<Clie
     keys::read(view, &keys::transaction(id))
 }
 
-/// The transactions that are remembered, oldest first, at most `limit`.
+/// Up to `limit` retained transactions, oldest first.
 pub fn transactions(view: &dyn ReadView, limit: usize) -> Result<Vec<ClientTransaction>> {
     view.scan(&keys::transactions(), None, limit)?
         .iter()
@@ -24,7 +24,7 @@ pub fn transactions(view: &dyn ReadView, limit: usize) -> Result<Vec<ClientTrans
         .collect()
 }
 
-/// The transaction that a session is in: an open one, or one that failed and was not left yet.
+/// Returns a session's transaction, which is either open or has failed and not been rolled back by the client yet.
 pub fn transaction_of_session(view: &dyn ReadView, session: &str) -> Result<Option<ClientTransaction>> {
     match keys::read(view, &keys::session_transaction(session))? {
         Some(id) => transaction(view, id),
@@ -37,12 +37,12 @@ pub fn open_transactions(view: &dyn ReadView) -> Result<Vec<ClientTransaction>> 
     by_index(view, &keys::open_transactions(), usize::MAX)
 }
 
-/// Transactions that ended and whose own files were not looked after yet, oldest first.
+/// Ended transactions whose files have not been cleaned up yet, oldest first.
 pub fn unswept_transactions(view: &dyn ReadView, limit: usize) -> Result<Vec<ClientTransaction>> {
     by_index(view, &keys::unswept_transactions(), limit)
 }
 
-/// Whether a transaction that was looked after ended before this time: `Trim` would forget it.
+/// Whether any swept transaction ended before `before_ms`, so that `Trim` would delete it.
 pub fn has_old_transactions(view: &dyn ReadView, before_ms: UnixMillis) -> Result<bool> {
     let oldest = by_index(view, &keys::ended_transactions(), 1)?.pop();
     Ok(oldest.and_then(|record| record.ended_on_ms).is_some_and(|ended| ended < before_ms))
@@ -66,7 +66,7 @@ pub fn transaction_tables(view: &dyn ReadView, id: TransactionId) -> Result<Vec<
     keys::read_all(view, &keys::transaction_tables(id))
 }
 
-/// An open transaction whose version of a table can only take the place of the very version that it was built on.
+/// Returns an open transaction that has rewritten or overwritten the table, and so cannot be rebased onto a newer version.
 pub fn open_rewrite(view: &dyn ReadView, table: TableId) -> Result<Option<TransactionId>> {
     for record in open_transactions(view)? {
         let own: Option<TransactionTable> = keys::read(view, &keys::transaction_table(record.id, table))?;
@@ -77,7 +77,7 @@ pub fn open_rewrite(view: &dyn ReadView, table: TableId) -> Result<Option<Transa
     Ok(None)
 }
 
-/// A job of the transaction that still runs.
+/// Returns a job of the transaction that is still running.
 pub fn running_job(view: &dyn ReadView, id: TransactionId) -> Result<Option<JobId>> {
     for entry in transaction_jobs(view, id)?.into_iter().rev() {
         if entry.prepared.is_none() && jobs::job(view, entry.job)?.is_some_and(|job| job.phase.is_loading()) {
@@ -87,10 +87,10 @@ pub fn running_job(view: &dyn ReadView, id: TransactionId) -> Result<Option<JobI
     Ok(None)
 }
 
-/// A table as a transaction sees it: with its own changes, else as the table was when it began.
+/// Returns a table as a transaction sees it: with the transaction's own changes, or else as it was when the transaction began.
 ///
 /// # Errors
-/// Conflict, where the table came to be after that; storage.
+/// Conflict, if the table was created after the transaction began; storage.
 pub fn version_in(view: &dyn ReadView, record: &ClientTransaction, table: Table) -> Result<Table> {
     let own: Option<TransactionTable> = keys::read(view, &keys::transaction_table(record.id, table.id))?;
     match own {
@@ -99,10 +99,10 @@ pub fn version_in(view: &dyn ReadView, record: &ClientTransaction, table: Table)
     }
 }
 
-/// A table as a job knows it: as the transaction that it belongs to sees it, else as it is; `None`: it was dropped.
+/// Returns a table as a job sees it: its transaction's version, or else the current one. `None` if the table was dropped.
 ///
 /// # Errors
-/// As [`version_in`].
+/// Same as [`version_in`].
 pub fn table_of_job(
     view: &dyn ReadView,
     transaction: Option<TransactionId>,
@@ -116,10 +116,10 @@ pub fn table_of_job(
     }
 }
 
-/// A table as it was when a transaction began, without its changes.
+/// Returns a table as it was when a transaction began, without the transaction's changes.
 ///
 /// # Errors
-/// As [`version_in`].
+/// Same as [`version_in`].
 pub fn version_at_begin(view: &dyn ReadView, record: &ClientTransaction, table: Table) -> Result<Table> {
     if table.id.0 > record.last_table {
         return Err(Error::conflict(format!(
@@ -138,10 +138,10 @@ pub fn version_at_begin(view: &dyn ReadView, record: &ClientTransaction, table: 
 }
 
 impl ClientTransaction {
-    /// Whether statements may run in it.
+    /// Checks that statements may run in the transaction.
     ///
     /// # Errors
-    /// Conflict, where it has ended or failed.
+    /// Conflict, if it has ended or failed.
     pub fn check_open(&self) -> Result<()> {
         match self.phase {
             TransactionPhase::Open => Ok(()),
