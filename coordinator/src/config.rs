@@ -1,4 +1,4 @@
-//! What a coordinator is told at start. Reading files, flags and the environment is the command's work.
+//! The startup configuration of a coordinator. The command line reads files, flags and the environment into it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,25 +17,25 @@ pub const MIN_SLICE_BYTES: u64 = 32 << 20;
 /// A day, in milliseconds.
 pub(crate) const DAY_MS: i64 = 24 * 3600 * 1000;
 
-/// A voter of the group, this node included.
+/// A voter of the Raft group, which may be this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     pub id: NodeId,
-    /// Its name; empty where it is not known yet.
+    /// Empty if it is not known yet.
     pub name: String,
-    /// Where its cluster port answers: `http://host:8901`.
+    /// The address of its cluster port: `http://host:8901`.
     pub cluster_address: String,
-    /// Where its client port answers: `http://host:8900`.
+    /// The address of its client port: `http://host:8900`.
     pub client_address: String,
 }
 
 impl Peer {
-    /// A peer of which nothing but the id is known.
+    /// A peer of which only the id is known.
     pub fn unknown(id: NodeId) -> Self {
         Self { id, name: String::new(), cluster_address: String::new(), client_address: String::new() }
     }
 
-    /// A peer as the replicated state knows it.
+    /// A peer as recorded in the replicated state.
     pub fn of(member: &Member) -> Self {
         let Description { name, incarnation: _, cluster_address, client_address } =
             member.description.clone();
@@ -43,34 +43,34 @@ impl Peer {
     }
 }
 
-/// How a coordinator finds its cluster by itself: it founds the cluster of its warehouse, or joins it.
+/// Automatic cluster discovery: the coordinator bootstraps the cluster of its warehouse, or joins it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Joining {
-    /// Cluster addresses where coordinators may answer, perhaps its own among them.
+    /// Cluster addresses where coordinators may be listening, possibly including this one's.
     pub addresses: Vec<String>,
-    /// What others are told of it; its id is given out by the cluster.
+    /// This coordinator as advertised to the others. The cluster assigns its id.
     pub me: Peer,
 }
 
-/// Below it hardly a page stays in the cache.
+/// A smaller cache could hardly hold a page.
 const MIN_STATE_CACHE: u64 = 4 << 20;
 
-/// What is written for a commit is named by the table long before.
+/// Files written for a commit are referenced by the table well within this time.
 const MIN_ORPHANS_AFTER_MS: i64 = 3_600_000;
 
-/// A larger portion makes whoever writes its rows wait for them.
+/// A larger portion would keep the worker that writes its rows waiting.
 const MAX_PORTION: u64 = 8 << 20;
 
-/// Limits on what clients may ask for.
+/// Limits on client requests.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    /// Largest gRPC message, bytes.
+    /// The maximum size of a gRPC message, in bytes.
     pub message_bytes: usize,
-    /// Largest Flight message, bytes: bulk ingestion sends a whole batch in one.
+    /// The maximum size of a Flight message, in bytes. Bulk ingestion sends a whole batch in one message.
     pub batch_bytes: usize,
-    /// Most client sessions at a time.
+    /// The maximum number of concurrent client sessions.
     pub sessions: usize,
-    /// A session that was not used for this long is closed, milliseconds.
+    /// A session that is idle for this many milliseconds is closed.
     pub session_idle_ms: i64,
 }
 
@@ -85,35 +85,34 @@ impl Default for Limits {
     }
 }
 
-/// How work is cut and leased.
+/// How work is split and leased.
 #[derive(Debug, Clone)]
 pub struct Scheduling {
-    /// A worker that was not heard for this long has lost its slices, milliseconds.
+    /// A worker that is silent for this many milliseconds loses its slices.
     pub lease_ms: i64,
-    /// How often workers send heartbeats, milliseconds.
+    /// The interval between worker heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// Input bytes that a slice of small files is packed to.
+    /// The target input size of a slice of small files, in bytes.
     pub slice_bytes: u64,
-    /// Most files of a slice.
+    /// The maximum number of files in a slice.
     pub slice_files: usize,
-    /// Input bytes that small files are gathered to, whatever `slice_bytes` says, so that they end in data files of a
-    /// good size. 0: twice `target_file_bytes`, where `slice_bytes` is no smaller than usual.
+    /// The input size to which small files are grouped, regardless of `slice_bytes`, so that they produce well-sized data
+    /// files. 0 means twice `target_file_bytes`, unless `slice_bytes` is smaller than usual.
     pub lane_bytes: u64,
-    /// A file that can be split is, above this size, bytes.
+    /// A splittable file is split if it is larger than this many bytes.
     pub split_above_bytes: u64,
-    /// Size that written data files aim at, bytes.
+    /// The target size of data files, in bytes.
     pub target_file_bytes: u64,
-    /// The records of jobs that ended this many days ago are trimmed. What stops a second load of a file
-    /// is kept.
+    /// The records of jobs that ended this many days ago are trimmed. The data that prevents loading a file twice is kept.
     pub job_history_days: i64,
-    /// Runs of scheduled tasks that ended this many days ago are forgotten.
+    /// Runs of scheduled tasks that ended this many days ago are deleted.
     pub task_history_days: i64,
-    /// Data files that tables no longer need are kept for so long, for other engines that may be reading them,
-    /// milliseconds.
+    /// How long unused data files are kept for other engines that may still be reading them, in milliseconds.
     pub keep_unused_ms: i64,
-    /// Files in a table's folder that no version names are taken for lost after so long, milliseconds.
+    /// Files in a table's directory that no version references are considered orphans after this many milliseconds.
     pub orphans_after_ms: i64,
-    /// What tables say of loaded files, for whoever restores a backup, is kept so long: as a backup is, milliseconds.
+    /// How long tables keep the records of loaded files that a restore needs, in milliseconds. This matches the retention of
+    /// backups.
     pub keep_load_records_ms: i64,
 }
 
@@ -142,7 +141,7 @@ impl Scheduling {
         self.job_history_days.max(1) * DAY_MS
     }
 
-    /// What small files are gathered to; `None`: slices are what `slice_bytes` says.
+    /// The input size to which small files are grouped; `None` if slices just follow `slice_bytes`.
     pub fn lane_bytes(&self) -> Option<u64> {
         match self.lane_bytes {
             0 if self.slice_bytes < MIN_SLICE_BYTES => None,
@@ -151,18 +150,18 @@ impl Scheduling {
         }
     }
 
-    /// Input bytes of a portion of such a slice, which a worker reads for another.
+    /// The input size of a portion of such a slice, which one worker reads for another.
     pub fn portion_bytes(&self) -> u64 {
         self.lane_bytes().map_or(MAX_PORTION, |lane| lane / 32).clamp(1, MAX_PORTION)
     }
 }
 
-/// How a coordinator stops once it is asked to.
+/// The timing of a graceful shutdown.
 #[derive(Debug, Clone)]
 pub struct Stopping {
-    /// It says that it is not ready and goes on, so that whoever sends it calls learns of that first.
+    /// How long the coordinator keeps serving while it reports not ready, so that load balancers notice first.
     pub pause: Duration,
-    /// Open calls get so long to end.
+    /// How long open calls get to finish.
     pub grace: Duration,
 }
 
@@ -175,11 +174,11 @@ impl Default for Stopping {
 /// A coordinator's configuration.
 #[derive(Debug, Clone)]
 pub struct CoordinatorConfig {
-    /// This node; with `join` the cluster gives it out.
+    /// This node's id. With `join`, the cluster assigns it.
     pub node_id: NodeId,
-    /// The cluster's name; peers of another one are refused.
+    /// The cluster's name. Peers of another cluster are rejected.
     pub cluster_id: String,
-    /// Where the log and the state lie.
+    /// Where the log and the state are stored.
     pub data_dir: PathBuf,
     /// Client port: Flight SQL, jobs, health, reflection.
     pub listen: SocketAddr,
@@ -187,76 +186,71 @@ pub struct CoordinatorConfig {
     pub cluster_listen: SocketAddr,
     /// Health, readiness and metrics over HTTP.
     pub http_listen: Option<SocketAddr>,
-    /// Whether the HTTP port takes SQL, from Databend's clients; `None`: on loopback only.
+    /// Whether the HTTP port accepts SQL from Databend's clients; `None` means only on loopback.
     pub http_sql: Option<bool>,
-    /// The founding voters. One: a group of one node. None with `join`.
+    /// The initial voters. A single one makes a one-node group. Empty with `join`.
     pub peers: Vec<Peer>,
-    /// Found or join the cluster of the warehouse, without being told who else takes part.
+    /// Bootstrap or join the warehouse's cluster without a configured list of peers.
     pub join: Option<Joining>,
-    /// Make a new group where the data folder is empty. Without it an empty folder is an error.
+    /// Create a new group if the data directory is empty. Without this, an empty directory is an error.
     pub bootstrap: bool,
-    /// A new group may take over a warehouse that another cluster has had.
+    /// Allow a new group to take over a warehouse that belonged to another cluster.
     pub takes_over_warehouse: bool,
-    /// Where table data lies (URI); `None`: `warehouse/` in the data folder.
+    /// The URI where table data is stored; `None` means `warehouse/` in the data directory.
     pub warehouse: Option<String>,
     /// Connection keys of the warehouse (`endpoint_url`, `access_key_id`, …).
     pub warehouse_options: Vec<(String, String)>,
-    /// Local folders that `fs://` stages may name.
+    /// Local directories that `fs://` stages may use.
     pub allowed_fs_roots: Vec<PathBuf>,
-    /// Whether stages may name loopback and private network addresses.
+    /// Whether stages may use loopback and private network addresses.
     pub allow_private_network: bool,
     /// Whether S3 connections without keys use the identity of the machine (of the coordinator and of workers).
     pub allow_ambient_credentials: bool,
-    /// The keys that seal secrets (each base64 of 32 bytes), the newest first; `None`: made and kept in the data folder,
-    /// which only a group of one node may do.
+    /// The sealing keys that encrypt secrets (each base64 of 32 bytes), newest first. If `None`, a key is generated and stored
+    /// in the data directory, which is allowed only for a one-node group.
     pub sealing_key: Option<String>,
-    /// The password of the administrator `admin`, who is created as long as the cluster has no users. Until then nobody
-    /// is let in. `None`: a new cluster makes one up, unless it listens on loopback or is `insecure`.
+    /// The password of the administrator `admin`, who is created if the cluster has no users. Until then, all callers are
+    /// rejected. If `None`, a new cluster generates a password, unless it listens on loopback or is `insecure`.
     pub admin_password: Option<Secret<String>>,
-    /// Whose tokens users may show in place of a password.
+    /// The issuer whose tokens users may present instead of a password.
     pub issuer: Option<IssuerConfig>,
-    /// What secures the client port and HTTP.
+    /// TLS for the client port and the HTTP port.
     pub tls: Option<ServerTls>,
-    /// What secures the cluster port, and calls to other processes of the cluster.
+    /// TLS for the cluster port, and for calls to other cluster processes.
     pub cluster_tls: Option<ClusterTls>,
-    /// Listen on addresses that are not loopback without TLS.
+    /// Allow listening on non-loopback addresses without TLS.
     pub insecure: bool,
-    /// Whether answers of Flight SQL name all coordinators as places to fetch rows from. Clients then connect to the
+    /// Whether Flight SQL responses list all coordinators as locations to fetch rows from. Clients then connect to the
     /// `client_address` of peers, which they must be able to reach.
     pub flight_locations: bool,
-    /// What of the replicated state is kept in memory, bytes as on disk (in memory up to four times as many);
-    /// `None`: 64 MiB.
+    /// The cache size for the replicated state, in on-disk bytes (up to four times as much in memory); `None` means 64 MiB.
     pub state_cache_bytes: Option<u64>,
     pub limits: Limits,
     pub scheduling: Scheduling,
-    /// Its end.
     pub stopping: Stopping,
-    /// Backups that are made by themselves; `None`: none are.
+    /// The schedule of automatic backups; `None` disables them.
     pub backups: Option<BackupSchedule>,
-    /// The audit log.
     pub audit: AuditConfig,
 }
 
-/// Where the records of the audit log go.
+/// Where audit records are written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AuditTarget {
-    /// Nowhere.
     Off,
-    /// To files in the data folder.
+    /// To files in the data directory.
     #[default]
     File,
-    /// There, and to standard output.
+    /// To those files and to standard output.
     Stdout,
 }
 
-/// What is kept of who did what.
+/// The destination and retention of the audit log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AuditConfig {
-    /// Where records go.
     pub target: AuditTarget,
-    /// What all files may take together, bytes.
+    /// The maximum total size of the files, in bytes.
     pub keep_bytes: u64,
-    /// Older files go, milliseconds.
+    /// Files older than this many milliseconds are deleted.
     pub keep_ms: i64,
 }
 
@@ -266,33 +260,33 @@ impl Default for AuditConfig {
     }
 }
 
-/// An issuer of tokens (OpenID Connect), whose users are let in by their tokens.
+/// An OpenID Connect issuer whose tokens authenticate users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IssuerConfig {
-    /// What its tokens have as `iss`. Its discovery document lies below, and says where its keys are.
+    /// The `iss` of its tokens. The discovery document, which points to its keys, is under this URL.
     pub url: String,
-    /// What tokens for this cluster have as `aud`, or among it.
+    /// The value that `aud` must be or contain in tokens for this cluster.
     pub audience: String,
-    /// The claim that is the user's name: its own name, or a path with dots.
+    /// The claim that holds the user name: a claim name, or a dotted path.
     pub user_claim: String,
-    /// The claim that lists the user's groups, written in the same way.
+    /// The claim that lists the user's groups, in the same syntax.
     pub roles_claim: String,
-    /// The role that each group stands for, as long as a session lasts. Other groups are none.
+    /// The role that each group maps to for the duration of a session. Other groups are ignored.
     pub roles: BTreeMap<String, String>,
-    /// Keys from a file (JWKS) in place of those that the issuer publishes.
+    /// A JWKS file to use instead of the keys that the issuer publishes.
     pub jwks_file: Option<PathBuf>,
-    /// CAs that the issuer's certificate may be of, besides those that the machine trusts (PEM).
+    /// A PEM file of CAs for the issuer's certificate, in addition to those that the machine trusts.
     pub ca: Option<PathBuf>,
 }
 
-/// When backups are made, and which are kept.
+/// The schedule and retention of backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BackupSchedule {
-    /// Between two of them, milliseconds.
+    /// The interval between backups, in milliseconds.
     pub every_ms: i64,
-    /// So many of the newest are kept.
+    /// How many of the newest backups are kept.
     pub keep: usize,
-    /// None that is older is, but the newest always stays; milliseconds.
+    /// Backups older than this many milliseconds are deleted, except the newest one.
     pub keep_ms: i64,
 }
 
@@ -309,7 +303,7 @@ impl CoordinatorConfig {
         [self.listen].into_iter().chain(http).find(|address| !address.ip().is_loopback())
     }
 
-    /// Checks what can be checked before anything is opened.
+    /// Validates everything that can be checked before anything is opened.
     ///
     /// # Errors
     /// Invalid input that names the option.

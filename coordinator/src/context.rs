@@ -1,4 +1,4 @@
-//! What work on jobs and tables needs: the state, the stores, the committer and the workers.
+//! The shared dependencies of work on jobs and tables: the state, the stores, the committer and the workers.
 
 use std::sync::Arc;
 
@@ -18,22 +18,21 @@ use crate::tables::table_queues::TableQueues;
 /// What the leader and the engine need for their work on jobs and tables.
 #[derive(Clone)]
 pub struct Context {
-    /// The state.
+    /// The replicated state.
     pub replica: Replica,
     /// Stages and the warehouse.
     pub stores: Arc<Stores>,
-    /// Who looks into files.
+    /// The workers, which inspect files.
     pub directory: Arc<WorkerDirectory>,
-    /// Tables.
     pub committer: Committer,
-    /// Sizes and times.
+    /// Size and time limits for scheduling.
     pub scheduling: Scheduling,
-    /// Who waits to commit to which table.
+    /// The queue of pending commits for each table.
     pub queues: Arc<TableQueues>,
 }
 
 impl Context {
-    /// What specs are built from.
+    /// The context for building specs.
     pub fn spec_context(&self) -> SpecContext<'_> {
         SpecContext { stores: &self.stores, committer: &self.committer, scheduling: &self.scheduling }
     }

@@ -1,10 +1,10 @@
-//! The coordinator: catalog, ledger, planning, scheduling, commits, and the services that clients, workers
-//! and the other coordinators speak to.
+//! The coordinator: catalog, ledger, planning, scheduling, commits, and the services that clients, workers and the other
+//! coordinators call.
 //!
-//! A statement comes in at the top ([`api`]), is bound and run by the [`engine`], planned by the
-//! [`jobs::planner`], made durable through the [`cluster::replica`], carried out by the [`jobs::scheduler`]'s driver on the
-//! leader, and committed by the [`tables::committer`]. What comes back up are events and results. No row data is
-//! decoded here and no query is run: that is the workers' part.
+//! A statement enters at the top ([`api`]), is bound and run by the [`engine`], planned by the [`jobs::planner`], made durable
+//! through the [`cluster::replica`], carried out by the [`jobs::scheduler`]'s driver on the leader, and committed by the
+//! [`tables::committer`]. Only events and results flow back up. The coordinator never decodes row data or runs queries; the
+//! workers do that.
 
 pub mod api;
 pub mod cluster;

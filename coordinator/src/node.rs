@@ -1,4 +1,4 @@
-//! One coordinator, assembled: the Raft node, the engine, the driver, the services on their ports.
+//! Assembles a coordinator: the Raft node, the engine, the driver, and the services on their ports.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -71,12 +71,12 @@ use crate::tables::committer::Committer;
 use crate::tables::stores::Stores;
 use crate::tables::{maintenance, stores};
 
-/// How long shutdown waits for another node to take leadership over.
+/// How long shutdown waits for another node to take over leadership.
 const HANDOVER: Duration = Duration::from_secs(10);
-/// How long shutdown waits for the warehouse to take a checkpoint.
+/// How long shutdown waits for a checkpoint to be written to the warehouse.
 const LAST_CHECKPOINT: Duration = Duration::from_secs(2);
 
-/// Options beside [`CoordinatorConfig`]; `None` selects the default.
+/// Options in addition to [`CoordinatorConfig`]; `None` selects the default.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct StartOptions {
@@ -84,29 +84,30 @@ pub struct StartOptions {
     pub raft_tick: Option<Duration>,
     /// How long a job waits for an unavailable warehouse (five minutes).
     pub warehouse_wait: Option<Duration>,
-    /// What each call to the cluster port must show. Only for a single coordinator, since coordinators do not show it.
+    /// The token that each call to the cluster port must present. Only for a single coordinator, since coordinators do not send
+    /// it.
     pub cluster_token: Option<Secret<String>>,
 }
 
 /// A running coordinator.
 pub struct Coordinator {
-    /// Where the client port answers.
+    /// The address of the client port.
     pub client_address: SocketAddr,
-    /// Where the cluster port answers.
+    /// The address of the cluster port.
     pub cluster_address: SocketAddr,
-    /// Where HTTP answers, if it was asked for.
+    /// The address of the HTTP port, if it is enabled.
     pub http_address: Option<SocketAddr>,
-    /// The statements' engine, for whoever runs in the same process.
+    /// The statement engine, for callers in the same process.
     pub engine: Arc<Engine>,
     replica: Replica,
     readiness: Readiness,
     stopping: Stopping,
     tasks: JoinSet<Result<()>>,
-    /// Somebody wants it to stop.
+    /// Cancelled when a stop is requested.
     asked: CancellationToken,
-    /// Ends what it does by itself, once another one leads.
+    /// Stops background work, once another node is the leader.
     shutdown: CancellationToken,
-    /// Ends the services, which handing leadership over needs.
+    /// Stops the services. The leadership handover still needs them.
     closing: CancellationToken,
 }
 
@@ -118,11 +119,11 @@ async fn bind(address: SocketAddr, what: &str) -> Result<TcpListener> {
 }
 
 impl Coordinator {
-    /// Opens the stores, starts the node and its services. Answers once the ports are open; the group may
-    /// still be without a leader.
+    /// Opens the stores, and starts the node and its services. Returns once the ports are open; the group may not have a leader
+    /// yet.
     ///
     /// # Errors
-    /// Whatever is wrong with the configuration, the data folder or the ports.
+    /// If the configuration is invalid, or the data directory or the ports cannot be used.
     pub fn start(
         config: CoordinatorConfig,
         metrics: Metrics,
@@ -131,7 +132,7 @@ impl Coordinator {
         Self::start_with_options(config, StartOptions::default(), metrics, asked)
     }
 
-    /// [`Coordinator::start`] with other options than the default.
+    /// [`Coordinator::start`] with non-default options.
     ///
     /// # Errors
     /// As for [`Coordinator::start`].
@@ -141,7 +142,7 @@ impl Coordinator {
         metrics: Metrics,
         asked: CancellationToken,
     ) -> BoxFuture<'static, Result<Self>> {
-        // Else all that it starts would be compiled in the caller's crate, which waits for all others.
+        // Boxed, or everything that it starts would be compiled in the caller's crate, which is built after all the others.
         Box::pin(Self::started(config, options, metrics, asked))
     }
 
@@ -195,7 +196,7 @@ impl Coordinator {
         crate::cluster::data_folder::restrict_state(&config.data_dir);
         members::bootstrap::is_founded(&config.data_dir)?;
         if config.join.is_some() {
-            // Only its own state says who the others are.
+            // Only this node's own state knows the other members.
             members::presence::follow(&replica);
             is_known_key = sealing::agrees(&peers, &keys).await?;
         }
@@ -458,7 +459,7 @@ impl Coordinator {
         Ok(Replica::new(handle, peers.clone(), clock))
     }
 
-    /// Waits until the group has a leader and the catalog is there.
+    /// Waits until the group has a leader and the catalog exists.
     ///
     /// # Errors
     /// Unavailable, if that takes longer than `patience`.
@@ -466,11 +467,11 @@ impl Coordinator {
         self.readiness.wait(patience).await
     }
 
-    /// Runs until it is asked to stop or the node fails. Then others get its calls, leadership is handed over, and open
-    /// calls end.
+    /// Runs until it is asked to stop or the node fails. Then it reports not ready, hands over leadership, and lets open calls
+    /// finish.
     ///
     /// # Errors
-    /// Why the node failed.
+    /// The reason why the node failed.
     pub async fn wait(mut self) -> Result<()> {
         let handle = self.replica.handle().clone();
         let result = tokio::select! {
@@ -484,7 +485,7 @@ impl Coordinator {
         };
         self.readiness.end();
         if result.is_ok() {
-            // It leads and works as before: whoever sends it calls is not to notice.
+            // Keep leading and serving during the pause, so that callers are not affected.
             tokio::select! {
                 () = tokio::time::sleep(self.stopping.pause) => {}
                 _ = handle.ended() => {}
@@ -512,7 +513,7 @@ impl Coordinator {
     }
 }
 
-/// The place of a coordinator that was told its id and its peers.
+/// The placement of a coordinator that is configured with its id and its peers.
 fn told_place(config: &CoordinatorConfig) -> Result<Placement> {
     let me = config.peers.iter().find(|peer| peer.id == config.node_id);
     let me = me.ok_or_else(|| Error::internal("this node is not among the validated peers"))?.clone();
@@ -524,7 +525,7 @@ fn told_place(config: &CoordinatorConfig) -> Result<Placement> {
     Ok(Placement { me, start, incarnation: None, others: Vec::new() })
 }
 
-/// Founds the catalog once: whichever node comes first, the others are refused, and all go on.
+/// Bootstraps the catalog once. The first node's proposal wins and the others are rejected, then all continue.
 async fn found_cluster(
     replica: Replica,
     stores: Arc<Stores>,
@@ -534,7 +535,7 @@ async fn found_cluster(
     let warehouse = stores.warehouse().store();
     let found = async {
         loop {
-            // Read before the catalog: the cluster's own word comes after it.
+            // Read the marker before the catalog, because this cluster writes its own marker only after the catalog exists.
             let witness = ClusterMarker::read(warehouse).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot read the warehouse's cluster marker");
                 None

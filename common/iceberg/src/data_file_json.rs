@@ -1,7 +1,7 @@
-//! Data files as JSON, as workers report them to be committed.
+//! The JSON form in which workers report data files for commit.
 //!
-//! It is Iceberg's own JSON, and more where that would lose what a partition says: JSON has neither NaN nor
-//! infinities, and its readers may round a number in the last digit.
+//! This is Iceberg's own JSON, extended where it would lose partition values: JSON has neither NaN nor infinities, and JSON
+//! readers may round the last digit of a number.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use iceberg::spec::{
 use serde::Deserialize;
 use stevedore_types::error::{Error, Result};
 
-/// The key of numbers that do not survive as numbers of JSON: as text, by their places in the partition.
+/// The key for numbers that do not round-trip through JSON. They are stored as strings, by position in the partition.
 const NUMBERS: &str = "partition-numbers";
 
 #[derive(Deserialize)]
@@ -21,13 +21,13 @@ struct Numbers {
     values: BTreeMap<usize, String>,
 }
 
-/// Whether a number comes back from JSON as it is.
+/// Whether a number round-trips through JSON unchanged.
 fn survives(number: f64) -> bool {
     let json = serde_json::to_string(&number);
     json.is_ok_and(|json| serde_json::from_str(&json).is_ok_and(|read: f64| read == number))
 }
 
-/// The JSON of a data file.
+/// Encodes a data file as JSON.
 pub fn to_json(file: DataFile, spec_id: i32, partition_type: &StructType) -> Result<String> {
     let mut as_text = BTreeMap::new();
     let mut has_numbers = false;
@@ -46,7 +46,7 @@ pub fn to_json(file: DataFile, spec_id: i32, partition_type: &StructType) -> Res
                 return Some(Literal::double(number));
             }
             as_text.insert(place, number.to_string());
-            // Earlier versions read the number, not the text. They had no partitions by FLOAT.
+            // Earlier versions read the number, not the string. They did not support FLOAT partitions.
             let is_double = matches!(value, Some(Literal::Primitive(PrimitiveLiteral::Double(_))));
             (is_double && number.is_finite()).then(|| Literal::double(number))
         })
@@ -61,10 +61,10 @@ pub fn to_json(file: DataFile, spec_id: i32, partition_type: &StructType) -> Res
     Ok(json)
 }
 
-/// The data file of its JSON.
+/// Decodes a data file from JSON.
 ///
 /// # Errors
-/// Internal, for JSON that is none.
+/// Internal, if the JSON does not describe a data file.
 pub fn from_json(json: &str, spec_id: i32, partition_type: &StructType, schema: &Schema) -> Result<DataFile> {
     let file = deserialize_data_file_from_json(json, spec_id, partition_type, schema)?;
     if !json.contains(NUMBERS) {
@@ -84,7 +84,7 @@ pub fn from_json(json: &str, spec_id: i32, partition_type: &StructType, schema: 
     with_partition(&file, spec_id, Struct::from_iter(values))
 }
 
-/// A data file whose partition has the types that its columns have now, where they were widened since it was written.
+/// Converts a data file's partition values to the current column types, which may have been widened since it was written.
 pub fn with_widened_partition(
     file: &DataFile,
     spec_id: i32,

@@ -1,9 +1,8 @@
-//! Manifests of tables that are partitioned by columns of any name.
+//! Manifests of tables whose partition columns have arbitrary names.
 //!
-//! In a manifest the fields of a partitioning are fields of an Avro record, whose names are ASCII letters, digits and
-//! `_`. Other names are spelled out, as other engines do; some engines write them as they are, or spelled in one place
-//! of the file only, which the library cannot read. Field ids say which is which, so names may be changed as a manifest
-//! is read.
+//! In a manifest, partition fields are fields of an Avro record, whose names allow only ASCII letters, digits and `_`. Other
+//! names are escaped, as other engines do. Some engines write them unescaped, or escape them in only one part of the file,
+//! which the library cannot read. Field ids identify the fields, so it is safe to change names while reading a manifest.
 
 use bytes::Bytes;
 use iceberg::encryption::{EncryptedInputFile, StandardKeyMetadata};
@@ -16,10 +15,10 @@ use crate::table_metadata::off_the_runtime;
 
 const MAGIC: &[u8] = b"Obj\x01";
 
-/// Reads a manifest; its entries have what they inherit from the manifest list.
+/// Reads a manifest and fills in the values that its entries inherit from the manifest list.
 ///
 /// # Errors
-/// Storage; a manifest that is damaged.
+/// Storage errors, or a corrupt manifest.
 pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest> {
     let input = io.new_input(&file.manifest_path)?;
     let bytes = match &file.key_metadata {
@@ -31,7 +30,7 @@ pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest>
     let inherited = |entry| {
         let mut entry: ManifestEntry = std::sync::Arc::unwrap_or_clone(entry);
         entry.snapshot_id.get_or_insert(file.added_snapshot_id);
-        // Tables that were of format version 1 have 0 in all that is older.
+        // In tables upgraded from format version 1, all older manifests have sequence number 0.
         if entry.status == ManifestStatus::Added || file.sequence_number == 0 {
             entry.sequence_number.get_or_insert(file.sequence_number);
             entry.file_sequence_number.get_or_insert(file.sequence_number);
@@ -41,7 +40,7 @@ pub async fn load(io: &FileIO, file: &ManifestFile) -> iceberg::Result<Manifest>
     Ok(Manifest::new(metadata, entries.into_iter().map(inherited).collect()))
 }
 
-/// A partition spec as manifests are to have it.
+/// Returns the partition spec with its field names escaped for use in manifests.
 pub fn spec_with_avro_names(spec: &PartitionSpec) -> Result<PartitionSpec> {
     if spec.fields().iter().all(|field| is_avro_name(&field.name)) {
         return Ok(spec.clone());
@@ -72,8 +71,8 @@ fn avro_name(name: &str) -> String {
     spelled
 }
 
-/// A manifest with other names for the fields of its partitions. `None`: they are good, or it is no manifest, which
-/// its reader tells.
+/// Returns the manifest with its partition field names escaped. `None` if the names are already valid, or if the data is not a
+/// manifest, which the reader then reports.
 fn with_avro_names(manifest: &[u8]) -> Option<Vec<u8>> {
     let mut rest = manifest.strip_prefix(MAGIC)?;
     let mut header: Vec<(&[u8], Vec<u8>)> = Vec::new();
@@ -83,7 +82,7 @@ fn with_avro_names(manifest: &[u8]) -> Option<Vec<u8>> {
             break;
         }
         if count < 0 {
-            // The bytes of this part.
+            // Skip the byte length of this block.
             take_long(&mut rest)?;
         }
         for _ in 0..count.unsigned_abs() {
@@ -128,7 +127,7 @@ fn with_avro_names(manifest: &[u8]) -> Option<Vec<u8>> {
     Some(renamed)
 }
 
-/// Avro's number: seven bits a byte, the lowest first, the sign in the lowest.
+/// Reads an Avro long: seven bits per byte, least significant first, with the sign in the lowest bit.
 fn take_long(bytes: &mut &[u8]) -> Option<i64> {
     let mut number = 0u64;
     for shift in (0..64).step_by(7) {

@@ -1,7 +1,7 @@
-//! Parsed metadata files, manifest lists and manifests, by their location.
+//! A cache of parsed metadata files, manifest lists and manifests, keyed by location.
 //!
-//! None of these files ever changes under its name, so nothing here goes stale. A file that many callers ask for at once
-//! is read once. Memory is bounded: what was used least recently goes first.
+//! These files are immutable, so entries never go stale. Concurrent requests for a file share one read. Memory is bounded: the
+//! least recently used entries are evicted first.
 
 use std::sync::Arc;
 
@@ -15,15 +15,14 @@ use moka::policy::EvictionPolicy;
 use crate::manifest;
 use crate::table_metadata::{self, History, off_the_runtime};
 
-/// About what the parsed forms take, bytes: any file, a snapshot, a column of a schema, an entry of a list or a manifest,
-/// and the statistics of one column of a data file.
+/// Estimated sizes of the parsed forms, in bytes: any file, a snapshot, a schema column, a list or manifest entry, and the
+/// statistics of one column of a data file.
 const FILE_BYTES: usize = 4096;
 const SNAPSHOT_BYTES: usize = 3072;
 const COLUMN_BYTES: usize = 768;
 const ENTRY_BYTES: usize = 1024;
 const STATISTICS_BYTES: usize = 384;
 
-/// See the module.
 #[derive(Debug)]
 pub struct MetadataCache {
     tables: Files<TableMetadata>,
@@ -42,7 +41,7 @@ impl<T> std::fmt::Debug for Files<T> {
 
 impl<T: Send + Sync + 'static> Files<T> {
     fn new(limit: u64, bytes: fn(&T) -> usize) -> Self {
-        // A file that is larger than the limit is kept too, or each statement would parse it several times.
+        // A file larger than the limit is cached too; otherwise each statement would parse it several times.
         let weight = move |_: &String, file: &Arc<T>| {
             u32::try_from(((FILE_BYTES + bytes(file)) as u64).min(limit / 2)).unwrap_or(u32::MAX)
         };
@@ -55,7 +54,7 @@ impl<T: Send + Sync + 'static> Files<T> {
         )
     }
 
-    /// A read that fails is the error of its own caller; those who waited for it read for themselves.
+    /// A failed read is reported only to the caller that started it. Callers that waited for it read the file themselves.
     async fn get_or_read<'a>(
         &self,
         location: &str,
@@ -81,11 +80,11 @@ fn manifest_bytes(manifest: &Manifest) -> usize {
     columns * COLUMN_BYTES + manifest.entries().len() * (ENTRY_BYTES + columns * STATISTICS_BYTES)
 }
 
-/// Boxed, so that the cache's code is compiled here alone.
+/// Boxed, so that the cache's code is compiled only in this crate.
 type Reading<'a, T> = BoxFuture<'a, iceberg::Result<Arc<T>>>;
 
 impl MetadataCache {
-    /// A cache of about so many bytes.
+    /// Creates a cache of roughly `limit` bytes.
     pub fn new(limit: u64) -> Self {
         Self {
             tables: Files::new(limit / 4, table_bytes),
@@ -95,7 +94,7 @@ impl MetadataCache {
         }
     }
 
-    /// A version of a table, with at least so much of its history.
+    /// Returns a version of a table's metadata, with at least the requested history.
     pub fn table<'a>(
         &'a self,
         io: &'a FileIO,
@@ -127,22 +126,22 @@ impl MetadataCache {
         self.lists.get_or_read(location, move || read().boxed()).boxed()
     }
 
-    /// A manifest. It reads the same under every snapshot: what its entries inherit from the list never changes.
+    /// Returns a manifest. It is the same for every snapshot, because the values that its entries inherit never change.
     pub fn manifest<'a>(&'a self, io: &'a FileIO, file: &'a ManifestFile) -> Reading<'a, Manifest> {
         self.manifests.get_or_read(&file.manifest_path, || manifest::load(io, file).boxed()).boxed()
     }
 
-    /// Keeps a version that was just written.
+    /// Caches a table version that was just written.
     pub fn keep_table(&self, location: String, table: TableMetadata) -> BoxFuture<'_, ()> {
         self.tables.0.insert(location, Arc::new(table)).boxed()
     }
 
-    /// Keeps a manifest list that was just written.
+    /// Caches a manifest list that was just written.
     pub fn keep_list(&self, location: String, list: Vec<ManifestFile>) -> BoxFuture<'_, ()> {
         self.lists.0.insert(location, Arc::new(list)).boxed()
     }
 
-    /// Forgets a version that was kept and never became the table's.
+    /// Evicts a cached version that was never committed.
     pub fn forget_table<'a>(&'a self, location: &'a str) -> BoxFuture<'a, ()> {
         self.tables.0.invalidate(location).boxed()
     }

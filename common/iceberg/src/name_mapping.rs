@@ -1,7 +1,7 @@
-//! What a table's columns are called in data files without field ids, which other engines add to tables.
+//! Column names for data files without field ids, which other engines add to tables.
 //!
-//! The table property `schema.name-mapping.default` says it. A name stays with the column that had it first, so that
-//! values never move to another column.
+//! The mapping is stored in the table property `schema.name-mapping.default`. A name stays with the first column that had it,
+//! so that values never move to another column.
 
 use std::collections::HashMap;
 
@@ -10,10 +10,10 @@ use stevedore_types::error::{Error, Result};
 
 const MAPPING_PROPERTY: &str = TableProperties::PROPERTY_DEFAULT_NAME_MAPPING;
 
-/// The names of fields at any depth, by field id. `None`: the table says nothing, and fields have their own names.
+/// Returns the names of fields at any depth, by field id. `None` if the table has no mapping: fields then use their own names.
 ///
 /// # Errors
-/// Bad data, where the property is no name mapping.
+/// Bad data, if the property is not a valid name mapping.
 pub fn names_by_id(properties: &HashMap<String, String>) -> Result<Option<HashMap<i32, Vec<String>>>> {
     fn collect(field: &MappedField, names: &mut HashMap<i32, Vec<String>>) {
         if let Some(id) = field.field_id() {
@@ -27,7 +27,7 @@ pub fn names_by_id(properties: &HashMap<String, String>) -> Result<Option<HashMa
     Ok(Some(names))
 }
 
-/// The property of a table after a column got another name, if it has one and that name is free in it.
+/// Returns the updated property after a column rename, if the table has a mapping and the new name is unused in it.
 ///
 /// # Errors
 /// As [`names_by_id`].
@@ -49,7 +49,7 @@ pub fn after_rename(
     encode(fields).map(Some)
 }
 
-/// The property of a table after columns were added, if it has one: those whose names are free get them.
+/// Returns the updated property after columns were added, if the table has a mapping. Only unused names are added.
 ///
 /// # Errors
 /// As [`names_by_id`].
@@ -110,7 +110,7 @@ mod tests {
         properties.insert(MAPPING_PROPERTY.to_owned(), mapping.to_owned());
         properties.extend(after_rename(&properties, &text(2, "town")).unwrap());
         properties.extend(after_adding(&properties, &[text(3, "city"), text(4, "country")]).unwrap());
-        // Back to its name, under that of another column, and one that such files lack.
+        // Rename a column back, rename it to another column's name, and rename a column that is not in the mapping.
         for column in [text(2, "city"), text(2, "id"), text(3, "other")] {
             assert_eq!(after_rename(&properties, &column).unwrap(), None);
         }

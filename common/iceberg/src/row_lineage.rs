@@ -1,20 +1,20 @@
-//! Which row a row is, across the files that it is copied into, and which snapshots keep that known.
+//! Row lineage: the identity of a row across the files that it is copied into, and which snapshots preserve it.
 //!
-//! Owns: the columns that data files carry beside those of their table once rows were copied into them, and the
-//! rule that says whether all changes between two snapshots are known row by row.
+//! Defines the extra columns of data files that contain copied rows, and the rule that decides whether all changes between two
+//! snapshots are known row by row.
 //!
-//! A row is the file and the position in which it was first written. Files that only hold new rows say nothing
-//! more; files that a DELETE, UPDATE or MERGE INTO wrote have these columns for the rows that they took over:
+//! A row is identified by the file and position where it was first written. Files that contain only new rows need no extra
+//! columns. Files written by DELETE, UPDATE or MERGE INTO have these columns for the rows that they copied:
 //!
-//! | column | in a row that was taken over | NULL |
+//! | column | in a copied row | NULL |
 //! |---|---|---|
 //! | origin file | the data file that it was first written to | the row is new: this file |
 //! | origin position | its physical position there | this position |
 //! | added | the data sequence number of the snapshot that inserted it | that of this file |
 //! | updated | that of the snapshot in which it last changed | that of this file |
 //!
-//! Their field ids lie in the range that Iceberg reserves, so that no column of a table has one of them, and other
-//! engines, which read columns by field id, pass over them.
+//! Their field ids are in the range that Iceberg reserves, so they never collide with table columns. Other engines read columns
+//! by field id and ignore them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use stevedore_types::error::{Error, Result};
 
 /// The summary key that names the job whose rows a snapshot added.
 pub const JOB_ID: &str = "stevedore.job-id";
-/// The summary key of snapshots that replaced data files: all rows that they took over say which they are.
+/// The summary key that marks a snapshot that replaced data files and recorded the lineage of every copied row.
 pub const ROW_LINEAGE: &str = "stevedore.row-lineage";
 
 /// Field id of the origin file.
@@ -40,7 +40,7 @@ pub const UPDATED_SEQUENCE: i32 = 2_147_483_539;
 /// Field ids above this one are reserved.
 const LAST_FREE_ID: i32 = i32::MAX - 200;
 
-/// The columns, in the order in which they follow those of a table.
+/// The lineage columns, in the order in which they follow the table's columns.
 pub const COLUMNS: [(&str, i32, PrimitiveType); 4] = [
     ("_row_origin_file", ORIGIN_FILE, PrimitiveType::String),
     ("_row_origin_position", ORIGIN_POSITION, PrimitiveType::Long),
@@ -48,16 +48,16 @@ pub const COLUMNS: [(&str, i32, PrimitiveType); 4] = [
     ("_last_updated_sequence_number", UPDATED_SEQUENCE, PrimitiveType::Long),
 ];
 
-/// Whether no column of a table has this field id.
+/// Whether this field id is reserved, so that no table column can have it.
 pub fn is_reserved(field_id: i32) -> bool {
     field_id > LAST_FREE_ID
 }
 
-/// The schema of files that hold rows which were taken over. A column whose name the table uses gets another one:
-/// only ids count.
+/// Returns the schema of files that contain copied rows. A lineage column is renamed if the table uses its name, since only ids
+/// matter.
 ///
 /// # Errors
-/// Internal: the fields make no schema.
+/// Internal, if the fields do not form a valid schema.
 pub fn with_lineage(schema: &Schema) -> Result<Schema> {
     let mut fields: Vec<NestedFieldRef> = schema.as_struct().fields().to_vec();
     for (name, id, ty) in COLUMNS {
@@ -75,7 +75,7 @@ pub fn with_lineage(schema: &Schema) -> Result<Schema> {
         .map_err(|e| Error::internal(format!("adding the row lineage columns to a table schema: {e}")))
 }
 
-/// What a data file is called as the origin of rows: its name below the table's data folder, or all of its location.
+/// The name of a data file as a row origin: its path relative to the table's data directory, or else its full location.
 pub fn origin_name<'f>(table_location: &str, file: &'f str) -> &'f str {
     let below = file.strip_prefix(table_location.trim_end_matches('/'));
     below.and_then(|path| path.strip_prefix("/data/")).unwrap_or(file)
@@ -84,23 +84,21 @@ pub fn origin_name<'f>(table_location: &str, file: &'f str) -> &'f str {
 /// Why the changes between two snapshots are not known row by row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LineageGap {
-    /// The first one is gone.
+    /// The starting snapshot no longer exists.
     FromGone(i64),
-    /// The last one is gone.
+    /// The ending snapshot no longer exists.
     ToGone(i64),
-    /// One between them is gone.
+    /// A snapshot between the two no longer exists.
     BetweenGone(i64),
-    /// The first one does not lead to the last one: the table was set back.
+    /// The starting snapshot is not an ancestor of the ending one: the table was rolled back.
     NotAncestor {
-        /// The first one.
         from: i64,
-        /// The last one.
         to: i64,
     },
-    /// A snapshot replaced data files and did not keep which row is which.
+    /// A snapshot replaced data files without preserving row lineage.
     Replaced {
         snapshot: i64,
-        /// What it did, as its summary says.
+        /// The operation in the snapshot's summary.
         operation: String,
     },
 }
@@ -122,12 +120,12 @@ impl std::fmt::Display for LineageGap {
     }
 }
 
-/// Whether it is known what a snapshot did to each row: it only added rows or only took files away, or it kept the
-/// lineage of the rows that it copied.
+/// Whether a snapshot's effect on each row is known: it only added rows, only removed files, or preserved the lineage of the
+/// rows that it copied.
 pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -> bool {
     match operation {
         Operation::Append => true,
-        // Other engines may delete rows beside their files, which changes files that stay.
+        // Other engines may use delete files, which change the rows of data files that remain.
         Operation::Delete if summary.contains_key(JOB_ID) => true,
         Operation::Delete | Operation::Overwrite | Operation::Replace => {
             summary.get(ROW_LINEAGE).is_some_and(|kept| kept == "true")
@@ -135,11 +133,11 @@ pub fn explains_rows(operation: &Operation, summary: &HashMap<String, String>) -
     }
 }
 
-/// Checks that all changes after snapshot `from` up to snapshot `to` are known row by row. `from` 0 is before the
-/// first one: whatever is there at `to` is new then. `to` 0: there is no snapshot yet.
+/// Checks that all changes after snapshot `from` up to snapshot `to` are known row by row. `from` 0 means before the first
+/// snapshot, so every row at `to` is new. `to` 0 means that there is no snapshot yet.
 ///
 /// # Errors
-/// Why they are not.
+/// The reason why the changes are not known.
 pub fn explain(metadata: &TableMetadata, from: i64, to: i64) -> std::result::Result<(), LineageGap> {
     if to == 0 {
         return match from {
@@ -185,7 +183,7 @@ mod tests {
         Schema::builder().with_fields((1..).zip(names).map(field)).build().unwrap()
     }
 
-    /// A table whose snapshots 1, 2, 3, … follow one another.
+    /// A table with a linear history of snapshots 1, 2, 3, …
     fn table(snapshots: &[(Operation, &[(&str, &str)])]) -> TableMetadata {
         let creation = TableCreation::builder()
             .name("t".to_owned())
@@ -247,14 +245,14 @@ mod tests {
             (Operation::Replace, &[]),
             (Operation::Append, &[]),
         ]);
-        // What led to the first snapshot does not matter, nor what came after the last one.
+        // Snapshots before and after the range do not matter.
         assert_eq!(explain(&metadata, 1, 4), Ok(()));
         assert_eq!(explain(&metadata, 4, 4), Ok(()));
         assert_eq!(explain(&metadata, 5, 6), Ok(()));
         let replaced = LineageGap::Replaced { snapshot: 5, operation: "replace".to_owned() };
         assert_eq!(explain(&metadata, 4, 5), Err(replaced.clone()));
         assert_eq!(explain(&metadata, 1, 6), Err(replaced));
-        // Before the first snapshot there was no row.
+        // There were no rows before the first snapshot.
         assert_eq!(explain(&metadata, 0, 6), Ok(()));
         assert_eq!(explain(&metadata, 0, 0), Ok(()));
         assert_eq!(explain(&metadata, 1, 0), Err(LineageGap::NotAncestor { from: 1, to: 0 }));

@@ -11,7 +11,6 @@ use iceberg::spec::{
 /// A data or delete file.
 #[derive(Debug, Clone)]
 pub struct TableFile {
-    /// What its manifest says of it.
     pub entry: ManifestEntryRef,
     /// The partition spec that it was written with.
     pub spec_id: i32,
@@ -19,7 +18,7 @@ pub struct TableFile {
     pub sequence: i64,
 }
 
-/// Whether a manifest has more than the record of files that were deleted.
+/// Whether a manifest lists any files other than deleted ones.
 pub fn has_live_files(manifest: &ManifestFile) -> bool {
     manifest.has_added_files() || manifest.has_existing_files()
 }
@@ -56,7 +55,7 @@ impl TableFile {
     }
 }
 
-/// Whether position deletes may name a data file. Spark says which one they are for by equal bounds of their paths.
+/// Whether a position delete file may refer to a data file. Spark identifies the data file by equal lower and upper path bounds.
 fn may_name(deletes: &DataFile, path: &str) -> bool {
     let [lower, upper] = [deletes.lower_bounds(), deletes.upper_bounds()]
         .map(|bounds| bounds.get(&RESERVED_FIELD_ID_DELETE_FILE_PATH).map(Datum::literal));
@@ -66,7 +65,7 @@ fn may_name(deletes: &DataFile, path: &str) -> bool {
     }
 }
 
-/// Manifests keep the type that a column had when they were written, which may have been widened since.
+/// Manifests keep the column type from the time they were written, and the type may have been widened since.
 fn is_same_partition(a: &Struct, b: &Struct) -> bool {
     use PrimitiveLiteral::{Double, Float, Int, Long};
     let is_same = |a: &Option<Literal>, b: &Option<Literal>| match (a, b) {

@@ -1,9 +1,9 @@
-//! Metadata files of Iceberg tables, whose times only run forward.
+//! Reads and writes Iceberg table metadata files, keeping their timestamps monotonic.
 //!
-//! Readers refuse a metadata file whose log of snapshots or of earlier metadata goes back in time. The clocks of those
-//! who write it do: a virtual machine resumes, NTP corrects, another coordinator leads. So what is written is put in
-//! order and read again first, and what was written out of order is put in order as it is read. Nothing but times is
-//! ever changed.
+//! Readers reject a metadata file whose snapshot log or metadata log goes back in time. But writers' clocks do go back: a
+//! virtual machine resumes, NTP corrects the clock, or another coordinator becomes the leader. So timestamps are put in order
+//! and the result is parsed again before it is written, and files written out of order are corrected on read. Only timestamps
+//! are ever changed.
 
 use std::collections::BTreeMap;
 
@@ -19,18 +19,18 @@ const GZIP: [u8; 2] = [0x1F, 0x8B];
 pub enum History {
     /// All snapshots and logs.
     Whole,
-    /// The current snapshot. No new version may be built on what is read so.
+    /// Only the current snapshot. Metadata read this way must not be the base of a new version.
     Current,
 }
 
 /// Reads a metadata file.
 ///
 /// # Errors
-/// Storage; data that is no table metadata.
+/// Storage errors, or data that is not valid table metadata.
 pub async fn read(file_io: &FileIO, location: &str, history: History) -> iceberg::Result<TableMetadata> {
     let bytes = file_io.new_input(location)?.read().await?;
     if bytes.starts_with(&GZIP) {
-        // Compressed ones were never written out of order.
+        // Compressed files were never written out of order.
         return TableMetadata::read_from(file_io, location).await;
     }
     let location = location.to_owned();
@@ -41,7 +41,7 @@ pub async fn read(file_io: &FileIO, location: &str, history: History) -> iceberg
     .await
 }
 
-/// Parses on a thread that may be busy for long.
+/// Parses on a blocking thread, since parsing can take a long time.
 pub(crate) async fn off_the_runtime<T: Send + 'static>(
     parse: impl FnOnce() -> iceberg::Result<T> + Send + 'static,
 ) -> iceberg::Result<T> {
@@ -62,12 +62,12 @@ fn parse(bytes: &[u8], location: &str) -> iceberg::Result<TableMetadata> {
     Ok(serde_json::from_value(json)?)
 }
 
-/// Skips the history. `None`: there is none, or something is unusual; the whole file tells.
+/// Parses without the history. `None` if there is no history or anything is unusual; the caller then parses the whole file.
 fn parse_current(bytes: &[u8]) -> Option<TableMetadata> {
     let mut fields: BTreeMap<&str, &RawValue> = serde_json::from_slice(bytes).ok()?;
     let current = fields.get("current-snapshot-id")?.get();
     let mut snapshots: Vec<&RawValue> = serde_json::from_str(fields.get("snapshots")?.get()).ok()?;
-    // Another snapshot that mentions the id does no harm.
+    // It is harmless to keep another snapshot that mentions the id.
     snapshots.retain(|snapshot| snapshot.get().contains(current));
     let snapshots = to_raw_value(&snapshots).ok()?;
     fields.insert("snapshots", &snapshots);
@@ -75,10 +75,10 @@ fn parse_current(bytes: &[u8]) -> Option<TableMetadata> {
     serde_json::from_slice(&serde_json::to_vec(&fields).ok()?).ok()
 }
 
-/// The metadata as readers will find it, and its bytes.
+/// Returns the metadata as readers will parse it, and its encoded bytes.
 ///
 /// # Errors
-/// What readers would say of it.
+/// The error that readers would report for it.
 pub fn encode(metadata: &TableMetadata) -> iceberg::Result<(TableMetadata, Vec<u8>)> {
     let last = metadata.history().last().map(|entry| entry.timestamp_ms);
     let last = last.max(metadata.metadata_log().last().map(|entry| entry.timestamp_ms));
@@ -92,7 +92,7 @@ pub fn encode(metadata: &TableMetadata) -> iceberg::Result<(TableMetadata, Vec<u
     Ok((serde_json::from_slice(&bytes)?, bytes))
 }
 
-/// Has no time come before one that was earlier in the file's logs; answers whether one did.
+/// Makes the timestamps in the file's logs non-decreasing. Returns whether any was changed.
 fn put_in_order(json: &mut Value) -> bool {
     const TIME: &str = "timestamp-ms";
     let mut changed = false;
@@ -133,7 +133,7 @@ mod tests {
         first.into_builder(Some("/t/metadata/0.metadata.json".into())).build().unwrap().metadata
     }
 
-    /// The metadata as a clock that went back by ten minutes leaves it.
+    /// Metadata written after the clock went back by ten minutes.
     fn set_back() -> Value {
         let mut json = serde_json::to_value(metadata()).unwrap();
         let written = json["last-updated-ms"].as_i64().unwrap();

@@ -1,49 +1,48 @@
-//! What the container in which the process runs leaves it: the memory limits of control groups, version 2 and 1.
+//! The memory limits of the process's container, from cgroups v2 and v1.
 //!
-//! Cores need nothing here: `std::thread::available_parallelism` knows the quotas of control groups.
+//! CPU limits need no handling here: `std::thread::available_parallelism` respects cgroup quotas.
 
 use std::path::{Path, PathBuf};
 
-/// Where control groups are mounted.
+/// The cgroup mount point.
 const MOUNTED_AT: &str = "/sys/fs/cgroup";
 
-/// The memory of a container, bytes.
+/// The memory of a container, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ContainerMemory {
-    /// What it may use at most.
     pub limit: u64,
-    /// What of that is left, files that are only cached included.
+    /// Available memory, including reclaimable page cache.
     pub free: u64,
 }
 
-/// The memory of the container with the least; `None` where nothing limits the process but its machine.
+/// The memory of the enclosing cgroup with the least free memory; `None` if only the machine limits the process.
 pub fn memory() -> Option<ContainerMemory> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     memory_of(Path::new(MOUNTED_AT), &groups, bytes_in("/proc/meminfo", "MemTotal:")?)
 }
 
-/// The limit of the container, or else the memory of the machine; `None` where the system does not say.
+/// The container's limit, or else the machine's memory; `None` if the system does not report it.
 pub fn total_memory() -> Option<u64> {
     memory().map(|container| container.limit).or_else(|| bytes_in("/proc/meminfo", "MemTotal:"))
 }
 
-/// The resident memory of this process, without mapped files; `None` where the system does not say.
+/// The resident memory of this process, excluding mapped files; `None` if the system does not report it.
 pub fn resident_memory() -> Option<u64> {
     bytes_in("/proc/self/status", "RssAnon:")
 }
 
-/// A size that a file of the kernel gives in KiB.
+/// Reads a size that a kernel file reports in KiB.
 fn bytes_in(file: &str, name: &str) -> Option<u64> {
     Some(number_behind(&std::fs::read_to_string(file).ok()?, name)?.saturating_mul(1024))
 }
 
-/// The number behind a name, each pair on a line.
+/// Returns the number after `name`, in a text with one name and number per line.
 pub fn number_behind(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(|mut words| (words.next() == Some(name)).then(|| words.next()?.parse().ok())?)
 }
 
-/// The names of a group's files.
+/// The file names of a cgroup version.
 struct Version {
     limit: &'static str,
     used: &'static str,
@@ -64,12 +63,12 @@ fn memory_of(mount: &Path, groups: &str, total: u64) -> Option<ContainerMemory> 
             some if some.split(',').any(|name| name == "memory") => (mount.join("memory"), &V1),
             _ => return Vec::new(),
         };
-        // A container may see its own group as the root, under the path that its host knows: that is not there then.
+        // A container may see its own cgroup as the root while the path is the host's. That path then does not exist.
         let own = root.join(path.trim_start_matches('/'));
         let up_to_the_root = own.ancestors().take_while(|folder| folder.starts_with(&root));
         up_to_the_root.filter_map(|folder| group_memory(folder, version)).collect::<Vec<_>>()
     });
-    // Version 1 says a huge number where there is no limit.
+    // Version 1 reports a huge number if there is no limit.
     limited.filter(|memory| memory.limit < total).min_by_key(|memory| memory.free)
 }
 
@@ -78,7 +77,7 @@ fn group_memory(folder: &Path, version: &Version) -> Option<ContainerMemory> {
         let path: PathBuf = folder.join(name);
         std::fs::read_to_string(path).ok()
     };
-    // A group without a limit says "max".
+    // A cgroup without a limit reports "max".
     let limit: u64 = read(version.limit)?.trim().parse().ok()?;
     let used: u64 = read(version.used)?.trim().parse().ok()?;
     let cached = read("memory.stat").and_then(|text| number_behind(&text, version.cached)).unwrap_or(0);

@@ -1,7 +1,7 @@
-//! The HTTP port of a server: three questions of whoever runs the process, and metrics for Prometheus.
+//! The HTTP port of a server: three probes for the process supervisor, and metrics for Prometheus.
 //!
-//! Comes in: what answers the questions. That is done from memory, at once, and never by asking another process. A
-//! server may add routes of its own. Where the port is secured, a call without TLS is told so.
+//! Takes the probe functions, which must respond immediately from memory and never call another process. A server may add its
+//! own routes. If the port uses TLS, a plaintext request gets an error that explains this.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,28 +19,28 @@ use tokio_util::sync::CancellationToken;
 
 use crate::tls::{Connection, HTTP_1, SecuredListener, ServerTls};
 
-/// How long a call that is refused may take.
+/// The timeout for rejecting a plaintext request.
 const REFUSING: Duration = Duration::from_secs(2);
 const NO_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 44\r\n\
     connection: close\r\n\r\nthis port takes TLS only: write https://...\n";
 
-/// Answers a question with yes, or with the reason why not.
+/// Returns `Ok` if the check passes, or else the reason why it fails.
 pub type Probe = Arc<dyn Fn() -> std::result::Result<(), String> + Send + Sync>;
 /// Renders the metrics in Prometheus' text format.
 pub type Metrics = Arc<dyn Fn() -> String + Send + Sync>;
 
-/// The questions.
+/// The liveness, startup and readiness probes.
 #[derive(Clone)]
 pub struct Probes {
-    /// `/health`: does the process work? One that does not is to be started again.
+    /// `/health`: whether the process is working. If not, it should be restarted.
     pub health: Probe,
-    /// `/started`: has it begun its work, so that the other questions make sense?
+    /// `/started`: whether startup has finished, so that the other probes are meaningful.
     pub started: Probe,
-    /// `/ready`: is it to get calls?
+    /// `/ready`: whether the process should receive requests.
     pub ready: Probe,
 }
 
-/// What every server answers.
+/// The routes that every server has.
 pub fn routes(probes: Probes, metrics: Metrics) -> Router {
     let metrics = move || async move { ([("content-type", "text/plain; version=0.0.4")], metrics()) };
     Router::new()
@@ -50,10 +50,10 @@ pub fn routes(probes: Probes, metrics: Metrics) -> Router {
         .route("/metrics", get(metrics))
 }
 
-/// Serves until the token is cancelled, secured by `tls`. Answers the address it listens on.
+/// Serves until the token is cancelled, secured by `tls`. Returns the listening address.
 ///
 /// # Errors
-/// Unavailable, if the port is taken.
+/// Unavailable, if the port is in use.
 pub async fn serve(
     listen: SocketAddr,
     tls: Option<ServerTls>,
@@ -79,12 +79,12 @@ pub async fn serve(
     Ok(address)
 }
 
-/// The other end of a call. Routes find it as `ConnectInfo`.
+/// The remote end of a request. Routes get it as `ConnectInfo`.
 #[derive(Debug, Clone, Copy)]
 pub struct Remote {
-    /// Behind a proxy it is the proxy's.
+    /// Behind a proxy, this is the proxy's address.
     pub address: SocketAddr,
-    /// Whether TLS secures the connection.
+    /// Whether the connection uses TLS.
     pub is_secured: bool,
 }
 
@@ -119,7 +119,7 @@ impl Listener for Port {
     }
 }
 
-/// Answers a call without TLS, once it has been read: an answer before that may never arrive.
+/// Rejects a plaintext request. Reads it first, because a response sent earlier may never arrive.
 async fn refuse(mut connection: Connection) -> std::io::Result<()> {
     let mut request = [0; 4096];
     if connection.read(&mut request).await? > 0 {

@@ -1,6 +1,6 @@
-//! The process' own metrics, under the names that Prometheus' client libraries give them.
+//! Process metrics, under the names that Prometheus client libraries use.
 //!
-//! Read from `/proc` when somebody asks; other systems have none.
+//! They are read from `/proc` on each scrape, and are absent on systems without it.
 
 use std::fmt::Write as _;
 use std::sync::OnceLock;
@@ -8,10 +8,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::container::number_behind;
 
-/// Linux counts CPU time in hundredths of a second for programs, whatever its own clock does.
+/// Linux reports CPU time to user space in hundredths of a second, regardless of the kernel's tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// When the process began, about: at the first call.
+/// The approximate start time of the process: the time of the first call.
 pub fn started_at() -> SystemTime {
     static STARTED: OnceLock<SystemTime> = OnceLock::new();
     *STARTED.get_or_init(SystemTime::now)
@@ -44,14 +44,14 @@ pub fn render() -> String {
 
 /// User and system time, from `/proc/self/stat`.
 fn cpu_ticks(stat: &str) -> Option<u64> {
-    // The program's name may hold blanks and brackets.
+    // The program name may contain spaces and parentheses.
     let (_, behind_name) = stat.rsplit_once(')')?;
     let mut fields = behind_name.split_whitespace().skip(11);
     let mut next = || fields.next()?.parse::<u64>().ok();
     Some(next()? + next()?)
 }
 
-/// The limit that counts, from `/proc/self/limits`.
+/// The effective limit on open files, from `/proc/self/limits`.
 fn most_files(limits: &str) -> Option<u64> {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()

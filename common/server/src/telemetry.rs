@@ -1,8 +1,8 @@
-//! Logs, spans and metrics: set up once by a process, and the carrying of traces between processes.
+//! Logs, spans and metrics, initialized once per process, and trace propagation between processes.
 //!
-//! Comes in: a [`TelemetryConfig`]. Goes out: log lines on standard error, spans to an OTLP collector
-//! if one is configured, a Prometheus page. Library code only uses `tracing` and `metrics`. A collector
-//! that cannot be reached never stops the process; what it missed is lost. Nothing here logs a secret.
+//! Takes a [`TelemetryConfig`]. Writes log lines to standard error, exports spans to an OTLP collector if one is configured,
+//! and renders a Prometheus page. Library code only uses `tracing` and `metrics`. An unreachable collector never stops the
+//! process; the spans that it missed are lost. Nothing here logs a secret.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -28,7 +28,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
-/// Formats the fields of a log line with control characters escaped, since they hold users' text.
+/// Formats the fields of a log line with control characters escaped, since they contain user input.
 struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
@@ -42,35 +42,32 @@ impl<'w> FormatFields<'w> for EscapedFields {
 /// A target matches by prefix, so `stevedore` covers all our crates.
 const DEFAULT_FILTER: &str = "warn,stevedore=info";
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A gauge that nobody has set for so long is left out.
+/// A gauge that has not been set for this long is omitted.
 const STALE_AFTER: Duration = Duration::from_secs(15);
 
-/// How log lines look.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// What to set up.
 #[derive(Debug, Clone, Default)]
 pub struct TelemetryConfig {
     /// `stevedore-worker`, …: the service name of spans.
     pub service: String,
-    /// This process among its like: a worker's or node's id.
+    /// Identifies this process among those of its service: a worker id or node id.
     pub instance: String,
-    /// A filter in `RUST_LOG` syntax; `None`: the variable itself, or the default.
+    /// A filter in `RUST_LOG` syntax; `None` uses that variable, or the default.
     pub filter: Option<String>,
-    /// The look of log lines.
     pub format: LogFormat,
     /// The gRPC endpoint of an OTLP collector (`http://host:4317`); `None`: no export.
     pub otlp_endpoint: Option<String>,
 }
 
-/// Keeps telemetry running. [`Telemetry::shutdown`] sends what is still held.
+/// Keeps telemetry running. [`Telemetry::shutdown`] flushes buffered spans.
 #[derive(Debug)]
 #[must_use = "unsent spans are lost if this is dropped without shutdown"]
 pub struct Telemetry {
@@ -78,7 +75,7 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    /// Sends what is held; waits a few seconds at most. Call it off tokio's core threads.
+    /// Flushes buffered spans, blocking for a few seconds at most. Do not call it on tokio's core threads.
     pub fn shutdown(self) {
         if let Some(provider) = self.provider
             && let Err(e) = provider.shutdown_with_timeout(EXPORT_TIMEOUT)
@@ -88,10 +85,10 @@ impl Telemetry {
     }
 }
 
-/// Sets up logs and spans for the process. With an OTLP endpoint it must run inside a tokio runtime.
+/// Initializes logs and spans for the process. With an OTLP endpoint it must run inside a tokio runtime.
 ///
 /// # Errors
-/// Invalid input for a bad filter or endpoint; internal if the process is set up already.
+/// Invalid input for a bad filter or endpoint; internal if telemetry is already initialized.
 pub fn init(config: &TelemetryConfig) -> Result<Telemetry> {
     let filter = match &config.filter {
         Some(text) => EnvFilter::try_new(text)
@@ -156,7 +153,7 @@ pub fn traceparent_of(span: &Span) -> Option<String> {
 
 /// Spans that continue a trace of another process.
 pub trait SpanParentExt {
-    /// Makes the span a child of a W3C `traceparent`. An empty or malformed text changes nothing.
+    /// Makes the span a child of a W3C `traceparent`. An empty or malformed string has no effect.
     fn set_parent_from(&self, traceparent: &str);
 }
 
@@ -168,24 +165,24 @@ impl SpanParentExt for Span {
         let fields = HashMap::from([("traceparent".to_owned(), traceparent.to_owned())]);
         let context = TraceContextPropagator::new().extract(&fields);
         if context.span().span_context().is_valid() {
-            // Without a layer for spans there is nothing to continue.
+            // Without a span layer there is no trace to continue.
             let _ = self.set_parent(context);
         }
     }
 }
 
-/// The process's metrics: installed at the first call, the same handle ever after. `render()` gives the
-/// Prometheus page; `run_upkeep()` wants calling every few seconds. Gauges are to be set every few seconds too.
+/// Installs the metrics recorder on the first call, and always returns the same handle. `render()` returns the Prometheus page.
+/// Call `run_upkeep()` every few seconds, and set gauges every few seconds too.
 ///
 /// # Errors
-/// Internal, if another recorder was installed before.
+/// Internal, if another recorder is already installed.
 pub fn init_metrics() -> Result<PrometheusHandle> {
     static HANDLE: OnceLock<std::result::Result<PrometheusHandle, String>> = OnceLock::new();
     const SECONDS: &[f64] = &[0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0, 300.0];
     HANDLE
         .get_or_init(|| {
             PrometheusBuilder::new()
-                // What only a leader knows must not stand for ever where it leads no more.
+                // Gauges that only the leader sets must expire on a node that is no longer the leader.
                 .idle_timeout(MetricKindMask::GAUGE, Some(STALE_AFTER))
                 .set_buckets(SECONDS)
                 .and_then(PrometheusBuilder::install_recorder)
@@ -195,11 +192,11 @@ pub fn init_metrics() -> Result<PrometheusHandle> {
         .map_err(|e| Error::internal(format!("installing the metrics recorder failed: {e}")))
 }
 
-/// Makes `ring` the process's TLS provider. Any number of calls is fine; the first provider stays.
+/// Installs `ring` as the process's TLS provider. It is safe to call repeatedly; the first provider stays.
 pub fn install_crypto_provider() {
     static ONCE: OnceLock<()> = OnceLock::new();
     ONCE.get_or_init(|| {
-        // Fails only if the program chose a provider before us, which is as good.
+        // Fails only if the program has already installed a provider, which works just as well.
         let _ = rustls::crypto::ring::default_provider().install_default();
     });
 }

@@ -1,4 +1,4 @@
-//! Channels to gRPC servers, which TLS may secure.
+//! Channels to gRPC servers, with optional TLS.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use tower::{Service, service_fn};
 
 use crate::BearerToken;
 
-/// Connects to `endpoint` at once, secured by `tls`.
+/// Connects to `endpoint` immediately, secured by `tls`.
 ///
 /// # Errors
-/// Why it cannot be reached.
+/// If the server cannot be reached.
 pub async fn dial(endpoint: &Endpoint, tls: Option<ClientTls>) -> Result<Channel> {
     let connector = service_fn(move |uri: Uri| {
         let tls = tls.clone();
@@ -26,19 +26,18 @@ pub async fn dial(endpoint: &Endpoint, tls: Option<ClientTls>) -> Result<Channel
     endpoint.connect_with_connector(connector).await.map_err(|error| reason(&error))
 }
 
-/// How a process of a cluster reaches the others: by TLS if it has a certificate, whatever the scheme of their addresses
-/// is.
+/// Connects a cluster process to the others. Uses TLS if the process has a certificate, regardless of the address scheme.
 #[derive(Debug, Clone, Default)]
 pub struct Dialer {
     coordinators: Option<ClientTls>,
     workers: Option<ClientTls>,
-    /// Why the last connection to an address could not be secured.
+    /// The last logged TLS error for each address.
     said: Arc<Mutex<HashMap<String, String>>>,
     token: Option<BearerToken>,
 }
 
 impl Dialer {
-    /// With the process' certificate.
+    /// Creates a dialer that uses the process's certificate.
     ///
     /// # Errors
     /// Internal, if TLS cannot be set up.
@@ -51,25 +50,24 @@ impl Dialer {
         })
     }
 
-    /// The same, with a token for the cluster port.
+    /// Adds a token for the cluster port.
     #[must_use]
     pub fn with_token(self, token: BearerToken) -> Self {
         Self { token: Some(token), ..self }
     }
 
-    /// A request to the cluster port, with the token if there is one.
+    /// Builds a request to the cluster port, with the token if there is one.
     pub fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         self.token.iter().for_each(|token| token.add_to(request.metadata_mut()));
         request
     }
 
-    /// Whether it uses TLS.
     pub fn has_tls(&self) -> bool {
         self.coordinators.is_some()
     }
 
-    /// An address of the cluster, as `http://host:port`, `https://host:port` or `host:port`.
+    /// Parses a cluster address: `http://host:port`, `https://host:port` or `host:port`.
     ///
     /// # Errors
     /// Invalid input that names the address.
@@ -89,7 +87,7 @@ impl Dialer {
         Endpoint::from_shared(format!("http://{host}")).map_err(|e| wrong(format!("is not a valid URL: {e}")))
     }
 
-    /// A channel to a process of this role, connected when it is first needed.
+    /// Returns a lazily connected channel to a process with this role.
     pub fn channel(&self, to: Role, endpoint: &Endpoint) -> Channel {
         let (tls, said) = (self.tls(to), self.said.clone());
         let connector = service_fn(move |uri: Uri| {
@@ -111,7 +109,7 @@ impl Dialer {
     }
 }
 
-/// Logs why nobody is reached by TLS, once where it is tried again and again.
+/// Logs why a TLS connection failed, only once across repeated attempts.
 fn tell(uri: &Uri, error: Option<&Error>, said: &Mutex<HashMap<String, String>>) {
     let (address, mut said) = (uri.to_string(), said.lock());
     let Some(error) = error else {
@@ -119,7 +117,7 @@ fn tell(uri: &Uri, error: Option<&Error>, said: &Mutex<HashMap<String, String>>)
         return;
     };
     let text = error.to_string();
-    // That somebody is away is told elsewhere.
+    // Unreachable peers are reported elsewhere.
     if error.kind() == ErrorKind::PermissionDenied && said.get(&address) != Some(&text) {
         tracing::warn!(%error, "a process of the cluster cannot be trusted");
         said.insert(address, text);
@@ -130,7 +128,7 @@ async fn reach(uri: &Uri, tls: Option<&ClientTls>) -> Result<Connection> {
     let stream = async || {
         let mut http = HttpConnector::new();
         http.enforce_http(false);
-        // Small messages go out at once: without this each call waits for a delayed acknowledgement.
+        // Send small messages immediately; otherwise each call waits for a delayed ACK.
         http.set_nodelay(true);
         let stream = http.call(uri.clone()).await;
         stream.map(TokioIo::into_inner).map_err(|error| {
@@ -151,7 +149,7 @@ async fn reach(uri: &Uri, tls: Option<&ClientTls>) -> Result<Connection> {
     }
 }
 
-/// Our own error, where one is behind it.
+/// Extracts our own error from the source chain, if there is one.
 fn reason(error: &tonic::transport::Error) -> Error {
     let mut source = Some(error as &dyn std::error::Error);
     while let Some(error) = source {

@@ -1,7 +1,8 @@
-//! Errors at the border: [`stevedore_types::Error`] to gRPC status and back, the whole of it in the
-//! status' details, so that nothing is lost on the way through several processes. And the cluster's token as calls
-//! show it ([`BearerToken`]). And ports and channels of gRPC that TLS may secure ([`port`], [`dial()`]). And what
-//! the [`progress`] of a statement means to people.
+//! Converts [`stevedore_types::Error`] to a gRPC status and back. The status details carry the whole error, so nothing is lost
+//! when it passes through several processes.
+//!
+//! Also has the cluster token that calls present ([`BearerToken`]), gRPC ports and channels with optional TLS ([`port`],
+//! [`dial()`]), and the display of a statement's [`progress`].
 
 mod compat;
 mod dial;
@@ -18,10 +19,10 @@ use tonic::{Code, Status};
 
 pub use crate::compat::in_root::*;
 
-/// What a status' details hold, as the type URL of an `Any`.
+/// The type URL of the `Any` in the status details.
 const DETAIL_TYPE: &str = "type.googleapis.com/stevedore.v1.ErrorInfo";
 
-/// The message form of an error.
+/// Converts an error to its protobuf message.
 pub fn error_info(error: &Error) -> ErrorInfo {
     let position = error.position();
     ErrorInfo {
@@ -35,7 +36,7 @@ pub fn error_info(error: &Error) -> ErrorInfo {
     }
 }
 
-/// The error of a message.
+/// Converts a protobuf message to an error.
 pub fn error_of(info: &ErrorInfo) -> Error {
     let mut error =
         Error::new(ErrorKind::from_wire(&info.kind), info.message.clone()).retryable(info.retryable);
@@ -51,8 +52,7 @@ pub fn error_of(info: &ErrorInfo) -> Error {
     error
 }
 
-/// The status that says an error to a gRPC client. Other clients than ours read the text, so it holds
-/// place and hint too.
+/// Converts an error to a gRPC status. Third-party clients read only the message, so it includes the position and the hint.
 pub fn status_of(error: Error) -> Status {
     let code = match error.kind() {
         ErrorKind::InvalidInput | ErrorKind::BadData => Code::InvalidArgument,
@@ -74,15 +74,14 @@ pub fn status_of(error: Error) -> Status {
     Status::with_details(code, text, details.encode_to_vec().into())
 }
 
-/// The error in a status' details, if one of our processes put it there.
+/// The error in the status details, if one of our processes put it there.
 fn info_of_status(status: &Status) -> Option<ErrorInfo> {
     let details = RpcStatus::decode(status.details()).ok()?.details;
     let detail = details.into_iter().find(|detail| detail.type_url == DETAIL_TYPE)?;
     ErrorInfo::decode(detail.value.as_slice()).ok()
 }
 
-/// Whether a call ended with its connection, without an answer. tonic's code for that depends on the moment at which the
-/// connection broke.
+/// Whether the connection broke before the call got a response. tonic's status code for that depends on when it broke.
 pub fn is_broken(status: &Status) -> bool {
     status.details().is_empty()
         && match status.code() {
@@ -92,8 +91,8 @@ pub fn is_broken(status: &Status) -> bool {
         }
 }
 
-/// The error that a status from one of our processes carries; what came from elsewhere becomes an error
-/// of its code. A broken connection is an unknown outcome.
+/// Returns the error in a status from one of our processes. Any other status is converted by its code. A broken connection is
+/// an unknown outcome.
 pub fn error_of_status(status: &Status) -> Error {
     if let Some(info) = info_of_status(status) {
         return error_of(&info);
@@ -148,7 +147,7 @@ mod tests {
 
     #[test]
     fn the_details_are_a_google_rpc_status_of_the_same_code() {
-        // Clients in Go and C++ refuse details whose code is not the status' own.
+        // Go and C++ clients reject details whose code differs from that of the status.
         let status = status_of(Error::not_found("table 't' does not exist"));
         let details = RpcStatus::decode(status.details()).expect("google.rpc.Status");
         assert_eq!((details.code, details.message.as_str()), (Code::NotFound as i32, status.message()));

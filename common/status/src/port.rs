@@ -1,4 +1,4 @@
-//! A gRPC server's port, which TLS may secure.
+//! A gRPC server's port, with optional TLS.
 
 use std::io;
 use std::pin::Pin;
@@ -18,11 +18,11 @@ use tonic::{Request, Status};
 pub use crate::compat::in_port::*;
 use crate::{shows_token, status_of};
 
-/// The connections of a port.
+/// The incoming connections of a port.
 pub struct Incoming(SecuredListener);
 
 impl Incoming {
-    /// Takes connections, secured by `tls`. The server needs the [`role_interceptor`] of the same.
+    /// Accepts connections, secured by `tls`. The server needs a [`role_interceptor`] with the same `tls`.
     ///
     /// # Errors
     /// If the port has no address.
@@ -39,10 +39,10 @@ impl Stream for Incoming {
     }
 }
 
-/// A connection to a server.
+/// A client's connection to a server.
 pub struct Caller(Connection);
 
-/// What is known of whoever calls.
+/// Information about the caller's connection.
 #[derive(Debug, Clone)]
 pub struct CallerInfo {
     tcp: TcpConnectInfo,
@@ -98,12 +98,12 @@ impl AsyncWrite for Caller {
     }
 }
 
-/// What every call to a port passes before its service: one without TLS is told so, where the port needs it.
+/// Returns the interceptor for every call to a port. It rejects plaintext calls if the port requires TLS.
 pub fn role_interceptor(tls: Option<&ServerTls>) -> InterceptorLayer<RoleInterceptor> {
     InterceptorLayer::new(RoleInterceptor { needs_tls: tls.is_some_and(|tls| !tls.is_optional) })
 }
 
-/// See [`role_interceptor`].
+/// Rejects plaintext calls if the port requires TLS.
 #[derive(Debug, Clone, Copy)]
 pub struct RoleInterceptor {
     needs_tls: bool,
@@ -118,19 +118,19 @@ impl Interceptor for RoleInterceptor {
             )));
         }
         if let Some(caller) = caller {
-            // Where `Request::remote_addr` looks.
+            // `Request::remote_addr` reads this extension.
             request.extensions_mut().insert(caller.tcp);
         }
         Ok(request)
     }
 }
 
-/// What calls to one service of the cluster port pass: only processes of this role are let in.
+/// Returns an interceptor for one service of the cluster port that admits only processes with this role.
 pub fn only(role: Role, tls: Option<&ClusterTls>) -> Only {
     Only { membership: tls.map(|tls| (tls.cluster().to_owned(), role)), token: None }
 }
 
-/// See [`only`].
+/// Admits only processes with a given role.
 #[derive(Debug, Clone)]
 pub struct Only {
     membership: Option<(String, Role)>,
@@ -138,7 +138,7 @@ pub struct Only {
 }
 
 impl Only {
-    /// Calls must also show this token, if there is one.
+    /// Also requires calls to present this token, if there is one.
     #[must_use]
     pub fn with_token(self, token: Option<Secret<String>>) -> Self {
         Self { token, ..self }
@@ -162,7 +162,7 @@ impl Interceptor for Only {
                     role.uri(cluster)
                 ))))
             }
-            // Without TLS it has come through the door.
+            // A plaintext call has already passed the port's `RoleInterceptor`.
             _ => Ok(request),
         }
     }

@@ -1,4 +1,4 @@
-//! The token with which the processes of a cluster show each other that they belong to it: a header of each call.
+//! The token with which cluster processes authenticate to each other. It is sent as a header of each call.
 
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
@@ -9,15 +9,13 @@ use tonic::{Request, Status};
 const HEADER: &str = "authorization";
 const SCHEME: &str = "Bearer ";
 
-/// Shows a token with each call. Its Debug form hides the token.
+/// Sends a token with each call. Its Debug output hides the token.
 #[derive(Debug, Clone)]
 pub struct BearerToken(MetadataValue<Ascii>);
 
 impl BearerToken {
-    /// Shows this token.
-    ///
     /// # Errors
-    /// Internal, for a token that no header can hold.
+    /// Internal, if the token is not a valid header value.
     pub fn new(token: &Secret<String>) -> Result<Self> {
         let mut header = MetadataValue::try_from(format!("{SCHEME}{}", token.expose()))
             .map_err(|_| Error::internal("the cluster token is not a valid header value"))?;
@@ -37,12 +35,12 @@ impl Interceptor for BearerToken {
     }
 }
 
-/// The token that a call shows.
+/// The token that a call presents.
 pub fn bearer_token(metadata: &MetadataMap) -> Option<&str> {
     metadata.get(HEADER)?.to_str().ok()?.strip_prefix(SCHEME)
 }
 
-/// Whether a call shows this token. Every wrong token takes the same time.
+/// Whether a call presents this token. The comparison takes constant time.
 pub fn shows_token(metadata: &MetadataMap, token: &Secret<String>) -> bool {
     let (shown, token) = (bearer_token(metadata).unwrap_or_default().as_bytes(), token.expose().as_bytes());
     let differs = shown.iter().zip(token).fold(0, |differs, (a, b)| differs | (a ^ b));

@@ -1,7 +1,7 @@
 //! Walks SQL syntax trees with sqlparser's visitors.
 //!
-//! sqlparser's own `visit` is compiled anew for each type of visitor, over every type of node. Here all visitors pass
-//! as one type, which saves that time and code.
+//! sqlparser's own `visit` is monomorphized for each visitor type, over every node type. Here all visitors are erased to one
+//! type, which saves compile time and code size.
 
 use std::ops::ControlFlow;
 
@@ -9,20 +9,20 @@ use sqlparser::ast::{
     Expr, ObjectName, Query, Statement, TableFactor, Value, Visit, VisitMut, Visitor, VisitorMut,
 };
 
-/// Any visitor, behind a pointer.
+/// A type-erased visitor.
 struct Erased<'a, V: ?Sized>(&'a mut V);
 
-/// A visitor, and what it has broken off with.
+/// A visitor and the value that it stopped with.
 struct Kept<'a, V, B>(&'a mut V, Option<B>);
 
-/// Shows a tree to a visitor.
+/// Visits a tree.
 pub fn walk<V: Visitor>(tree: &impl Visit, visitor: &mut V) -> ControlFlow<V::Break> {
     let mut kept = Kept(visitor, None);
     let _ = tree.visit(&mut Erased::<dyn Visitor<Break = ()>>(&mut kept));
     kept.1.map_or(ControlFlow::Continue(()), ControlFlow::Break)
 }
 
-/// Shows a tree to a visitor that may change it.
+/// Visits a tree with a visitor that may modify it.
 pub fn walk_mut<V: VisitorMut>(tree: &mut impl VisitMut, visitor: &mut V) -> ControlFlow<V::Break> {
     let mut kept = Kept(visitor, None);
     let _ = tree.visit(&mut Erased::<dyn VisitorMut<Break = ()>>(&mut kept));

@@ -1,4 +1,4 @@
-//! AdminService on the client port: what the cluster is doing.
+//! AdminService on the client port: cluster status and administration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,10 +29,9 @@ use crate::security::sealing;
 use crate::security::sealing::Sealing;
 use crate::tables::warehouse_health::Probe;
 
-/// How long a transfer of leadership is waited for.
+/// How long to wait for a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The service.
 #[derive(Clone)]
 pub struct Admin {
     replica: Replica,
@@ -46,7 +45,6 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// For this node.
     pub fn new(
         replica: Replica,
         workers: Arc<Workers>,
@@ -58,7 +56,7 @@ impl Admin {
         Self { replica, workers, directory, vitals, config, backups, sealing, audit }
     }
 
-    /// Begins what only who looks after the cluster may do, under this name in the audit log.
+    /// Checks that the caller may administer the cluster, and begins an audit log entry for `action`.
     async fn begin(&self, extensions: &Extensions, action: &str) -> std::result::Result<Entry, Status> {
         let caller = caller_of(extensions);
         let mut entry = self.audit.begin(caller.user());
@@ -70,7 +68,7 @@ impl Admin {
         }
     }
 
-    /// What the operator should know of a new backup.
+    /// A note for the operator about a new backup.
     fn note(&self) -> String {
         match self.config.sealing_key {
             Some(_) => String::new(),
@@ -118,12 +116,12 @@ impl AdminService for Admin {
         let only_workers = request.into_inner().only_workers;
         let mut entry = self.audit.begin(caller.user());
         entry.action("CLUSTER STATUS");
-        // Also while nobody leads: that is when it is asked for.
+        // Use the local state: the status is needed most when there is no leader.
         let allowed = require_super(self.replica.local(), &caller, &mut entry);
         entry.end(allowed).map_err(status_of)?;
         let status = self.replica.status().borrow().clone();
         let (members, answers, workers) = match only_workers {
-            // Asked by coordinators that take this one for the leader: nobody else is asked on their behalf.
+            // The caller is a coordinator that considers this one the leader, so no other node is queried.
             true => (Vec::new(), BTreeMap::new(), self.workers.statuses()),
             false => {
                 let all = tokio::join!(

@@ -1,7 +1,7 @@
-//! The door of the client port: whoever calls is known before any service sees the call.
+//! Authentication for the client port: the caller is identified before any service sees the call.
 //!
-//! It stands before the whole server, so a service that is added is behind it. Open are only the questions that show no
-//! data: whether the server works, and which calls there are.
+//! The layer wraps the whole server, so new services are covered automatically. Only health checks and reflection, which expose
+//! no data, are open to everyone.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,25 +23,24 @@ use crate::cluster::replica::Replica;
 use crate::security::audit::{AuditLog, Entry, calling_from};
 use crate::security::sign_in::{Caller, SignIn, basic_text, known_user};
 
-/// Services that everybody may call.
+/// Services that need no authentication.
 const OPEN: [&str; 2] = ["/grpc.health.v1.Health/", "/grpc.reflection."];
 
-/// The call by which a client begins a session.
+/// The call with which a client begins a session.
 const HANDSHAKE: &str = "/arrow.flight.protocol.FlightService/Handshake";
 
-/// Lets callers in, and has the audit log know of it.
+/// Authenticates callers and records this in the audit log.
 #[derive(Clone)]
 pub struct Authenticator {
-    /// Who knows them.
+    /// Verifies credentials.
     pub sign_in: Arc<SignIn>,
-    /// Where it is recorded.
     pub audit: AuditLog,
-    /// Who there is.
+    /// The state that holds the user accounts.
     pub replica: Replica,
 }
 
 impl Authenticator {
-    /// Who makes a call that shows this in its `authorization` header.
+    /// Identifies the caller from the `authorization` header.
     ///
     /// # Errors
     /// Unauthenticated; unavailable.
@@ -65,7 +64,7 @@ impl Authenticator {
         caller
     }
 
-    /// The user whose name a header has, if there is one.
+    /// The user named in a header, if that user exists.
     fn user_named_by(&self, shown: &str) -> Option<String> {
         let text = basic_text(shown.trim().split_once(' ')?.1)?;
         let (name, _) = text.split_once(':')?;
@@ -73,11 +72,11 @@ impl Authenticator {
     }
 }
 
-/// Puts a door before services.
+/// A layer that adds authentication to services.
 #[derive(Clone)]
 pub struct AuthLayer(pub Authenticator);
 
-/// Services behind a door.
+/// A service that requires authentication.
 #[derive(Clone)]
 pub struct AuthService<S> {
     porter: Authenticator,
@@ -110,7 +109,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        // The service that was asked whether it is ready gets the call.
+        // The call must go to the instance that was polled for readiness.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
         let porter = self.porter.clone();
@@ -140,12 +139,12 @@ where
     }
 }
 
-/// Who makes a call, as the door has found out. One that came by no door is nobody's.
+/// The authenticated caller. A call that did not pass through authentication is anonymous.
 pub fn caller_of(extensions: &Extensions) -> Caller {
     extensions.get().cloned().unwrap_or(Caller::Anybody)
 }
 
-/// Refuses calls about the cluster itself to who does not look after it, as this state knows him.
+/// Rejects cluster administration calls unless the caller has SUPER in `view`.
 ///
 /// # Errors
 /// Unauthenticated; permission denied.

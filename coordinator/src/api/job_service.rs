@@ -1,4 +1,4 @@
-//! JobService on the client port: submit a statement, follow it, find it again. Any coordinator serves it.
+//! JobService on the client port: submit a statement, watch it, and look it up later. Any coordinator serves it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,17 +25,15 @@ use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle, seen_job}
 use crate::jobs::progress::display_phase;
 use crate::security::sign_in::Caller;
 
-/// Between two answers of a watch, at least.
+/// The minimum interval between two responses of a watch.
 const WATCH_EVERY: Duration = Duration::from_millis(500);
 
-/// The service.
 #[derive(Clone)]
 pub struct Jobs {
     engine: Arc<Engine>,
 }
 
 impl Jobs {
-    /// Over the engine.
     pub fn new(engine: Arc<Engine>) -> Self {
         Self { engine }
     }
@@ -117,7 +115,7 @@ impl Jobs {
         let id = match (request.job_id.as_str(), request.idempotency_key.as_str()) {
             ("", "") => return Err(Error::invalid("GetJob needs a job id or an idempotency key")),
             ("", key) => jobs::job_by_key(&**view, &stored_key(&rights, key)?)?
-                // Those who may see all jobs find them by any key.
+                // Users who may see all jobs can find them by any key.
                 .or(jobs::job_by_key(&**view, key)?)
                 .ok_or_else(|| Error::not_found(format!("no job has the idempotency key '{key}'")))?,
             (id, _) => id.parse()?,
@@ -155,7 +153,7 @@ impl Jobs {
         Ok(v1::ListJobsResponse { jobs: found, next_page_token })
     }
 
-    /// Claimed files first, then those that were skipped, a listing chunk at a time.
+    /// Lists claimed files first, then skipped files, one listing chunk at a time.
     async fn list_files(
         &self,
         request: v1::ListJobFilesRequest,
@@ -277,7 +275,7 @@ impl JobService for Jobs {
     ) -> std::result::Result<Response<Self::WatchJobStream>, Status> {
         let who = caller_of(request.extensions()).who();
         let id: JobId = request.into_inner().job_id.parse().map_err(status_of)?;
-        // The first look is linearizable: a job that was just submitted elsewhere is found.
+        // The first read is linearizable, so it finds a job that was just submitted elsewhere.
         let rights = self.engine.rights(&who).await.map_err(status_of)?;
         self.find(&rights, id).await.map_err(status_of)?;
         drop(rights);
@@ -286,7 +284,7 @@ impl JobService for Jobs {
             let mut events = service.engine.replica().events();
             let mut last: Option<v1::Job> = None;
             loop {
-                // Let go before the client has taken the message, which may be long after.
+                // Release the view before yielding, since the client may take a long time to receive the message.
                 let (job, message) = {
                     let view = service.engine.replica().local();
                     let job = jobs::job(&*view, id).and_then(|job| job.ok_or_else(|| unknown(id))).map_err(status_of)?;

@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 use super::auth::caller_of;
 use crate::engine::{DEFAULT_USER, Engine, NO_SESSION, StatementHandle};
 
-/// Files of one request.
+/// The maximum number of files per request.
 const MAX_FILES: usize = 1_000;
 
 pub(crate) struct Ledgers {

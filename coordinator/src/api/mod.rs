@@ -1,5 +1,5 @@
-//! The services of the coordinator: thin, at the top. They decode requests, call what is below, encode
-//! answers. Nothing below imports anything here.
+//! The coordinator's services: a thin top layer that decodes requests, calls the lower layers and encodes responses. Lower
+//! layers never import from here.
 
 pub mod admin_service;
 pub mod auth;

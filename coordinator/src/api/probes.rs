@@ -1,7 +1,7 @@
-//! What whoever runs this coordinator asks over HTTP: does it work, has it begun, is it to get calls?
+//! The coordinator's HTTP probes: liveness, startup and readiness.
 //!
-//! Readiness is about this member alone, and stays once it is reached: if it ended with the leader, no coordinator would
-//! get calls, and clients would not even learn why nothing works. It ends when the coordinator is asked to stop.
+//! Readiness concerns only this member, and persists once reached. If it ended with the loss of the leader, no coordinator
+//! would receive calls, and clients would not even learn why nothing works. It ends when the coordinator is asked to stop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use crate::cluster::replica::Replica;
 
 /// A Raft thread that has not ticked for this long is stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
-/// Between two looks until it is ready.
+/// The interval between checks until the coordinator is ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 type ProbeResponse = std::result::Result<(), String>;
 
-/// Whether this coordinator is to get calls. A clone is another handle to the same.
+/// Whether this coordinator should receive calls. Clones share the same state.
 #[derive(Clone)]
 pub struct Readiness(Arc<watch::Sender<State>>);
 
@@ -39,9 +39,8 @@ impl Default for Readiness {
 }
 
 impl Readiness {
-    /// Waits until this node has applied all that was committed when it started, and until the catalog is there; where
-    /// the first user is to be made, for that too.
-    /// Returns at shutdown only.
+    /// Waits until this node has applied everything that was committed when it started, the catalog exists, and the first user
+    /// exists if one is to be created. Then marks it ready. Returns only at shutdown.
     pub async fn reach(self, replica: Replica, needs_users: bool, shutdown: CancellationToken) -> Result<()> {
         let reached = async {
             loop {
@@ -70,13 +69,13 @@ impl Readiness {
         });
     }
 
-    /// From now on others are to get the calls.
+    /// Marks the coordinator as not ready, so that calls go to the others.
     pub fn end(&self) {
         self.note(Err("the coordinator is stopping".to_owned()));
         self.0.send_modify(|state| state.has_ended = true);
     }
 
-    /// Waits until it is ready.
+    /// Waits until the coordinator is ready.
     ///
     /// # Errors
     /// Unavailable, with the reason, if that takes longer than `patience`.
@@ -89,7 +88,7 @@ impl Readiness {
         }
     }
 
-    /// What is asked over HTTP.
+    /// The HTTP probes.
     pub fn probes(&self, replica: &Replica) -> Probes {
         let (ready, node, member) = (self.clone(), replica.clone(), replica.clone());
         Probes {
@@ -115,10 +114,10 @@ async fn has_caught_up(replica: &Replica, needs_users: bool) -> ProbeResponse {
     if replica.leader().is_none() {
         return Err("the group has no leader".to_owned());
     }
-    // Waits for the index that the leader names.
+    // Waits for the leader's read index.
     let view = replica.read().await.map_err(|error| error.to_string())?;
     match catalog::cluster(&*view) {
-        // Nobody else can hold it back.
+        // No other coordinator can hold the feature level back.
         Ok(Some(_))
             if replica.peers().is_empty() && replica.level().is_ok_and(|level| level < KNOWN_LEVEL) =>
         {

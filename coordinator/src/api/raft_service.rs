@@ -1,4 +1,4 @@
-//! RaftService on the cluster port: messages, snapshots, proposals and questions from the other coordinators.
+//! RaftService on the cluster port: messages, snapshots, proposals and requests from the other coordinators.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +27,6 @@ use crate::security::audit::{AuditLog, Newest};
 use crate::security::key_ring::KeyRing;
 use crate::tables::locks;
 
-/// The service.
 #[derive(Clone)]
 pub struct RaftMessages {
     context: Context,
@@ -41,7 +40,7 @@ pub struct RaftMessages {
 }
 
 impl RaftMessages {
-    /// For the group of this cluster; streams of messages, which never end by themselves, end with `closing`.
+    /// Serves this cluster's Raft group. Message streams, which are otherwise endless, end when `closing` is cancelled.
     pub fn new(
         context: Context,
         workers: Arc<Workers>,
@@ -93,7 +92,7 @@ impl RaftMessages {
             };
             let last = chunk.last;
             bytes += chunk.data.len() as u64;
-            // The piece is written to disk, off the runtime's own threads.
+            // Write the chunk to disk on a blocking thread.
             open = tokio::task::spawn_blocking(move || {
                 open.write(chunk.offset, &chunk.data, chunk.crc32)?;
                 Ok::<_, Error>(open)
@@ -209,7 +208,7 @@ impl RaftService for RaftMessages {
         let v1::HelloRequest { cluster_id, from, from_incarnation, from_address } = request.into_inner();
         self.check_cluster(&cluster_id).map_err(status_of)?;
         let from = NodeId(from);
-        // Whoever may take part is known already.
+        // Any node that may participate is already a known peer.
         if self.context.replica.peers().peer(from).is_some() {
             self.context.replica.peers().heard(from, &from_address);
         }

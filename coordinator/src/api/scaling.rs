@@ -1,7 +1,7 @@
-//! How many workers' slots a group could use: what an autoscaler asks any coordinator.
+//! The number of worker slots that a group could use. An autoscaler can ask any coordinator.
 //!
-//! Comes in: the replicated state, which has the slices of all jobs, and what each coordinator says of its queries. A
-//! coordinator that does not answer soon has none: an answer that is late helps nobody.
+//! Uses the replicated state, which has the slices of all jobs, and the queries that each coordinator reports. A coordinator
+//! that does not respond quickly counts as having none, because a late result is useless.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use stevedore_types::worker_group::WorkerGroup;
 use crate::cluster::node_stats::NodeStats;
 use crate::cluster::replica::Replica;
 
-/// Without a leader the state is taken as it is here.
+/// After this timeout, as when there is no leader, the local state is used.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `GET /scaling/<group>`.
@@ -35,7 +35,7 @@ pub fn routes(replica: Replica, vitals: NodeStats) -> Router {
     Router::new().route("/scaling/{group}", get(answer))
 }
 
-/// Slices that wait or run, and queries. A group that nobody has heard of wants none.
+/// Counts waiting and running slices, and queries. An unknown group needs no slots.
 async fn slots_wanted(replica: &Replica, vitals: &NodeStats, group: &WorkerGroup) -> Result<u64> {
     let (view, answers) =
         tokio::join!(tokio::time::timeout(READ_TIMEOUT, replica.read()), replica.peers().hello());

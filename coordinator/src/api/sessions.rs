@@ -1,8 +1,8 @@
-//! Client sessions: the current database and the settings of a client, by bearer token or by the
-//! `arrow_flight_session_id` cookie.
+//! Client sessions: a client's current database and settings, identified by bearer token or by the `arrow_flight_session_id`
+//! cookie.
 //!
-//! They live in this coordinator's memory and hold nothing that a statement handle does not carry, so
-//! losing one costs a client its USE and SET, never a result. Their number is bounded; idle ones go.
+//! Sessions are kept in this coordinator's memory and hold nothing that a statement handle does not carry. Losing one costs a
+//! client its USE and SET, never a result. Their number is bounded, and idle ones expire.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,18 +24,18 @@ use crate::security::sign_in::Caller;
 /// The cookie of Flight's session extension.
 pub const SESSION_COOKIE: &str = "arrow_flight_session_id";
 
-/// What a client has set.
+/// The state that a client has set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientSession {
-    /// Its id: without accounts the token, or the cookie's value.
+    /// Without accounts, this is the token or the cookie's value.
     pub id: String,
-    /// The user's name; without accounts it is whatever the client called itself.
+    /// The user name. Without accounts, it is whatever name the client supplied.
     pub user: String,
     /// SET ROLE and SET SECONDARY ROLES.
     pub roles: ActiveRoles,
-    /// Whose call it is that asked for the session. Not kept.
+    /// The caller of the current call. Not stored.
     pub caller: Caller,
-    /// The first user, whom it has just made, until its client is told how to go on as him.
+    /// The first user, if this session has just created it. Cleared once the client has received that user's token.
     pub first_user: Option<String>,
     /// Current database.
     pub database: String,
@@ -43,9 +43,9 @@ pub struct ClientSession {
     pub settings: BTreeMap<String, String>,
     /// Variables, by lower-case name.
     pub variables: Variables,
-    /// The W3C trace of the call that asked for the session; empty: none. Not kept.
+    /// The W3C trace of the current call, or empty. Not stored.
     pub traceparent: String,
-    /// What that call has named its statement, to send it again if need be; empty: nothing. Not kept.
+    /// The idempotency key of the current call's statement, or empty. Not stored.
     pub key: String,
 }
 
@@ -65,12 +65,13 @@ pub struct Sessions {
 }
 
 impl ClientSession {
-    /// On whose behalf its statements run.
+    /// The identity that the session's statements run as.
     pub fn who(&self) -> Identity {
         Identity { roles: self.roles.clone(), ..self.caller.who() }
     }
 
-    /// Takes the setting that names the next statement, and no other, out of the settings. True: this statement used it up.
+    /// Moves the idempotency key, which applies only to the next statement, out of the settings. Returns true if this statement
+    /// consumed it.
     pub fn take_key(&mut self, sql: &str) -> bool {
         let is_about_settings = ["SET", "UNSET", "SHOW"]
             .iter()
@@ -84,7 +85,7 @@ impl ClientSession {
         true
     }
 
-    /// A statement with all that the session has set.
+    /// Creates a statement handle with the session's current state.
     pub fn statement(&self, sql: String, transaction: Option<TransactionRef>) -> StatementHandle {
         let handle = StatementHandle {
             transaction,
@@ -98,7 +99,7 @@ impl ClientSession {
         handle.fresh(0)
     }
 
-    /// Takes over what a statement has set.
+    /// Applies a statement's change to the session.
     pub fn change(&mut self, change: &SessionChange) {
         match change {
             SessionChange::Database(database) => self.database.clone_from(database),
@@ -111,7 +112,7 @@ impl ClientSession {
     }
 }
 
-/// The key in a comment before or behind a statement: `/* idempotency_key = load 7 */`.
+/// The key in a comment before or after a statement: `/* idempotency_key = load 7 */`.
 fn key_in(sql: &str) -> Option<&str> {
     let first = || sql.trim_start().strip_prefix("/*")?.split_once("*/").map(|(comment, _)| comment);
     let last = || {
@@ -132,11 +133,11 @@ impl Sessions {
         Self { clock, most, idle_ms, entries: Mutex::new(HashMap::new()) }
     }
 
-    /// The session that the call's metadata names, made if it is not known; without a name, a new one.
-    /// The second value is true when the client does not know the id yet.
+    /// Returns the session that the call's metadata specifies, creating it if it is unknown, or a new session if none is
+    /// specified. The second value is true if the client does not know the id yet.
     ///
     /// # Errors
-    /// Resource exhausted, when there are too many.
+    /// Resource exhausted, if there are too many sessions.
     pub fn of_request(&self, metadata: &MetadataMap, caller: &Caller) -> Result<(ClientSession, bool)> {
         let (mut session, new) = match session_id(metadata, caller) {
             Some(id) => (self.get_or_make(&id)?, false),
@@ -154,10 +155,10 @@ impl Sessions {
         Ok((session, new))
     }
 
-    /// A session by id, made if it is not known.
+    /// Returns a session by id, creating it if it is unknown.
     ///
     /// # Errors
-    /// Resource exhausted, when there are too many; invalid input for an oversized id.
+    /// Resource exhausted, if there are too many sessions; invalid input for an oversized id.
     pub fn get_or_make(&self, id: &str) -> Result<ClientSession> {
         if id.is_empty() || id.len() > 256 {
             return Err(Error::invalid("a session id must be 1 to 256 bytes"));
@@ -171,7 +172,7 @@ impl Sessions {
         if entries.len() >= self.most {
             entries.retain(|_, entry| now - entry.used_ms <= self.idle_ms);
             if entries.len() >= self.most {
-                // A session is a convenience: the one unused for the longest makes room.
+                // Sessions are only a convenience, so evict the least recently used one.
                 let oldest = entries.iter().min_by_key(|(_, entry)| entry.used_ms).map(|(id, _)| id.clone());
                 match oldest {
                     Some(oldest) => entries.remove(&oldest),
@@ -208,12 +209,12 @@ impl Sessions {
     }
 }
 
-/// The token of a new session of a user. It carries the name, so that every coordinator knows whose it is.
+/// Creates the token of a new session. It contains the user name, so that every coordinator knows its owner.
 pub fn new_token(user: &str) -> String {
     format!("{}.{}", Uuid::new_v4().simple(), hex::encode(user))
 }
 
-/// The user that a session id names; [`DEFAULT_USER`] for ids that were not made by [`new_token`].
+/// The user in a session id; [`DEFAULT_USER`] for ids that [`new_token`] did not create.
 fn user_of(id: &str) -> String {
     id.split_once('.')
         .and_then(|(_, user)| hex::decode(user).ok())
@@ -222,7 +223,7 @@ fn user_of(id: &str) -> String {
         .unwrap_or_else(|| DEFAULT_USER.to_owned())
 }
 
-/// What a call names its statement by the header `idempotency-key`.
+/// The value of the call's `idempotency-key` header.
 pub fn key_of_call(metadata: &MetadataMap) -> Option<String> {
     let key = metadata.get("idempotency-key")?.to_str().ok()?.trim();
     Some(key.to_owned()).filter(|key| !key.is_empty())
@@ -234,8 +235,8 @@ pub fn bearer_token(metadata: &MetadataMap) -> Option<String> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned())
 }
 
-/// The id of a call's session. Without accounts it is the bearer token, else the cookie; with them the token's own id, and
-/// a cookie means another session for each user. No secret is an id then.
+/// The id of a call's session. Without accounts it is the bearer token, or else the cookie. With accounts it is the token's own
+/// id, or the cookie scoped to the user, so an id is never a secret.
 pub fn session_id(metadata: &MetadataMap, caller: &Caller) -> Option<String> {
     match caller {
         Caller::User { session: Some(session), .. } => Some(session.id.simple().to_string()),
@@ -244,7 +245,7 @@ pub fn session_id(metadata: &MetadataMap, caller: &Caller) -> Option<String> {
     }
 }
 
-/// The id of the session that a user calls `name`: another one for each user.
+/// The id of the session that a user calls `name`. It differs for each user.
 pub fn own_session_id(user: &str, name: &str) -> String {
     let own = Sha256::new_with_prefix(user).chain_update([0]).chain_update(name).finalize();
     hex::encode(own.get(..16).unwrap_or_default())

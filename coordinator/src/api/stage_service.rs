@@ -1,8 +1,8 @@
-//! StageService on the client port: the bytes of files in stages, in both directions.
+//! StageService on the client port: uploads and downloads of staged files.
 //!
-//! Owns: what PUT and GET of a client come to. Bytes are passed on, piece by piece, between the client and the
-//! store; nothing is decoded, and only so many files are on their way at a time, so that
-//! memory stays bounded. A file appears only when all of it has come and its checksum is right.
+//! Implements the server side of PUT and GET. Bytes are streamed in chunks between the client and the store and never decoded.
+//! The number of concurrent transfers is limited, so that memory stays bounded. A file becomes visible only after it has been
+//! received completely and its checksum matches.
 
 use std::sync::Arc;
 
@@ -29,10 +29,9 @@ use crate::engine::Engine;
 use crate::security::audit::Entry;
 use crate::tables::stores::ResolvedSource;
 
-/// Bytes of a message of a download.
+/// The size of a download message.
 const MESSAGE_BYTES: usize = 1 << 20;
 
-/// The service.
 #[derive(Clone)]
 pub struct StageFiles {
     engine: Arc<Engine>,
@@ -66,12 +65,11 @@ fn version_of(file: &v1::StageFile) -> FileVersion {
 }
 
 impl StageFiles {
-    /// Over the engine and the sessions of the client port.
     pub fn new(engine: Arc<Engine>, sessions: Arc<Sessions>) -> Self {
         Self { engine, sessions, transfers: Arc::default() }
     }
 
-    /// The entry of a call in the audit log.
+    /// Begins the audit log entry of a call.
     fn entry(&self, extensions: &Extensions, action: &str) -> Entry {
         let mut entry = self.engine.audit().begin(caller_of(extensions).user());
         entry.action(action);
@@ -225,7 +223,7 @@ impl StageService for StageFiles {
         let call = (&metadata, &extensions);
         let mut entry = self.entry(&extensions, "LIST");
         if request.one_file {
-            // Whether it is there, before it is sent or fetched.
+            // This is only an existence check before an upload or download.
             entry = entry.only_failure();
         }
         let source = self.place(call, request.location.as_ref(), pattern, Privilege::Read, &mut entry).await;

@@ -1,4 +1,4 @@
-//! Bounds the files that are on their way through a coordinator, so that one user cannot take all places.
+//! Limits concurrent file transfers through a coordinator, so that one user cannot take all the slots.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use stevedore_types::{Error, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Transfers at a time on one port. An upload to an object store holds some parts in memory.
+/// The maximum number of concurrent transfers per port. An upload to an object store buffers some parts in memory.
 const MAX_TRANSFERS: usize = 24;
 const MAX_TRANSFERS_OF_USER: usize = 8;
-/// An upload that sends nothing for so long gives up its place.
+/// An upload that sends nothing for this long loses its slot.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct Transfers {
@@ -19,7 +19,7 @@ pub(super) struct Transfers {
     by_user: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
-/// A place, until it is dropped.
+/// A transfer slot, released on drop.
 pub(super) struct Transfer {
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
@@ -31,7 +31,7 @@ impl Default for Transfers {
 }
 
 impl Transfers {
-    /// Waits for a place. Callers who have not signed in, such as those with a presigned link, count as one user.
+    /// Waits for a slot. Callers who have not signed in, such as those with a presigned link, count as one user.
     pub(super) async fn begin(&self, user: Option<&str>) -> Transfer {
         let own = {
             let mut by_user = self.by_user.lock();
@@ -46,7 +46,7 @@ impl Transfers {
     }
 }
 
-/// Waits for the next piece of an upload.
+/// Waits for the next chunk of an upload.
 pub(super) async fn next_piece<T>(piece: impl Future<Output = T>) -> Result<T> {
     tokio::time::timeout(IDLE_TIMEOUT, piece).await.map_err(|_| {
         Error::unavailable(format!("the upload has sent nothing for {} seconds", IDLE_TIMEOUT.as_secs()))

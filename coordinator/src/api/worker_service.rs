@@ -1,7 +1,7 @@
 //! WorkerService on the cluster port: the sessions that workers open to the leader.
 //!
-//! A session only relays: registrations and heartbeats to the registry, reports to proposals, answers and
-//! assignments back. What counts is in the state; a session that breaks costs nothing but time.
+//! A session only relays: registrations and heartbeats go to the registry, reports become proposals, and responses and
+//! assignments go back. The replicated state is authoritative, so a broken session costs only time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,10 +32,9 @@ use crate::jobs::progress::ProgressBoard;
 use crate::jobs::scheduler::job_driver::Driver;
 use crate::security::flight_tokens::FlightTokens;
 
-/// Messages that wait for a worker.
+/// The maximum number of messages queued for a worker.
 const OUTBOX: usize = 256;
 
-/// The service.
 #[derive(Clone)]
 pub struct WorkerSessions {
     replica: Replica,
@@ -48,8 +47,8 @@ pub struct WorkerSessions {
 }
 
 impl WorkerSessions {
-    /// Over the registry and the driver of this node; workers that register are told their token. Sessions end with
-    /// `closing`.
+    /// Uses this node's registry and driver. Workers receive their token when they register. Sessions end when `closing` is
+    /// cancelled.
     pub fn new(
         replica: Replica,
         workers: Arc<Workers>,
@@ -74,7 +73,7 @@ impl WorkerSessions {
         }
     }
 
-    /// The group that a worker names. One of which it is the first is known to the cluster before it is registered.
+    /// Parses a worker's group. A new group is recorded in the cluster before its first worker is registered.
     async fn known_group(&self, name: &str) -> Result<WorkerGroup> {
         let group = WorkerGroup::of_message(name)?;
         if !group.is_default() && worker_group(&*self.replica.local(), &group)?.is_none() {
@@ -98,7 +97,7 @@ impl WorkerSessions {
                     let _ = outbox.send(self.not_leader()).await;
                     return;
                 }
-                // It registers again, here, and is told its new token.
+                // The worker registers with this node again and receives its new token.
                 () = self.tokens.end_of(&info.token_key) => {
                     self.workers.disconnect(&info.id, session);
                     let _ = outbox.send(self.not_leader()).await;
@@ -148,8 +147,8 @@ impl WorkerSessions {
                         self.progress.note(attempt, sums);
                     }
                 }
-                // The worker waits for the answer to a chunk before it sends the next, so chunks of one
-                // slice stay in order though each is handled by a task of its own.
+                // The worker waits for the response to a chunk before it sends the next, so the chunks of a slice stay in order
+                // even though each is handled by its own task.
                 worker_message::Message::Report(chunk) => {
                     let (service, outbox) = (self.clone(), outbox.clone());
                     self.driver.spawn(async move { service.report(chunk, outbox).await });
@@ -188,7 +187,7 @@ impl WorkerSessions {
                 jobs::slice(&*view, key.job, key.slice)?.filter(|slice| slice.attempt == attempt.attempt);
             match current.map(|slice| slice.state) {
                 Some(SliceState::Leased { .. }) => drop(running.insert(attempt)),
-                // The answer to its report is on its way.
+                // The response to its report is in flight.
                 Some(SliceState::Accepted) => {}
                 _ => revoked.push(slice),
             }
@@ -196,7 +195,7 @@ impl WorkerSessions {
         let patience = self.scheduling.lease_ms / 2;
         for attempt in self.workers.reconcile(worker, session, &running, self.replica.now_ms(), patience) {
             tracing::warn!(%attempt, %worker, "a worker lost a slice");
-            // That counts: what costs a worker its session each time is not tried for ever.
+            // This counts as a failure, so that a slice that always breaks the worker's session is not retried forever.
             let error = Error::unavailable(format!("worker '{worker}' lost the slice"));
             let command = Command::FailSlice { attempt, error, permanent: false, file: None };
             if let Err(error) = self.replica.propose(command).await {
@@ -215,7 +214,7 @@ impl WorkerSessions {
         if let Err(error) = &result
             && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown)
         {
-            // Not a refusal: the worker sends the chunk again, to whoever leads then.
+            // This is not a rejection: the worker resends the chunk to the current leader.
             tracing::info!(slice = slice.slice, %error, "a report was not recorded");
             return;
         }
@@ -224,8 +223,8 @@ impl WorkerSessions {
         {
             self.workers.ended(attempt);
             self.progress.forget(attempt);
-            // A stale report is a conflict. One that the state cannot take is a failure like any other: it counts,
-            // so that the slice is not tried for ever, and is cut into its files before its job is given up.
+            // A stale report is a conflict. A report that the state cannot accept counts as an ordinary failure, so that the
+            // slice is not retried forever, and is split into its files before its job is aborted.
             if let Err(error) = &result
                 && !matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound)
             {
@@ -300,7 +299,7 @@ impl WorkerSessions {
 }
 
 async fn send(outbox: &mpsc::Sender<v1::CoordinatorMessage>, message: coordinator_message::Message) {
-    // A session that is gone needs no answer.
+    // A closed session needs no response.
     let _ = outbox.send(v1::CoordinatorMessage { message: Some(message) }).await;
 }
 
@@ -311,7 +310,7 @@ fn attempt_of(slice: &v1::SliceRef) -> Result<AttemptKey> {
     })
 }
 
-/// What says nothing would be found out by the commit only, when the slice cannot run again.
+/// Rejects a malformed data file early. Otherwise only the commit would detect it, when the slice can no longer be rerun.
 fn check_data_file(file: &str) -> Result<()> {
     serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(file)
         .map(|_| ())
@@ -361,7 +360,7 @@ impl WorkerService for WorkerSessions {
         } else {
             let group = self.known_group(&register.group).await.map_err(status_of)?;
             let id = WorkerId(register.worker_id);
-            // Coordinators and workers of older versions know one token for all.
+            // Older coordinators and workers use one shared token.
             let knows_own = register.feature_level > 0 && !register.incarnation.is_empty();
             let has_own = knows_own && self.replica.level().map_err(status_of)? > 0;
             let process = if has_own { register.incarnation.as_str() } else { "" };

@@ -1,4 +1,4 @@
-//! Statements as the audit log has them: an entry for each, which ends when the statement does.
+//! Audit log entries for statements. Each statement has one, which ends when the statement does.
 
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
@@ -8,7 +8,7 @@ use super::core::{Engine, Execution};
 use super::session::handle::{NO_SESSION, StatementHandle};
 use crate::security::audit::Entry;
 
-/// The user in the records of who asks; none where there are no accounts, and for tasks that a role owns.
+/// The user name for audit records; `None` without accounts, and for tasks that a role owns.
 pub(super) fn user_of(who: &Identity) -> Option<&str> {
     match &who.principal {
         Principal::User(name) | Principal::Owner(Grantee::User(name)) => Some(name),
@@ -16,11 +16,11 @@ pub(super) fn user_of(who: &Identity) -> Option<&str> {
     }
 }
 
-/// The name of a session in records.
+/// The session name for audit records.
 fn session_of(handle: &StatementHandle) -> Option<String> {
     match &handle.who.principal {
         _ if handle.session == NO_SESSION => None,
-        // It is whatever token or cookie the client has shown.
+        // The id is whatever token or cookie the client presented, so record only a hash.
         Principal::Nobody => {
             let digest = Sha256::digest(&handle.session);
             Some(hex::encode(digest.get(..8).unwrap_or_default()))
@@ -30,7 +30,7 @@ fn session_of(handle: &StatementHandle) -> Option<String> {
 }
 
 impl Engine {
-    /// The entry of a statement that somebody asks for now.
+    /// Begins the entry of a statement that is being requested now.
     pub(super) fn entry(&self, handle: &StatementHandle) -> Entry {
         let mut entry = self.audit.begin(user_of(&handle.who));
         entry.role(handle.who.roles.current.as_deref());
@@ -42,7 +42,7 @@ impl Engine {
     }
 }
 
-/// Ends the entry of a statement that was run: now, or with its last row.
+/// Ends the entry of an executed statement, either now or after its last row.
 pub(super) fn ended(entry: Entry, execution: Execution, is_read: bool) -> Execution {
     if !is_read {
         entry.done();

@@ -1,6 +1,6 @@
-//! What each statement is: what it answers, whether it is a job, and how it goes with a transaction.
+//! Classifies each statement: what it returns, whether it is a job, and how it interacts with transactions.
 //!
-//! This is said here and nowhere else, and there is no default: a new statement does not compile before it is said of it.
+//! This is defined only here, and there is no default: a new statement does not compile until it is classified.
 
 use stevedore_sql::ast::{AnalyzedQuery, CopyInto, Mutation, Statement};
 
@@ -15,52 +15,52 @@ use crate::engine::results::Columns;
 /// EXPLAIN's flags: ANALYZE, VERBOSE.
 pub(super) type Explain = Option<(bool, bool)>;
 
-/// What a statement is.
+/// The classification of a statement.
 #[derive(Debug, Clone)]
 pub(super) struct Class<'a> {
-    /// What it answers.
+    /// What it returns.
     pub(super) answer: ResultKind<'a>,
     /// Whether it runs as a job, whose id is the handle's.
     pub(super) is_job: bool,
-    /// How it goes with a transaction.
+    /// How it interacts with transactions.
     pub(super) joins: Joins,
 }
 
-/// What a statement answers.
+/// What a statement returns.
 #[derive(Debug, Clone)]
 pub(super) enum ResultKind<'a> {
     Nothing,
-    /// Rows of these columns; it changes nothing.
+    /// Rows with these columns; it changes nothing.
     Rows(Columns),
-    /// Rows of these columns; it changes something.
+    /// Rows with these columns; it changes something.
     RowsAndChanges(Columns),
-    /// How many rows it changed.
+    /// The number of changed rows.
     Counts(Columns),
-    /// The rows of a query, or its plan; a worker knows the columns.
+    /// The rows or the plan of a query; a worker determines the columns.
     Query(&'a AnalyzedQuery, Explain),
-    /// The plan of the query that finds the changes, in full or not.
+    /// The plan of the query that finds the changes, and whether it is verbose.
     PlanOfChanges(&'a Mutation, bool),
-    /// What a COPY would load, or could not.
+    /// What a COPY would load or fail to load.
     Validation(&'a CopyInto),
 }
 
-/// How a statement goes with a transaction.
+/// How a statement interacts with transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Joins {
-    /// It takes effect at once, and could not be rolled back.
+    /// It takes effect immediately and cannot be rolled back.
     Never,
-    /// It may be part of one, and looks at no table.
+    /// It may run in a transaction, and accesses no table.
     WithoutTables,
-    /// It may be part of one. What a transaction sees of tables is fixed before the first such statement.
+    /// It may run in a transaction. The transaction's view of tables is fixed before the first such statement.
     WithTables,
 }
 
-/// Rows that the coordinator has itself.
+/// Returns rows that the coordinator produces itself.
 fn listing(columns: Columns) -> Class<'static> {
     Class { answer: ResultKind::Rows(columns), is_job: false, joins: Joins::WithoutTables }
 }
 
-/// Changes something at once.
+/// Changes something immediately.
 fn command(answer: ResultKind<'_>) -> Class<'_> {
     Class { answer, is_job: false, joins: Joins::Never }
 }
@@ -80,15 +80,15 @@ impl<'a> Class<'a> {
         match statement {
             // CREATE TABLE AS has no job if the table exists.
             Statement::CreateTable(_) | Statement::ConsumeStream { .. } | Statement::Kill { .. } => true,
-            // Authorization puts this in the place of a statement with IF EXISTS whose object is missing.
+            // Authorization substitutes this for a statement with IF EXISTS whose object is missing.
             Statement::Unset { names, .. } => names.is_empty(),
-            // The record of the transaction has their results.
+            // Their results are in the transaction's record.
             Statement::Transaction(_) => false,
             other => matches!(Class::of(other), Class { is_job: false, joins: Joins::Never, .. }),
         }
     }
 
-    /// What a statement is.
+    /// Classifies a statement.
     pub(super) fn of(statement: &'a Statement) -> Self {
         match statement {
             Statement::Query(query) => reading(ResultKind::Query(query, None)),

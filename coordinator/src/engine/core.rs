@@ -1,4 +1,4 @@
-//! What every part of the engine has: the state, the stores, the committer and the workers, and how a statement answers.
+//! What all parts of the engine share: the state, the stores, the committer, the workers, and the result type of statements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::tables::committer::Committer;
 use crate::tables::stores::Stores;
 use crate::tables::table_queues::TableQueues;
 
-/// A change of the client's session that a statement asks for.
+/// A change that a statement makes to the client's session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionChange {
     /// USE.
@@ -41,11 +41,11 @@ pub enum SessionChange {
     Role(String),
     /// SET SECONDARY ROLES: all, or none.
     SecondaryRoles(bool),
-    /// CREATE USER by nobody: who makes the first user goes on as this one.
+    /// An anonymous caller created the first user, and continues as that user.
     SignedIn(String),
 }
 
-/// Puts what a statement sets into a session, and takes out what it unsets.
+/// Applies a statement's SET and UNSET changes to a session's values.
 pub fn change_values(values: &mut BTreeMap<String, String>, changes: &[(String, Option<String>)]) {
     for (name, value) in changes {
         match value {
@@ -61,7 +61,7 @@ pub struct Execution {
     pub schema: SchemaRef,
     /// Its rows.
     pub batches: BoxStream<'static, Result<RecordBatch>>,
-    /// Rows inserted or loaded, where it changes rows.
+    /// The number of rows inserted or loaded, for statements that change rows.
     pub affected: Option<i64>,
     /// What it changes in the session.
     pub session_change: Option<SessionChange>,
@@ -78,7 +78,7 @@ impl Execution {
         }
     }
 
-    /// Rows that are there already.
+    /// A result with rows that are already computed.
     pub(super) fn rows(columns: Columns, rows: &[Vec<Value>]) -> Result<Self> {
         let batch = batch_of(columns, rows)?;
         Ok(Self {
@@ -89,7 +89,7 @@ impl Execution {
         })
     }
 
-    /// No rows, and a change of the session.
+    /// A result with no rows and a session change.
     pub(super) fn changing(change: SessionChange) -> Self {
         Self { session_change: Some(change), ..Self::nothing() }
     }
@@ -100,7 +100,7 @@ impl Execution {
     }
 }
 
-/// The statements' engine of one coordinator.
+/// The statement engine of one coordinator.
 pub struct Engine {
     pub(super) replica: Replica,
     pub(super) stores: Arc<Stores>,
@@ -108,14 +108,13 @@ pub struct Engine {
     pub(super) workers: Arc<WorkerDirectory>,
     pub(super) progress: LiveProgress,
     pub(super) scheduling: Scheduling,
-    /// Who waits to commit to which table.
+    /// The queue of pending commits for each table.
     pub(super) queues: Arc<TableQueues>,
-    /// Queries that run here, to list and cancel them. Each has a key of its own: a ticket may run twice at once.
+    /// The queries running here, for listing and cancellation. Each has its own key, since a ticket may run twice concurrently.
     pub(super) running: Arc<DashMap<Uuid, RunningQuery>>,
-    /// Transactions of which a statement failed, where the state could not be told.
+    /// Transactions with a failed statement whose failure could not be recorded in the state.
     pub(super) failed: Unrecorded,
     pub(super) result_columns: ResultColumns,
-    /// Who did what.
     pub(super) audit: AuditLog,
 }
 
@@ -128,11 +127,11 @@ pub(super) struct RunningQuery {
     pub(super) progress: Arc<parking_lot::Mutex<stevedore_proto::v1::Progress>>,
 }
 
-/// Failures that could not be recorded: no commit may go on without them.
+/// Failures that could not be recorded. A commit must not proceed until they are.
 pub(super) type Unrecorded = Arc<DashMap<TransactionId, Error>>;
 
 impl Engine {
-    /// An engine over what the phases of jobs need.
+    /// Creates an engine from the context that job phases use.
     pub fn new(context: Context, progress: LiveProgress, audit: AuditLog) -> Self {
         let Context { replica, stores, directory: workers, committer, scheduling, queues } = context;
         Self {
@@ -155,9 +154,9 @@ impl Engine {
         &self.replica
     }
 
-    /// The state with all that was committed before a statement came. The leader is asked once for a statement.
+    /// Returns a state that includes everything committed before the statement arrived. Contacts the leader once per statement.
     pub(super) async fn state_for(&self, handle: &StatementHandle) -> Result<Arc<dyn ReadView>> {
-        // A statement may have begun its transaction since.
+        // The statement may have begun its transaction since it caught up.
         if handle.is_caught_up && handle.transaction.is_none() {
             return Ok(self.replica.local());
         }
@@ -176,12 +175,12 @@ impl Engine {
         &self.audit
     }
 
-    /// What running slices say of a job, beside what the state has accepted.
+    /// The job progress that running slices report, in addition to what the state has accepted.
     pub fn progress(&self) -> &LiveProgress {
         &self.progress
     }
 
-    /// What a commit takes.
+    /// The context for commits.
     pub(super) fn context(&self) -> Context {
         Context {
             replica: self.replica.clone(),

@@ -1,4 +1,4 @@
-//! From a statement to the method that runs it. There is no default: a new statement does not compile without one.
+//! Dispatches a statement to the method that runs it. There is no default: a new statement does not compile without one.
 
 use stevedore_sql::ast::Statement;
 use stevedore_state::catalog::views::ViewChange;
@@ -13,7 +13,7 @@ use super::statements::alter_table::TableEdit;
 impl Engine {
     pub(super) async fn dispatch(&self, handle: &StatementHandle, statement: Statement) -> Result<Execution> {
         match statement {
-            // Queries, and what changes rows.
+            // Queries, and statements that change rows.
             Statement::Query(query) => self.run_query(handle, &query, None).await,
             Statement::Explain { query, analyze, verbose } => {
                 self.run_query(handle, &query, Some((analyze, verbose))).await
@@ -29,7 +29,7 @@ impl Engine {
             Statement::Mutation(mutation) => self.mutate(handle, &mutation).await,
             Statement::Transaction(control) => self.control_transaction(handle, control).await,
 
-            // Work that runs.
+            // Running work.
             Statement::ShowJobs { like } => self.show_jobs(handle, like.as_deref()).await,
             Statement::ShowProcesslist { like } => self.show_processlist(handle, like.as_deref()).await,
             Statement::Kill { id } => self.kill(handle, id).await,
@@ -120,7 +120,7 @@ impl Engine {
             }
             Statement::DescStream { stream } => self.desc_stream(handle, &stream).await,
 
-            // Places of files, and what is in them.
+            // File locations and their contents.
             Statement::CreateConnection { name, mode, options } => {
                 self.create_connection(handle, name, mode, options).await
             }
@@ -200,7 +200,7 @@ impl Engine {
             Statement::Revoke(grant) => self.revoke(handle, &grant).await,
             Statement::ShowGrants { shown, like } => self.show_grants(handle, &shown, like.as_deref()).await,
 
-            // The settings are in the handle by now, and what is not supported was refused.
+            // By now the settings are in the handle, and unsupported statements have been rejected.
             Statement::WithSettings { .. } | Statement::NotSupportedYet(_) | Statement::NotSupported(_) => {
                 Err(Error::not_supported_yet(statement.name()))
             }

@@ -1,4 +1,4 @@
-//! The format that files are read and written in, and the COPY options that a stage has.
+//! Resolves the format for reading and writing files, and a stage's COPY options.
 
 use stevedore_sql::ast::{CopyOptions, FileFormatRef};
 use stevedore_state::catalog::{self, Stage, StageFormat};
@@ -8,7 +8,7 @@ use stevedore_types::{Error, Result};
 
 use super::core::Engine;
 
-/// The built-in formats are named like their types.
+/// The built-in formats are named after their types.
 pub(super) fn built_in_format(name: &str) -> Option<FileFormat> {
     FormatKind::parse("FORMAT_NAME", name).ok().map(FileFormat::defaults)
 }
@@ -28,7 +28,7 @@ impl Engine {
         built_in_format(name).ok_or_else(|| no_file_format(name))
     }
 
-    /// The format of files: the statement's, then the stage's, then Parquet.
+    /// Resolves the file format: the statement's, else the stage's, else Parquet.
     pub(super) fn resolve_format(
         &self,
         view: &dyn ReadView,
@@ -44,7 +44,7 @@ impl Engine {
         })
     }
 
-    /// The format of files that are looked at where neither the statement nor the stage says it.
+    /// The format that the statement or the stage declares; `None` if neither does, so that it must be detected.
     pub(super) fn declared_format(
         &self,
         view: &dyn ReadView,
@@ -55,7 +55,7 @@ impl Engine {
         is_said.then(|| self.resolve_format(view, statement, stage).map(Box::new)).transpose()
     }
 
-    /// Refuses options that a coordinator does not know: it would pass over them.
+    /// Rejects options that some coordinator does not support yet, because it would ignore them.
     pub(super) fn require_known_options(&self, options: &CopyOptions) -> Result<()> {
         let new = [
             ("LOSSLESS", options.lossless()),
@@ -67,9 +67,9 @@ impl Engine {
 
 const COPY_OPTIONS_JSON: &str = "json";
 
-/// COPY_OPTIONS as the state keeps them: one JSON text, so that nothing is lost in between.
+/// COPY_OPTIONS as stored in the state: a single JSON string, so that nothing is lost in conversion.
 pub(super) fn option_pairs(options: &CopyOptions) -> Vec<(String, OptionValue)> {
-    // A struct of options of plain values always serialises.
+    // Serializing a struct of optional plain values cannot fail.
     let json = serde_json::to_string(options).unwrap_or_default();
     vec![(COPY_OPTIONS_JSON.to_owned(), OptionValue::Text(json))]
 }

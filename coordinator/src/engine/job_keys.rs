@@ -1,19 +1,20 @@
-//! Idempotency keys of JobService, by user.
+//! Per-user idempotency keys of JobService.
 //!
-//! The state has one namespace of keys. The first user of a key has it as it is; for others it is stored with their name.
+//! The state has a single key namespace. The first user of a key stores it unchanged; other users store it together with their
+//! name.
 
 use stevedore_state::accounts::Rights;
 use stevedore_state::jobs;
 use stevedore_types::{Error, Result};
 
-/// Between a key and the name of its user.
+/// Separates a key from the user name.
 const SEPARATOR: char = '\u{1f}';
 
 fn with_user(rights: &Rights, key: &str) -> String {
     format!("{key}{SEPARATOR}{}", rights.name())
 }
 
-/// The key under which this user's job is stored, or is to be.
+/// The key under which this user's job is or will be stored.
 pub(crate) fn stored_key(rights: &Rights, key: &str) -> Result<String> {
     if !rights.has_accounts() {
         return Ok(key.to_owned());
@@ -31,7 +32,7 @@ pub(crate) fn stored_key(rights: &Rights, key: &str) -> Result<String> {
     Ok(if is_taken { own } else { key.to_owned() })
 }
 
-/// The key as its user has written it.
+/// The key as the user wrote it.
 pub(crate) fn display_key(stored: &str) -> &str {
     stored.split_once(SEPARATOR).map_or(stored, |(key, _)| key)
 }

@@ -1,7 +1,7 @@
-//! Jobs as statements see them: created under the handle's id, waited for, cancelled.
+//! Creates jobs for statements under the handle's id, waits for them and cancels them.
 //!
-//! The job itself is driven by the leader, from its record alone: a client that goes away does not harm it, and one that
-//! comes back with the same handle (or idempotency key) finds it.
+//! The leader drives a job from its record alone. A client that disconnects does not affect it, and a client that returns with
+//! the same handle (or idempotency key) finds it.
 
 use std::time::Duration;
 
@@ -19,17 +19,16 @@ use crate::cluster::proposal::JobCreated;
 use crate::jobs::planner::level;
 use crate::jobs::planner::plan::JobPlan;
 
-/// The longest statement text that a job's record keeps, bytes.
+/// The maximum length of the statement text in a job's record, in bytes.
 const MAX_STATEMENT: usize = 4 * 1024;
-/// How often a statement is run when others change the same rows.
+/// The maximum number of runs of a statement that conflicts with other changes to the same rows.
 pub(super) const MAX_RUNS: u32 = 5;
 
-/// How far a job is.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobProgress {
     /// Whether it ended.
     pub ended: bool,
-    /// From 0 to 1, where it is known.
+    /// From 0 to 1, if known.
     pub fraction: Option<f64>,
 }
 
@@ -37,7 +36,7 @@ pub struct JobProgress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubmittedJob {
     pub job: JobId,
-    /// The idempotency key was known: it is the earlier job.
+    /// Whether the idempotency key was already used, so that this is the earlier job.
     pub existing: bool,
 }
 
@@ -51,7 +50,7 @@ pub(super) fn recorded_text(sql: &str) -> String {
     text
 }
 
-/// The record of a job that a query feeds; the target is the caller's to set.
+/// The record of a job whose rows come from a query. The caller must set the target.
 ///
 /// # Errors
 /// As [`StatementHandle::group`].
@@ -60,7 +59,7 @@ pub(super) fn query_job(kind: JobKind, handle: &StatementHandle, plan: String) -
     Ok(JobSpec { transaction: handle.transaction_id(), asked_by: handle.asked_by.clone(), ..spec })
 }
 
-/// The job of a run of the statement; the first has the handle's id, as clients know it.
+/// The job id for a run of the statement. The first run uses the handle's id, which clients know.
 pub(super) fn job_of_run(handle: Uuid, run: u32) -> JobId {
     JobId(if run == 0 { handle } else { derived_id(handle, &run.to_be_bytes()) })
 }
@@ -75,7 +74,7 @@ impl Engine {
         Ok(SubmittedJob { job, existing })
     }
 
-    /// The text of a plan for the job's record. Whoever comes to lead must know what is in it.
+    /// Serializes a plan for the job's record. Every coordinator that may become the leader must understand it.
     pub(super) async fn store_plan(&self, job: JobId, mut plan: JobPlan) -> Result<String> {
         if self.replica.level()? == 0 {
             level::downgrade_to_level_0(&mut plan);
@@ -84,12 +83,12 @@ impl Engine {
         plan.store(job, self.stores.warehouse().store()).await
     }
 
-    /// A ticket that is redeemed again finds its job, whatever became of the objects it names.
+    /// A ticket that is redeemed again finds its job, even if the objects that it names have changed.
     pub(super) async fn job_exists(&self, handle: &StatementHandle) -> Result<bool> {
         Ok(jobs::job(&*self.state_for(handle).await?, JobId(handle.id))?.is_some())
     }
 
-    /// The job once its rows are in the table, or why they are not.
+    /// Waits for the job to commit its rows and returns it, or returns the reason why it did not.
     pub(super) async fn job_result(&self, id: JobId) -> Result<Job> {
         let job = self.replica.wait_for_job(id).await?;
         match job.phase {
@@ -103,7 +102,7 @@ impl Engine {
         }
     }
 
-    /// Waits a while for the job's end and tells how far it is.
+    /// Waits up to `patience` for the job to end, and returns its progress.
     pub async fn poll_job(&self, id: Uuid, patience: Duration) -> Result<JobProgress> {
         match timeout(patience, self.replica.wait_for_job(JobId(id))).await {
             Ok(job) => job.map(|_| JobProgress { ended: true, fraction: Some(1.0) }),
@@ -118,7 +117,7 @@ impl Engine {
         }
     }
 
-    /// Cancels a job. False: it had ended, or is not known.
+    /// Cancels a job. Returns false if it had already ended or is unknown.
     ///
     /// # Errors
     /// Unavailable, or outcome unknown.

@@ -1,9 +1,8 @@
-//! Statements, from their text to their results.
+//! Runs statements, from their text to their results.
 //!
-//! Owns: what each statement does: binding names to objects, creating jobs and waiting for them, DDL,
-//! SHOW, relaying queries to workers. Comes in: [`StatementHandle`]s from the services. Goes out:
-//! [`Execution`]s. It decodes no row data and runs no query itself; all changes go through proposals,
-//! each under a key of the handle's, so that running a handle twice changes things once.
+//! Binds names to objects, creates jobs and waits for them, runs DDL and SHOW, and relays queries to workers. Takes
+//! [`StatementHandle`]s from the services and returns [`Execution`]s. Never decodes row data or runs a query itself. All
+//! changes go through proposals, each under a key derived from the handle, so running a handle twice applies its changes once.
 
 mod access;
 mod audited;
@@ -59,18 +58,18 @@ use crate::engine::results::schema_of;
 use crate::security::audit::Entry;
 
 impl Engine {
-    /// What a statement is and which rows it will give. Changes nothing.
+    /// Returns the kind of a statement and the schema of its rows. Changes nothing.
     ///
     /// # Errors
-    /// Whatever is wrong with the statement.
+    /// If the statement is invalid.
     pub async fn describe(&self, handle: &StatementHandle) -> Result<Description> {
-        // What runs has a record of its own; what does not get so far has this one.
+        // Execution writes its own audit record; this one covers statements that fail earlier.
         let mut entry = self.entry(handle).only_failure();
         let described = self.describe_for(handle, &mut entry).await;
         entry.end(described)
     }
 
-    /// The columns of a statement that is running, if it has any. Not in a transaction, which an error here would fail.
+    /// The columns of a running statement, if it has any. Not available in a transaction, which an error here would fail.
     pub(crate) async fn columns_ahead(
         &self,
         handle: &StatementHandle,
@@ -95,12 +94,12 @@ impl Engine {
         Ok(described)
     }
 
-    /// What the client should know of a statement that may run.
+    /// Notes for the client about a statement that is allowed to run.
     pub(crate) async fn notes(&self, handle: &StatementHandle, statement: &Statement) -> Result<Vec<String>> {
         let tuned = match statement {
             Statement::Set { settings, .. } => tuning::note(settings.iter().map(|(name, _)| name)),
             Statement::Unset { names, .. } => tuning::note(names),
-            // Those of `SETTINGS (…)`, since a session keeps none of them.
+            // These come from `SETTINGS (…)`, since a session never stores such settings.
             _ => tuning::note(handle.settings.keys()),
         };
         Ok(tuned.into_iter().chain(self.note_of_task(statement).await?).collect())
@@ -133,10 +132,10 @@ impl Engine {
         Ok(Description { kind, schema, parameters, pins, is_job: class.is_job, notes })
     }
 
-    /// Runs a statement. Running the same handle again gives the same result and changes nothing more.
+    /// Runs a statement. Running the same handle again returns the same result and changes nothing more.
     ///
     /// # Errors
-    /// Whatever is wrong with the statement, or came in its way.
+    /// If the statement is invalid or fails.
     pub async fn execute(&self, handle: &StatementHandle) -> Result<Execution> {
         let mut entry = self.entry(handle);
         match self.execute_for(handle, &mut entry).await {
@@ -145,7 +144,7 @@ impl Engine {
         }
     }
 
-    /// Answers also whether the statement goes on while its rows are read.
+    /// Also returns whether the statement keeps running while its rows are read.
     async fn execute_for(&self, handle: &StatementHandle, entry: &mut Entry) -> Result<(Execution, bool)> {
         let parsed = self.parsed(handle, entry).await;
         let first = self.first_result(handle, parsed.as_ref().map(|(statement, _)| statement));
@@ -183,7 +182,8 @@ impl Engine {
         let started = std::time::Instant::now();
         let span = tracing::info_span!("statement", id = %handle.id, statement = statement.name());
         span.set_parent_from(&handle.traceparent);
-        // Boxed, as below: else the compiler looks at all that statements do again for each service that runs some.
+        // Boxed, as below. Otherwise the compiler would process the code of all statements again for each service that runs
+        // them.
         let running = self.dispatch(handle, statement).boxed();
         let result = running.instrument(span).await.map_err(|error| pointed(error, handle));
         tracing::info!(
@@ -224,7 +224,7 @@ impl Engine {
     }
 }
 
-/// Points an error about a name to where the name stands in the statement.
+/// Adds the position of a name in the statement to an error about that name.
 fn pointed(error: Error, handle: &StatementHandle) -> Error {
     let place = error.subject().and_then(|name| stevedore_sql::script::position_of_name(&handle.sql, name));
     match place {

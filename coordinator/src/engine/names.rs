@@ -1,4 +1,4 @@
-//! From the names in a statement to the objects that they mean, as its transaction sees them.
+//! Resolves the names in a statement to objects, as its transaction sees them.
 
 use stevedore_sql::ast::{self, ConnectionRef, CreateMode, LocationRef, ObjectRef};
 use stevedore_sql::connection::StorageType;
@@ -21,7 +21,7 @@ pub(super) fn qualified(handle: &StatementHandle, table: &ObjectRef) -> (String,
     (table.database.clone().unwrap_or_else(|| handle.database.clone()), table.name.clone())
 }
 
-/// Checks that there is a database.
+/// Checks that a database exists.
 ///
 /// # Errors
 /// Not found; storage.
@@ -34,7 +34,7 @@ pub(super) fn existing_database(view: &dyn ReadView, name: &str) -> Result<()> {
         .hint("SHOW DATABASES lists them"))
 }
 
-/// The table of a name, as the handle's transaction sees it.
+/// Looks up a table by name, as the handle's transaction sees it.
 ///
 /// # Errors
 /// Not found; invalid input, for a view or a stream; storage.
@@ -50,7 +50,7 @@ pub(super) fn existing_table(
     }
     existing_database(view, &database)?;
     if let Some(table) = catalog::table(view, &database, &name)? {
-        // A transaction sees the table with its own changes, else as it was when it began.
+        // A transaction sees the table with its own changes, or else as it was when the transaction began.
         let transaction = handle.transaction_id().map(|id| transactions::transaction(view, id));
         return match transaction.transpose()?.flatten() {
             Some(transaction) => transactions::version_in(view, &transaction, table),
@@ -72,7 +72,7 @@ pub(super) fn existing_table(
         .hint("SHOW TABLES lists them"))
 }
 
-/// The view of a name, if it is one's.
+/// The view with this name, if there is one.
 pub(super) fn view_of_name(
     state: &dyn ReadView,
     handle: &StatementHandle,
@@ -97,7 +97,7 @@ impl Engine {
         qualified(handle, table)
     }
 
-    /// Whether a database exists for somebody.
+    /// Whether a database exists and is visible to the user.
     ///
     /// # Errors
     /// Unauthenticated; unavailable.
@@ -135,7 +135,7 @@ impl Engine {
         TableSchema::from_metadata(&*self.committer.head(&table.metadata_location).await?)
     }
 
-    /// The stream of a name, if it is one's, with the name of its database.
+    /// The stream with this name, if there is one, and the name of its database.
     pub(super) fn stream_named(
         &self,
         view: &dyn ReadView,
@@ -145,7 +145,7 @@ impl Engine {
         stream_of_name(view, handle, name)
     }
 
-    /// A stream that must be there, with the name of its database.
+    /// A stream that must exist, and the name of its database.
     pub(super) fn require_stream(
         &self,
         view: &dyn ReadView,
@@ -163,7 +163,7 @@ impl Engine {
     }
 }
 
-/// The columns named in a statement, resolved against the table: all of them where none are named.
+/// Resolves the columns named in a statement against the table. Returns all columns if none are named.
 pub(super) fn target_columns<'a>(
     schema: &'a TableSchema,
     names: Option<&[String]>,
@@ -194,7 +194,7 @@ pub(super) fn require_integration(view: &dyn ReadView, name: &str) -> Result<Not
     })
 }
 
-/// Who a statement on accounts names.
+/// The user or role that an account statement names.
 pub(super) fn grantee_of(grantee: &ast::Grantee) -> Grantee {
     match grantee {
         ast::Grantee::Role(name) => Grantee::Role(name.clone()),

@@ -1,4 +1,4 @@
-//! The text of a handle as a checked statement, with the settings that hold for it.
+//! Parses a handle's text into a checked statement, with the settings that apply to it.
 
 use stevedore_sql::ast::Statement;
 use stevedore_state::accounts::Identity;
@@ -13,8 +13,8 @@ use super::session::settings::{self, WAREHOUSE};
 use crate::security::audit::Entry;
 
 impl Engine {
-    /// The statement of a handle, which whoever asks may run, and the handle with the settings that the statement has for
-    /// itself. The audit log's entry gets what is found out on the way.
+    /// Parses and authorizes a handle's statement. Also returns the handle with the statement's own settings applied. Fills in
+    /// the audit log entry along the way.
     pub(super) async fn parsed(
         &self,
         handle: &StatementHandle,
@@ -37,7 +37,7 @@ impl Engine {
                     self.check_setting(&handle.who, &name, Some(&value)).await?;
                     handle.settings.insert(name, value);
                 }
-                // `version()` got its value before the statement's own settings were known.
+                // Parse again, because `version()` was evaluated before the statement's own settings were known.
                 match names_identity.then(|| parse(&handle)).transpose()? {
                     Some(Statement::WithSettings { statement, .. }) => *statement,
                     _ => *statement,
@@ -51,10 +51,10 @@ impl Engine {
         Ok((statement, handle))
     }
 
-    /// Whether a session may have this setting.
+    /// Checks that a session may use this setting and value.
     ///
     /// # Errors
-    /// Invalid input that names the setting and what is allowed; not found, for a warehouse that there is not.
+    /// Invalid input that names the setting and the allowed values; not found, for a warehouse that does not exist.
     pub async fn check_setting(&self, who: &Identity, name: &str, value: Option<&str>) -> Result<()> {
         settings::check(name, value)?;
         match value {

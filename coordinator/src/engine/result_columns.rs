@@ -1,8 +1,8 @@
-//! The columns that workers lately said that queries give.
+//! A cache of the result columns that workers recently reported for queries.
 //!
-//! Drivers ask for a query's columns twice before they fetch its rows. For a query over tables alone the answer follows
-//! from its text, its settings and the columns of these tables, so a worker need not plan it each time. Answers are kept
-//! for seconds only: the next worker may be of another version.
+//! Drivers request a query's columns twice before they fetch its rows. For a query over tables only, the columns follow from
+//! its text, its settings and the columns of those tables, so a worker need not plan it each time. Entries are kept for only
+//! seconds, because the next worker may run another version.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const MAX_KEY_BYTES: usize = 64 << 10;
 /// The columns of a query's rows, and the types of its parameters.
 pub(super) type Described = (SchemaRef, Vec<DataType>);
 
-/// By a text that holds all that the answer depends on.
+/// Keyed by a string that contains everything that the columns depend on.
 #[derive(Default)]
 pub(super) struct ResultColumns(Mutex<HashMap<String, (Instant, Described)>>);
 

@@ -1,4 +1,4 @@
-//! Results that the coordinator makes itself (SHOW, DESC, LIST, the rows of a COPY) as Arrow batches.
+//! Results that the coordinator produces itself (SHOW, DESC, LIST, the rows of a COPY), as Arrow batches.
 
 use std::sync::Arc;
 
@@ -107,10 +107,10 @@ macro_rules! build {
     }};
 }
 
-/// One batch of rows. A value that does not fit its column's kind is NULL.
+/// Builds one batch of rows. A value that does not match its column's kind becomes NULL.
 ///
 /// # Errors
-/// Internal, if Arrow refuses the batch.
+/// Internal, if Arrow rejects the batch.
 pub fn batch_of(columns: Columns, rows: &[Vec<Value>]) -> Result<RecordBatch> {
     let arrays = columns
         .iter()

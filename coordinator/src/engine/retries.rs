@@ -34,8 +34,8 @@ fn recorded_statement(handle: &StatementHandle) -> Option<Statement> {
 }
 
 impl Engine {
-    /// The statement and its first result, if it has run. `parsed` is the result of [`Engine::parsed`], which has brought
-    /// the local state up to date.
+    /// The statement and its first result, if it has run. `parsed` is the result of [`Engine::parsed`], which has brought the
+    /// local state up to date.
     ///
     /// # Errors
     /// Invalid input, if the handle is so old that its result may have been deleted.

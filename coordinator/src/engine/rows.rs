@@ -1,17 +1,17 @@
-//! Rows on their way into batches, within a limit: no answer takes a coordinator's memory.
+//! Collects rows into batches up to a limit, so that no result can exhaust a coordinator's memory.
 
 use arrow::array::RecordBatch;
 use stevedore_types::Result;
 
 use crate::engine::results::{Columns, Value, batch_of};
 
-/// Rows that one statement may read, and their text in bytes: the answer travels in one message.
+/// Limits on the rows that one statement may read and on their text in bytes. The result is sent in one message.
 pub(super) const MAX_ROWS: usize = 100_000;
 pub(super) const MAX_BYTES: usize = 24 << 20;
-/// Rows of a batch, and entries read from the state at a time.
+/// The number of rows per batch, and of entries read from the state at a time.
 pub(super) const PAGE: usize = 1_000;
 
-/// Rows on their way into batches, within a limit.
+/// Collects rows into batches, up to a limit.
 pub(super) struct RowBuffer {
     columns: Columns,
     batches: Vec<RecordBatch>,
@@ -26,7 +26,7 @@ impl RowBuffer {
         Self { columns, batches: Vec::new(), rows: Vec::new(), count: 0, bytes: 0, most }
     }
 
-    /// False: there is no more room.
+    /// Returns false if the limit is reached.
     pub(super) fn push(&mut self, row: Vec<Value>) -> Result<bool> {
         let text = |value: &Value| if let Value::Text(text) = value { text.len() } else { 8 };
         self.bytes += row.iter().map(text).sum::<usize>();

@@ -14,7 +14,7 @@ use super::core::{Engine, Execution};
 use super::session::handle::StatementHandle;
 use crate::cluster::proposal::Proposal;
 
-/// Escaping can double a part, and its command must stay under the size limit.
+/// Escaping can double the size of a part, and its command must stay under the size limit.
 const PART_BYTES: usize = 24 * 1024;
 
 pub(super) fn key_of(handle: &StatementHandle) -> StatementKey {
@@ -58,7 +58,7 @@ impl Engine {
         Ok(Execution::nothing())
     }
 
-    /// Records a result unless there is one. Below the feature level that has results, nothing is recorded.
+    /// Records a result unless one exists. Records nothing below the feature level that supports results.
     pub(super) async fn record(&self, statement: StatementKey, result: CommandResult) -> Result<()> {
         if self.replica.level()? < statements::LEVEL {
             return Ok(());

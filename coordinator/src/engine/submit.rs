@@ -1,4 +1,4 @@
-//! Statements that are submitted as jobs: nobody waits for their end here.
+//! Statements that are submitted as jobs, without waiting for them to end.
 
 use sha2::{Digest, Sha256};
 use stevedore_sql::ast::Statement;
@@ -13,7 +13,7 @@ use super::jobs::SubmittedJob;
 use super::session::handle::StatementHandle;
 use crate::security::audit::Entry;
 
-/// What tells one request under an idempotency key from another. Secrets have no part in it.
+/// A digest that distinguishes requests under the same idempotency key. It excludes secrets.
 fn digest(handle: &StatementHandle) -> String {
     let mut hash = Sha256::new();
     let mut field = |text: &str| {
@@ -26,7 +26,7 @@ fn digest(handle: &StatementHandle) -> String {
         field(name);
         field(value);
     }
-    // Without accounts everybody is the same.
+    // Without accounts, all callers count as the same user.
     if handle.who.principal != Principal::Nobody {
         field(&handle.user);
     }
@@ -34,10 +34,10 @@ fn digest(handle: &StatementHandle) -> String {
 }
 
 impl Engine {
-    /// Creates the handle's job, if it is not there yet.
+    /// Creates the handle's job, unless it already exists.
     ///
     /// # Errors
-    /// Whatever is wrong with the statement.
+    /// If the statement is invalid.
     pub async fn start_job(&self, handle: &StatementHandle) -> Result<()> {
         let started = self.submit(handle, None).await.map(|_| ());
         self.or_fail(handle, started).await
@@ -46,7 +46,7 @@ impl Engine {
     /// Creates a job for a statement, under an idempotency key if there is one.
     ///
     /// # Errors
-    /// Whatever is wrong with the statement, or not allowed; invalid input for one that does not run as a job.
+    /// If the statement is invalid or not allowed; invalid input for one that does not run as a job.
     pub async fn submit(&self, handle: &StatementHandle, key: Option<String>) -> Result<SubmittedJob> {
         let mut entry = self.entry(handle);
         let submitted = self.submit_for(handle, key, &mut entry).await;
@@ -72,7 +72,8 @@ impl Engine {
         let view = rights.view().clone();
         let request = digest(handle);
         let key = key.map(|key| stored_key(&rights, &key)).transpose()?;
-        // The objects that it names may be gone by now; whether another request has the key is the state's to say.
+        // Look up the key first, since the statement's objects may no longer exist. The state decides whether the key belongs
+        // to a different request.
         if let Some(key) = &key
             && let Some(job) = jobs::job_by_key(&*view, key)?
         {

@@ -1,9 +1,8 @@
-//! BEGIN, COMMIT, ROLLBACK, and what it means for a statement to run in a transaction.
+//! BEGIN, COMMIT, ROLLBACK, and running statements in a transaction.
 //!
-//! Comes in: statements whose handle names a transaction. Goes out: the handle to go on with (a transaction may be
-//! begun here, by its first statement), the failure of the transaction where a statement of it fails. What a
-//! transaction is lives in the state, so any coordinator may have its next statement; the session that is in it is
-//! known there as well.
+//! Takes statements whose handle names a transaction, and returns the handle to continue with. The first statement of a
+//! transaction may begin it here, and a failed statement fails it. Transactions and their sessions are recorded in the
+//! replicated state, so any coordinator can run the next statement.
 
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ use crate::cluster::replica::Replica;
 use crate::jobs::scheduler::transaction_commits::{commit, rolled_back};
 use crate::jobs::scheduler::transactions::propose;
 
-/// How often a long answer says that its client is there.
+/// How often a long-running result records that its client is still active.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) fn refused(what: &str) -> Error {
@@ -49,7 +48,7 @@ impl Engine {
         Ok(record.map(|record| TransactionRef { id: record.id, named: false }))
     }
 
-    /// Ends a session's transaction with it.
+    /// Ends a session's transaction when the session closes.
     ///
     /// # Errors
     /// Unavailable; outcome unknown.
@@ -60,15 +59,15 @@ impl Engine {
         }
     }
 
-    /// The id of a transaction that a client may name from now on.
+    /// Issues a transaction id that a client may use from now on.
     pub fn new_transaction(&self) -> TransactionId {
         TransactionId(Uuid::now_v7())
     }
 
-    /// Commits or rolls back a transaction that the client names. One without a statement changed nothing.
+    /// Commits or rolls back a transaction that the client specifies. One without statements has changed nothing.
     ///
     /// # Errors
-    /// As COMMIT: a transaction that failed did not commit, whatever its client was told before.
+    /// As for COMMIT. A failed transaction returns an error even if its failure was already reported to the client.
     pub async fn end_transaction(&self, who: &Identity, id: TransactionId, commits: bool) -> Result<()> {
         let mut entry = self.audit.begin(user_of(who));
         entry.action(if commits { "COMMIT" } else { "ROLLBACK" });
@@ -98,7 +97,7 @@ impl Engine {
         }
     }
 
-    /// An id that is older than what is remembered may be that of a transaction which ended.
+    /// Rejects an id older than the retained records, since it may belong to a transaction that has ended.
     fn check_recent(&self, id: TransactionId) -> Result<()> {
         match age_ms(id.0, self.replica.now_ms()) {
             Some(age) if age < self.scheduling.retry_period_ms() => Ok(()),
@@ -106,7 +105,7 @@ impl Engine {
         }
     }
 
-    /// Tells the state of a failure that it could not be told of.
+    /// Records a failure in the state that could not be recorded earlier.
     async fn record_failure(&self, id: TransactionId) -> Result<()> {
         let Some(error) = self.failed.get(&id).map(|entry| entry.value().clone()) else { return Ok(()) };
         propose(&self.replica, TransactionCommand::Fail { id, error, told: true, idle_since_ms: None })
@@ -141,7 +140,7 @@ impl Engine {
             (TransactionControl::Begin, None) => {
                 self.begin(handle, TransactionId(handle.id), Some(handle.session.clone())).await?;
             }
-            // There are no nested transactions: it goes on.
+            // There are no nested transactions: the current one continues.
             (TransactionControl::Begin, Some(transaction)) => {
                 if let Some(record) = transactions::transaction(&*self.replica.read().await?, transaction.id)?
                 {
@@ -156,7 +155,7 @@ impl Engine {
         Ok(Execution::nothing())
     }
 
-    /// Begins a transaction. With accounts, one user may have half of those that can be open.
+    /// Begins a transaction. With accounts, one user may have at most half of the allowed open transactions.
     async fn begin(
         &self,
         handle: &StatementHandle,
@@ -179,8 +178,8 @@ impl Engine {
         propose(&self.replica, TransactionCommand::Begin { id, session, user, idle_limit_ms }).await.map(drop)
     }
 
-    /// COMMIT as a statement: the end of a transaction of which a statement has failed, as its client knows, is no
-    /// error, and commits nothing.
+    /// The COMMIT statement. If the client already knows that a statement of the transaction failed, it commits nothing and
+    /// returns no error.
     async fn commit_session(&self, id: TransactionId) -> Result<()> {
         self.record_failure(id).await?;
         let record = transactions::transaction(&*self.replica.read().await?, id)?;
@@ -194,10 +193,10 @@ impl Engine {
         }
     }
 
-    /// A statement and the handle to run it under: in its transaction, which may begin now, or outside of it.
+    /// Returns a statement and the handle to run it with: in its transaction, which may begin now, or outside it.
     ///
     /// # Errors
-    /// What is wrong with the text; a refusal, which leaves the transaction as it is.
+    /// If the text is invalid, or the statement is not allowed in a transaction, which leaves the transaction unchanged.
     pub(super) async fn enter(
         &self,
         handle: &StatementHandle,
@@ -212,7 +211,7 @@ impl Engine {
         let entered = self.join(handle, transaction, Class::of(&statement).joins, statement.name()).await;
         match entered {
             Ok(entered) => Ok((statement, entered)),
-            // The client is told that this statement was not run; a commit must not go on without it.
+            // The client learns that this statement did not run, so a commit must not proceed without it.
             Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown) => {
                 self.or_fail(handle, Err(error)).await
             }
@@ -220,7 +219,7 @@ impl Engine {
         }
     }
 
-    /// The handle to run a statement under that names a transaction.
+    /// Returns the handle to run a statement with, if it names a transaction.
     pub(super) async fn join(
         &self,
         handle: &StatementHandle,
@@ -232,7 +231,7 @@ impl Engine {
         self.record_failure(id).await?;
         let view = self.replica.read().await?;
         let record = transactions::transaction(&*view, id)?;
-        // A ticket that is redeemed again finds its job, whatever became of the transaction.
+        // A ticket that is redeemed again finds its job, whatever has happened to the transaction.
         if jobs::job(&*view, stevedore_types::ids::JobId(handle.id))?.is_some() {
             return Ok(handle.clone());
         }
@@ -249,7 +248,7 @@ impl Engine {
             self.check_recent(id)?;
         }
         match (joins, record) {
-            // A driver's transaction that has changed nothing does not stand in the way: it begins anew afterwards.
+            // A driver's transaction without changes does not block the statement; it restarts afterwards.
             (Joins::Never, None) if transaction.named => Ok(handle.outside()),
             (Joins::Never, Some(record)) if transaction.named && !record.has_changes() => {
                 propose(&self.replica, TransactionCommand::Renew { id }).await?;
@@ -268,7 +267,7 @@ impl Engine {
         }
     }
 
-    /// Records that the client is there, now and then.
+    /// Periodically records that the client is active.
     async fn sign(&self, record: &ClientTransaction) -> Result<()> {
         if self.replica.now_ms() - record.active_on_ms > record.idle_limit_ms / 4 {
             propose(&self.replica, TransactionCommand::Touch { id: record.id }).await?;
@@ -276,7 +275,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The result of a statement; an error of it is the end of its transaction.
+    /// Passes a statement's result through. An error fails its transaction.
     pub(crate) async fn or_fail<T>(&self, handle: &StatementHandle, result: Result<T>) -> Result<T> {
         if let (Some(transaction), Err(error)) = (handle.transaction, &result) {
             fail(&self.replica, &self.failed, transaction.id, error).await;
@@ -284,8 +283,8 @@ impl Engine {
         result
     }
 
-    /// The rows of a statement; an error among them is the end of its transaction, and as long as they flow its
-    /// client is there.
+    /// Wraps the rows of a statement. An error among them fails its transaction, and the client counts as active while they
+    /// flow.
     pub(super) fn watched(&self, handle: &StatementHandle, execution: Execution) -> Execution {
         let Some(TransactionRef { id, .. }) = handle.transaction else { return execution };
         let replica = self.replica.clone();
@@ -310,13 +309,13 @@ impl Engine {
     }
 }
 
-/// Ends a transaction of which a statement has failed, as the client is about to hear.
+/// Fails a transaction after a failed statement, whose error the client is about to receive.
 async fn fail(replica: &Replica, unrecorded: &Unrecorded, id: TransactionId, error: &Error) {
     let failure = error;
     let command = TransactionCommand::Fail { id, error: error.clone(), told: true, idle_since_ms: None };
     match propose(replica, command).await {
         Ok(_) => {}
-        // It has not begun: there is nothing to roll back.
+        // The transaction has not begun, so there is nothing to roll back.
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => {
             tracing::warn!(transaction = %id, %error, "a transaction with a failed statement has not been rolled back yet");

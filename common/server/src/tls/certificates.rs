@@ -1,4 +1,4 @@
-//! The certificate of a process, read again when its files change.
+//! The certificate of a process, reloaded when its files change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,24 +17,24 @@ use super::files::{CertificateFiles, Pair};
 use super::revoked::Revoked;
 use crate::telemetry::install_crypto_provider;
 
-/// How often the files are looked at. Metrics that nobody has set for longer are left out.
+/// How often the files are checked. Each check also sets gauges, which are omitted if they go stale.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A certificate with its key, always the newest that can be used.
+/// The newest usable certificate and its key.
 #[derive(Debug)]
 pub struct Certificates {
     files: CertificateFiles,
     current: RwLock<Arc<Pair>>,
     looked_at: Mutex<LastCheck>,
     pub(super) revoked: Arc<Revoked>,
-    /// The list of revoked keys could not be read at the last look.
+    /// Whether the last check failed to read the list of revoked keys.
     is_list_refused: AtomicBool,
 }
 
-/// What was found when the files were last looked at.
+/// The result of the last check of the files.
 #[derive(Debug)]
 struct LastCheck {
-    /// `None`: they could not be read.
+    /// `None` if the files could not be read.
     digest: Option<[u8; 32]>,
     is_usable: bool,
 }
@@ -43,7 +43,7 @@ impl Certificates {
     /// Reads the files.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If the files are unreadable or invalid.
     pub fn load(files: CertificateFiles) -> Result<Arc<Self>> {
         install_crypto_provider();
         let contents = files.read()?;
@@ -67,10 +67,10 @@ impl Certificates {
         self.current.read().clone()
     }
 
-    /// Reads the files again: what they hold counts from now on, if it can be used.
+    /// Reloads the files, and switches to their contents if they are usable.
     pub fn look(&self) {
         let mut looked_at = self.looked_at.lock();
-        // Apart from the pair: a broken certificate must not hold a revocation back.
+        // Read separately from the key pair: a broken certificate must not delay a revocation.
         let listed = self.revoked.read();
         let was_refused = self.is_list_refused.swap(listed.is_err(), Ordering::Relaxed);
         if let Err(error) = listed
@@ -81,7 +81,7 @@ impl Certificates {
         let contents = self.files.read();
         let digest = contents.as_ref().ok().map(super::files::Contents::digest);
         let is_known = digest == looked_at.digest;
-        // One that was not valid yet may be now.
+        // A certificate that was not yet valid may be valid now.
         if is_known && looked_at.is_usable {
             return;
         }
@@ -100,7 +100,7 @@ impl Certificates {
         }
     }
 
-    /// Looks at the files every few seconds and on SIGHUP, and says in metrics how they are.
+    /// Checks the files every few seconds and on SIGHUP, and reports their state in metrics.
     pub async fn keep_fresh(self: Arc<Self>) {
         let file = self.files.certificate.display().to_string();
         let mut asked = signal(SignalKind::hangup()).ok();
@@ -122,7 +122,7 @@ impl Certificates {
                 _ = signalled => {}
             }
             let looking = self.clone();
-            // Files may lie on a disk that is slow.
+            // The files may be on a slow disk.
             let _ = tokio::task::spawn_blocking(move || looking.look()).await;
         }
     }

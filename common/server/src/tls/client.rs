@@ -1,4 +1,4 @@
-//! Connections to servers, secured if the address says so.
+//! Client connections, with TLS if the address requires it.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -14,32 +14,32 @@ use super::revoked::Revoked;
 use super::{Connection, HTTP_2, files};
 use crate::telemetry::install_crypto_provider;
 
-/// Whose certificates a client believes.
+/// The CAs that a client trusts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Authorities {
-    /// Those that this machine trusts.
+    /// The CAs that this machine trusts.
     #[default]
     System,
-    /// Those in a PEM file, and no others.
+    /// Only the CAs in a PEM file.
     File(PathBuf),
 }
 
-/// What a client needs for connections with TLS.
+/// The TLS configuration of a client.
 #[derive(Debug, Clone)]
 pub struct ClientTls {
     config: Arc<ClientConfig>,
-    /// Servers are known by something else than their names.
+    /// Whether servers are verified by cluster role instead of by host name.
     is_of_cluster: bool,
     revoked: Option<Arc<Revoked>>,
-    /// A server that answers without TLS is taken as well.
+    /// Whether a server without TLS is accepted too.
     pub is_optional: bool,
 }
 
 impl ClientTls {
-    /// For clients of `protocol` that believe these authorities.
+    /// Creates the configuration for clients of `protocol` that trust these CAs.
     ///
     /// # Errors
-    /// What is wrong with the file; that this machine trusts nobody.
+    /// If the file is invalid, or this machine has no trusted CAs.
     pub fn new(authorities: &Authorities, protocol: &[u8]) -> Result<Self> {
         install_crypto_provider();
         let mut roots = RootCertStore::empty();
@@ -66,10 +66,10 @@ impl ClientTls {
     }
 }
 
-/// Secures a connection to the server `host`, which must show a certificate for that name.
+/// Performs the TLS handshake with `host`, which must present a certificate for that name.
 ///
 /// # Errors
-/// The reason. `None`: the server does not speak TLS, and `tls` allows for that: connect again without it.
+/// The reason for the failure. `None` if the server does not use TLS and `tls` allows that: reconnect without TLS.
 pub async fn secure(
     stream: TcpStream,
     host: &str,
@@ -95,7 +95,7 @@ pub async fn secure(
     }
 }
 
-/// Says what a user can do something about.
+/// Converts a rustls error to one that the user can act on.
 fn explain(reason: &rustls::Error, host: &str, is_of_cluster: bool) -> Error {
     let refused = |why: &str| Error::denied(format!("cannot connect to {host}: {why}"));
     match reason {
@@ -128,7 +128,7 @@ fn explain(reason: &rustls::Error, host: &str, is_of_cluster: bool) -> Error {
     }
 }
 
-/// `DnsName("a.b")` as rustls shows it, without its shell.
+/// Extracts `a.b` from rustls's `DnsName("a.b")`.
 fn readable(name: &str) -> &str {
     name.split_once("(\"").and_then(|(_, rest)| rest.strip_suffix("\")")).unwrap_or(name)
 }

@@ -1,4 +1,4 @@
-//! A connection, secured or not.
+//! A connection with or without TLS.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,12 +14,11 @@ use super::Role;
 use super::members::memberships;
 use super::revoked::{PeerKey, Revoked, fingerprint_of};
 
-/// See the module.
 #[derive(Debug)]
 pub enum Connection {
-    /// Everybody on its way can read it.
+    /// Unencrypted.
     Plain(TcpStream),
-    /// Secured by TLS. Within a cluster nothing is read or written once the other end's key is revoked.
+    /// Encrypted. Within a cluster, reads and writes fail once the peer's key is revoked.
     Tls(Box<TlsStream<TcpStream>>, Option<PeerKey>),
 }
 
@@ -46,24 +45,22 @@ impl Connection {
         }
     }
 
-    /// Whether TLS secures it.
+    /// Whether the connection uses TLS.
     pub fn is_secured(&self) -> bool {
         matches!(self, Self::Tls(..))
     }
 
-    /// The clusters that the other end has shown a certificate for, and its roles there.
+    /// The clusters and roles in the certificate that the peer presented.
     pub fn memberships(&self) -> Vec<(String, Role)> {
         let Self::Tls(stream, _) = self else { return Vec::new() };
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         shown.map(memberships).unwrap_or_default()
     }
 
-    /// This end of it.
     pub fn local_address(&self) -> Option<SocketAddr> {
         self.tcp().local_addr().ok()
     }
 
-    /// The other end.
     pub fn remote_address(&self) -> Option<SocketAddr> {
         self.tcp().peer_addr().ok()
     }

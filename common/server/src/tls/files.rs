@@ -1,4 +1,4 @@
-//! A certificate and its key in files: read, and checked before anything uses them.
+//! Reads a certificate and its key from files, and validates them before use.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,37 +19,37 @@ use webpki::{EndEntityCert, KeyUsage};
 use super::Role;
 use super::members::memberships;
 
-/// Year 9999: later than every certificate is valid.
+/// The year 9999: later than the expiry of any certificate.
 const FAR_FUTURE: UnixTime = UnixTime::since_unix_epoch(Duration::from_secs(253_402_300_799));
 
-/// Where a process has its certificate from, all PEM.
+/// The PEM files of a process's certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The certificate, then those between it and the CA.
+    /// The certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The CAs of the certificates of others, for processes that check them.
+    /// The CAs for verifying peers, in processes that do so.
     pub authorities: Option<PathBuf>,
 }
 
-/// What the files hold.
+/// The contents of the files.
 pub(super) struct Contents {
     certificate: Vec<u8>,
     key: Vec<u8>,
     authorities: Vec<u8>,
 }
 
-/// A certificate that is valid, with the key that fits.
+/// A valid certificate and its matching key.
 #[derive(Debug)]
 pub(super) struct Pair {
     pub(super) certified: Arc<CertifiedKey>,
-    /// Seconds since 1970.
+    /// Seconds since the Unix epoch.
     pub(super) expires_at: u64,
-    /// The clusters that the certificate is for, and what for.
+    /// The clusters and roles that the certificate is for.
     pub(super) memberships: Vec<(String, Role)>,
     pub(super) authorities: Arc<RootCertStore>,
-    /// Believes clients by the same authorities; `None`: there are none.
+    /// Verifies clients against the same CAs; `None` if there are no CAs.
     pub(super) clients: Option<Arc<dyn ClientCertVerifier>>,
 }
 
@@ -57,7 +57,7 @@ pub(super) fn read(path: &Path, what: &str) -> Result<Vec<u8>> {
     std::fs::read(path).map_err(|e| Error::from(e).context(format!("{what} '{}'", path.display())))
 }
 
-/// The certificates in PEM text, one at least.
+/// Parses the certificates in PEM text. There must be at least one.
 pub(super) fn certificates(text: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let found: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
     let found = found.map_err(|e| Error::invalid(format!("'{}' is not valid PEM: {e}", path.display())))?;
@@ -68,7 +68,7 @@ pub(super) fn certificates(text: &[u8], path: &Path) -> Result<Vec<CertificateDe
     Ok(found)
 }
 
-/// The CAs in PEM text, one at least.
+/// Parses the CAs in PEM text. There must be at least one.
 pub(super) fn authorities(text: &[u8], path: &Path) -> Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(text, path)? {
@@ -91,7 +91,7 @@ impl CertificateFiles {
         })
     }
 
-    /// The pair that the files hold, if it can be used now.
+    /// Returns the key pair in the files, if it is usable now.
     pub(super) fn check(&self, contents: &Contents, now: UnixTime) -> Result<Pair> {
         let (path, key_path) = (self.certificate.display(), self.key.display());
         let chain = certificates(&contents.certificate, &self.certificate)?;
@@ -126,7 +126,7 @@ impl CertificateFiles {
 }
 
 impl Pair {
-    /// A process stays what it is.
+    /// Checks that the new certificate keeps every cluster role of the previous one.
     pub(super) fn replaces(self, before: &Self) -> Result<Self> {
         match before.memberships.iter().find(|membership| !self.memberships.contains(membership)) {
             Some((cluster, role)) => Err(Error::invalid(format!(
@@ -139,7 +139,7 @@ impl Pair {
 }
 
 impl Contents {
-    /// Tells one content from another.
+    /// A hash for detecting changed contents.
     pub(super) fn digest(&self) -> [u8; 32] {
         let mut hash = Sha256::new();
         for part in [&self.certificate, &self.key, &self.authorities] {
@@ -150,12 +150,12 @@ impl Contents {
     }
 }
 
-/// Until when a certificate is valid, seconds since 1970, if it is now.
+/// Returns the expiry time in seconds since the Unix epoch, if the certificate is valid now.
 fn valid_until(certificate: Option<&CertificateDer<'_>>, now: UnixTime) -> Result<u64> {
     let certificate = certificate.ok_or_else(|| Error::internal("the certificate chain is empty"))?;
     let parsed = EndEntityCert::try_from(certificate)
         .map_err(|e| Error::invalid(format!("it cannot be read: {e}")))?;
-    // Times are checked before the chain, which nobody is asked for here.
+    // The validity period is checked before the chain, so no chain is needed here.
     let fault_at = |time| {
         let usage = KeyUsage::server_auth();
         parsed.verify_for_usage(webpki::ALL_VERIFICATION_ALGS, &[], &[], time, usage, None, None).err()

@@ -1,4 +1,4 @@
-//! A port whose connections TLS secures. The first byte tells those without TLS, which whoever serves refuses or takes.
+//! A TLS listener. It detects plaintext connections by their first byte, and the server then accepts or rejects them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,27 +15,27 @@ use tokio_util::task::AbortOnDropHandle;
 use super::revoked::Revoked;
 use super::{Certificates, Connection};
 
-/// A client that has not said who it is for so long is cut off.
+/// A client that has not completed the handshake within this time is disconnected.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// After an error of the port itself, such as too many open files.
+/// The delay after an accept error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Connections that wait to be served.
+/// The maximum number of connections waiting to be served.
 const WAITING: usize = 64;
-/// What a connection with TLS begins with.
+/// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// How a port secures its connections.
+/// The TLS configuration of a port.
 #[derive(Debug, Clone)]
 pub struct ServerTls {
     config: Arc<ServerConfig>,
-    /// Of ports within the cluster.
+    /// Set only for ports within the cluster.
     revoked: Option<Arc<Revoked>>,
-    /// Connections without TLS are taken as well, while clients change to it.
+    /// Whether plaintext connections are accepted too, while clients migrate to TLS.
     pub is_optional: bool,
 }
 
 impl ServerTls {
-    /// By this certificate, for all clients.
+    /// Serves this certificate and accepts any client.
     pub fn new(certificates: Arc<Certificates>, is_optional: bool) -> Self {
         let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates);
         Self::of(config, None, is_optional)
@@ -58,7 +58,6 @@ struct Acceptor {
     revoked: Option<Arc<Revoked>>,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct SecuredListener {
     address: SocketAddr,
@@ -67,7 +66,7 @@ pub struct SecuredListener {
 }
 
 impl SecuredListener {
-    /// Takes connections, for a server of `protocol`. `None`: all without TLS.
+    /// Accepts connections for a server of `protocol`. If `tls` is `None`, all are plaintext.
     ///
     /// # Errors
     /// If the port has no address.
@@ -79,28 +78,27 @@ impl SecuredListener {
         Ok(Self { address, ready, _accepting: accepting })
     }
 
-    /// The next connection.
+    /// Waits for the next connection.
     pub async fn next(&mut self) -> Connection {
         match self.ready.recv().await {
             Some(connection) => connection,
-            // The accepting task ends with this listener only.
+            // The accept task ends only when this listener is dropped.
             None => std::future::pending().await,
         }
     }
 
-    /// Polls for the next connection; `None`: there are no more.
+    /// Polls for the next connection; `None` if there are no more.
     pub fn poll_next(&mut self, cx: &mut std::task::Context<'_>) -> std::task::Poll<Option<Connection>> {
         self.ready.poll_recv(cx)
     }
 
-    /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
 
 async fn accept(listener: TcpListener, acceptor: Option<Acceptor>, taken: mpsc::Sender<Connection>) {
-    // Ends with this task.
+    // Pending handshakes are aborted when this task ends.
     let mut handshakes = JoinSet::new();
     let said = Arc::new(Mutex::new(String::new()));
     loop {
@@ -113,7 +111,7 @@ async fn accept(listener: TcpListener, acceptor: Option<Acceptor>, taken: mpsc::
                 continue;
             }
         };
-        // Small messages go out at once: without this each call waits for a delayed acknowledgement.
+        // Send small messages immediately; otherwise each call waits for a delayed ACK.
         let _ = stream.set_nodelay(true);
         let Some(acceptor) = acceptor.clone() else {
             if taken.send(Connection::Plain(stream)).await.is_err() {
@@ -132,7 +130,7 @@ async fn accept(listener: TcpListener, acceptor: Option<Acceptor>, taken: mpsc::
     }
 }
 
-/// Tells why a client is refused, once where it tries again and again.
+/// Logs why a client was rejected, only once if it keeps retrying.
 fn tell(error: &std::io::Error, from: SocketAddr, said: &Mutex<String>) {
     let from = from.ip();
     let reason = format!("{from}: {error}");

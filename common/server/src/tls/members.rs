@@ -1,7 +1,7 @@
-//! The processes of a cluster know each other by their certificates, whatever their addresses are.
+//! The processes of a cluster authenticate each other by certificate, regardless of their addresses.
 //!
-//! A certificate of the cluster is signed by one of its CAs and says by a URI what it is for:
-//! `stevedore://CLUSTER/coordinator`, or `stevedore://CLUSTER/worker`, or both.
+//! A cluster certificate is signed by one of the cluster's CAs and states its role in a URI: `stevedore://CLUSTER/coordinator`,
+//! `stevedore://CLUSTER/worker`, or both.
 
 use std::fmt;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ use super::{Certificates, ClientTls, ServerTls};
 
 const SCHEME: &str = "stevedore://";
 
-/// What a process does in its cluster.
+/// The role of a process in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It holds the catalog and the jobs.
+    /// Holds the catalog and the jobs.
     Coordinator,
-    /// It reads and writes rows.
+    /// Reads and writes rows.
     Worker,
 }
 
@@ -46,7 +46,7 @@ impl Role {
         }
     }
 
-    /// How a certificate says that it is for this role in a cluster.
+    /// The URI that identifies this role of a cluster in a certificate.
     pub fn uri(self, cluster: &str) -> String {
         format!("{SCHEME}{cluster}/{}", self.as_str())
     }
@@ -58,7 +58,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// What a certificate is for: the roles that it names, each with its cluster.
+/// Returns the roles in a certificate, each with its cluster.
 pub(super) fn memberships(certificate: &CertificateDer<'_>) -> Vec<(String, Role)> {
     let Ok(parsed) = EndEntityCert::try_from(certificate) else { return Vec::new() };
     let membership = |uri: &str| {
@@ -78,10 +78,11 @@ pub struct ClusterTls {
 }
 
 impl ClusterTls {
-    /// For a process that shows this certificate. With `is_optional` it also talks to processes that have no TLS yet.
+    /// Creates the configuration for a process that presents this certificate. With `is_optional` it also talks to processes
+    /// that have no TLS yet.
     ///
     /// # Errors
-    /// If the certificate is not one for `role`, or there is no CA by which others are known.
+    /// If the certificate is not valid for `role`, or there is no CA to verify peers with.
     pub fn new(certificates: Arc<Certificates>, role: Role, is_optional: bool) -> Result<Self> {
         let files = certificates.files();
         if files.authorities.is_none() {
@@ -102,34 +103,34 @@ impl ClusterTls {
         Ok(Self { certificates, cluster, is_optional })
     }
 
-    /// The name of the cluster, as the certificate has it.
+    /// The cluster name in the certificate.
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// Whether processes without TLS are talked to as well.
+    /// Whether processes without TLS are accepted too.
     pub fn is_optional(&self) -> bool {
         self.is_optional
     }
 
-    /// For a port that processes of the cluster connect to.
+    /// The configuration for a port that cluster processes connect to.
     ///
     /// # Errors
-    /// Internal, if rustls does not take the settings.
+    /// Internal, if rustls rejects the settings.
     pub fn server(&self) -> Result<ServerTls> {
         let mut config = ServerConfig::builder_with_protocol_versions(&[&TLS13])
             .with_client_cert_verifier(Arc::new(self.verifier(&Role::ALL)?))
             .with_cert_resolver(self.certificates.clone());
-        // Whoever connects again shows its certificate again.
+        // Disable session resumption, so that a client presents its certificate on every connection.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(ServerTls::of(config, Some(self.certificates.revoked.clone()), self.is_optional))
     }
 
-    /// For connections to processes of the cluster that have a role.
+    /// The configuration for connections to cluster processes with the role `to`.
     ///
     /// # Errors
-    /// Internal, if rustls does not take the settings.
+    /// Internal, if rustls rejects the settings.
     pub fn client(&self, to: Role) -> Result<ClientTls> {
         let mut config = ClientConfig::builder_with_protocol_versions(&[&TLS13])
             .dangerous()
@@ -152,7 +153,7 @@ impl ClusterTls {
     }
 }
 
-/// Believes certificates of the cluster for some roles.
+/// Accepts the cluster's certificates for the given roles.
 #[derive(Debug)]
 struct Members {
     certificates: Arc<Certificates>,
@@ -219,7 +220,7 @@ impl ServerCertVerifier for Members {
 
 impl ClientCertVerifier for Members {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // They change while this does not, and each process has one certificate only.
+        // No hints: the CAs can change during this verifier's lifetime, and each process has only one certificate anyway.
         &[]
     }
 

@@ -1,8 +1,8 @@
-//! TLS: the certificates of a process, and connections that they secure.
+//! TLS: the certificates of a process, and the connections that they secure.
 //!
-//! Comes in: PEM files, as tools and Kubernetes Secrets have them. Goes out: rustls configurations that always show the
-//! newest certificate, and connections. A pair of files that does not fit never takes the place of one that does. Keys are
-//! never logged. Who may connect is decided by whoever serves.
+//! Takes PEM files, as produced by common tools and Kubernetes Secrets. Returns connections, and rustls configurations that
+//! always present the newest certificate. An invalid certificate and key pair never replaces a valid one. Keys are never
+//! logged. The server decides who may connect.
 
 mod certificates;
 mod client;
@@ -22,7 +22,7 @@ pub use listener::{SecuredListener, ServerTls};
 pub use members::{ClusterTls, Role};
 pub use revoked::{PeerKey, REVOKED_FILE, fingerprint};
 
-/// The protocol of gRPC, as clients and servers agree on it.
+/// The ALPN protocol id for gRPC.
 pub const HTTP_2: &[u8] = b"h2";
-/// The protocol of the HTTP port.
+/// The ALPN protocol id for the HTTP port.
 pub const HTTP_1: &[u8] = b"http/1.1";

@@ -1,6 +1,6 @@
-//! The keys that a cluster no longer believes: a text file beside its CA, with one SHA-256 of a public key a line.
+//! The revoked keys of a cluster: a text file next to its CA, with the SHA-256 of one public key per line.
 //!
-//! It names keys, not certificates: whoever has a certificate can change the bytes of its signature and keep it valid.
+//! It lists keys, not certificates, because the holder of a certificate can alter its signature bytes without invalidating it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,10 +13,10 @@ use rustls::server::ParsedCertificate;
 use sha2::{Digest, Sha256};
 use stevedore_types::error::{Error, Result};
 
-/// The name of the list of revoked keys, in the folder of the CA's certificate.
+/// The file name of the list, in the directory of the CA certificate.
 pub const REVOKED_FILE: &str = "revoked.txt";
 
-/// How that list names a key; `public_key` is its SubjectPublicKeyInfo as DER.
+/// The identifier of a key in the list. `public_key` is its DER-encoded SubjectPublicKeyInfo.
 pub fn fingerprint(public_key: &[u8]) -> String {
     hex::encode(Sha256::digest(public_key))
 }
@@ -26,7 +26,7 @@ pub(super) fn fingerprint_of(certificate: &CertificateDer<'_>) -> Option<String>
     Some(fingerprint(parsed.subject_public_key_info().as_ref()))
 }
 
-/// The list as it was last read. Without a file it is empty.
+/// The list as last read. It is empty if there is no file.
 #[derive(Debug)]
 pub(super) struct Revoked {
     path: Option<PathBuf>,
@@ -41,7 +41,7 @@ impl Revoked {
         Ok(Arc::new(revoked))
     }
 
-    /// Reads the file again. After an error the list is as before.
+    /// Reloads the file. On error the list is unchanged.
     pub(super) fn read(&self) -> Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
         let keys = match std::fs::read_to_string(path) {
@@ -63,7 +63,7 @@ impl Revoked {
     }
 }
 
-/// What follows the first word of a line is a remark, and so is a line that begins with `#`.
+/// Text after the first word of a line is a comment, as is a line that begins with `#`.
 fn parse(text: &str) -> Result<BTreeSet<String>> {
     let mut keys = BTreeSet::new();
     for (index, line) in text.lines().enumerate() {
@@ -78,7 +78,7 @@ fn parse(text: &str) -> Result<BTreeSet<String>> {
     Ok(keys)
 }
 
-/// The key at the other end of a connection within the cluster, which may be revoked while the connection is open.
+/// The peer's key on a connection within the cluster. It may be revoked while the connection is open.
 #[derive(Debug)]
 pub struct PeerKey {
     pub(super) fingerprint: String,

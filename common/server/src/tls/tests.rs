@@ -15,7 +15,7 @@ use super::*;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// A folder with a CA and certificates.
+/// A directory with a CA and certificates.
 struct Folder {
     root: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -39,12 +39,12 @@ impl Folder {
         }
     }
 
-    /// Writes a pair that is valid for the time between two distances from now, in days.
+    /// Writes a certificate and key that are valid from `from` to `to`, in days relative to now.
     fn write(&self, name: &str, from: i32, to: i32) {
         self.write_with(CertificateParams::new(vec![name.to_owned()]).unwrap(), from, to);
     }
 
-    /// The TLS of a process with a certificate for a role in a cluster.
+    /// The TLS configuration of a process with a certificate for a role in a cluster.
     fn member(&self, cluster: &str, role: Role) -> (Arc<Certificates>, ClusterTls) {
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![SanType::URI(role.uri(cluster).try_into().unwrap())];
@@ -75,7 +75,7 @@ impl Folder {
     }
 }
 
-/// A port that answers each connection with whether it is secured.
+/// A port that replies to each connection with whether it uses TLS.
 async fn port(tls: &ServerTls) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let mut listener = SecuredListener::new(listener, Some(tls), HTTP_2).unwrap();
@@ -164,7 +164,7 @@ async fn connections_without_tls_are_told_apart_by_their_first_byte() {
     let folder = Folder::new();
     folder.write("localhost", -2, 9);
     let port = port(&ServerTls::new(Certificates::load(folder.files()).unwrap(), true)).await;
-    // One that says nothing holds nobody up.
+    // A silent client does not block others.
     let _silent = TcpStream::connect(port).await.unwrap();
     let mut plain = TcpStream::connect(port).await.unwrap();
     plain.write_all(b"PRI * HTTP/2.0").await.unwrap();
@@ -179,7 +179,7 @@ async fn processes_of_a_cluster_are_known_by_its_name_and_their_role() {
     let (_, worker) = folder.member("one", Role::Worker);
     let (_, stranger) = folder.member("two", Role::Worker);
     let port = port(&coordinator.server().unwrap()).await;
-    // Whatever its address is called.
+    // The host name does not matter.
     let ask = async |tls: &ClusterTls, role| answer_to(port, "any host", tls.client(role).unwrap()).await;
     assert_eq!(ask(&worker, Role::Coordinator).await.unwrap(), 1);
     let error = ask(&worker, Role::Worker).await.unwrap_err().to_string();
@@ -205,7 +205,7 @@ async fn two_authorities_are_believed_while_one_takes_the_place_of_the_other() {
     certificates.look();
     of_worker.look();
     assert_eq!(ask().await.unwrap(), 1);
-    // It stays a worker, whatever is written into its files.
+    // It stays a worker, whatever is written to its files.
     new.write("localhost", -2, 9);
     of_worker.look();
     assert_eq!(ask().await.unwrap(), 1);
@@ -226,7 +226,7 @@ async fn a_revoked_key_is_refused_and_its_open_connections_end() {
     let key = revoked::fingerprint_of(&of_worker.current().certified.cert[0]).unwrap();
     let ask =
         async |tls: &ClusterTls| answer_to(at_coordinator, "", tls.client(Role::Coordinator).unwrap()).await;
-    // A broken list does not take the place of a good one.
+    // An invalid list does not replace a valid one.
     for list in [format!("# lost\n\n{} a worker\n", key.to_uppercase()), "broken".to_owned()] {
         std::fs::write(folder.root.path().join(REVOKED_FILE), list).unwrap();
         certificates.look();

@@ -11,10 +11,10 @@ use stevedore_types::Result;
 use super::types::sent_columns;
 
 pub(super) const ARROW: &str = "application/vnd.apache.arrow.stream";
-/// From this version on a VARIANT is JSON text. Clients that know only an older one get JSON pages.
+/// From this version on, a VARIANT is JSON text. Clients that support only older versions get JSON pages.
 pub(super) const ARROW_RESULT_VERSION: u64 = 2;
 
-/// The page, with the rest of the answer in the schema's metadata.
+/// Encodes a page, with the rest of the response in the schema's metadata.
 pub(super) fn encode(head: &Value, fields: &Fields, batches: &[RecordBatch]) -> Result<Vec<u8>> {
     let metadata = [("response_header".to_owned(), head.to_string())].into();
     let schema = Arc::new(Schema::new_with_metadata(fields.clone(), metadata));

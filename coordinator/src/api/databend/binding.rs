@@ -1,6 +1,6 @@
-//! Writes what a request sends beside its statement into the statement: parameters, and the file to load.
+//! Substitutes a request's parameters, and the file to load, into its statement.
 //!
-//! Must never let a value become SQL: each one is written as one literal.
+//! A value must never be interpreted as SQL: each one is written as a single literal.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use stevedore_sql::placeholders::{Placeholder, open_ended, placeholders};
 use stevedore_sql::variables::text_literal;
 use stevedore_types::{Error, Result};
 
-/// The folder of the user's stage in which drivers put a file for one load.
+/// The directory of the user stage where drivers put a file for one load.
 pub(super) const LOAD_FOLDER: &str = "client/load/";
-/// Of lists within a parameter.
+/// The maximum nesting of lists in a parameter.
 const MAX_DEPTH: usize = 16;
 
-/// A file in a stage that holds the rows of an INSERT.
+/// A staged file that contains the rows of an INSERT.
 #[derive(Deserialize)]
 pub(super) struct Attachment {
     location: String,
@@ -52,7 +52,7 @@ fn check_length(text: &str) -> Result<()> {
     Ok(())
 }
 
-/// The text with each placeholder replaced for which `fill` has something.
+/// Replaces each placeholder for which `fill` returns a value.
 fn filled(sql: &str, mut fill: impl FnMut(Placeholder) -> Result<Option<String>>) -> Result<String> {
     check_length(sql)?;
     let (mut text, mut done) = (String::new(), 0);
@@ -60,7 +60,7 @@ fn filled(sql: &str, mut fill: impl FnMut(Placeholder) -> Result<Option<String>>
         let Some(value) = fill(placeholder)? else { continue };
         text.push_str(sql.get(done..range.start).unwrap_or_default());
         done = range.end;
-        // A value must not grow together with its neighbours.
+        // A value must not merge with adjacent tokens.
         let before = if text.ends_with([' ', '(', ',']) { "" } else { " " };
         let after =
             if matches!(sql.as_bytes().get(done), None | Some(b' ' | b')' | b',')) { "" } else { " " };
@@ -103,7 +103,7 @@ fn with_parameters(sql: &str, json: &str) -> Result<String> {
     Ok(text)
 }
 
-/// A JSON value as SQL. Numbers keep their digits.
+/// Converts a JSON value to a SQL literal. Numbers keep their exact digits.
 fn literal(json: &str, depth: usize) -> Result<String> {
     Ok(match json.as_bytes().first() {
         Some(b'"') => text_literal(&read::<String>(json)?),
@@ -115,7 +115,7 @@ fn literal(json: &str, depth: usize) -> Result<String> {
             let items = read::<Vec<&RawValue>>(json)?.into_iter().map(|item| literal(item.get(), depth + 1));
             format!("[{}]", items.collect::<Result<Vec<_>>>()?.join(", "))
         }
-        // A cast behind it is of the whole number.
+        // The parentheses make a following cast apply to the sign too.
         Some(b'-') => format!("({json})"),
         _ => json.to_owned(),
     })
@@ -148,22 +148,22 @@ fn with_attachment(sql: &str, attachment: &Attachment) -> Result<String> {
     ))
 }
 
-/// An INSERT from a file that a driver has uploaded for it, with PURGE: drivers never remove these files.
+/// Adds PURGE to an INSERT from a file that a driver uploaded for it, because drivers never remove these files.
 fn purging(sql: &str) -> Option<String> {
-    // Few statements have to be parsed once more for this.
+    // This check avoids parsing most statements a second time.
     if !sql.contains(LOAD_FOLDER) {
         return None;
     }
     let Ok(Statement::CopyIntoTable(copy)) = stevedore_sql::parse(sql) else { return None };
     let CopySource::Location(LocationRef::UserStage { path }) = &copy.source else { return None };
-    // Drivers name the file by the time.
+    // Drivers use a timestamp as the file name.
     let is_of_driver = path.strip_prefix(LOAD_FOLDER)?.parse::<u64>().is_ok();
     let statement = open_ended(sql).ok()?;
     (is_of_driver && copy.is_insert && copy.options.purge.is_none())
         .then(|| format!("{statement} PURGE = true"))
 }
 
-/// The statement of a streaming load, reading `path` of the user's stage.
+/// Rewrites the statement of a streaming load to read `path` in the user stage.
 pub(super) fn with_sent_file(sql: &str, path: &str) -> Result<String> {
     let text =
         filled(sql, |placeholder| Ok((placeholder == Placeholder::SentFile).then(|| format!("@~/{path}"))))?;

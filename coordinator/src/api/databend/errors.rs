@@ -7,13 +7,13 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use crate::api::http::{HttpError, json_response};
 
-/// On this code drivers refresh their token and try again.
+/// On this code, drivers refresh their token and retry.
 pub(super) const SESSION_TOKEN_ENDED: u16 = 5101;
 pub(super) const REFRESH_TOKEN_ENDED: u16 = 5102;
-/// What a route answers.
+/// The result of a route.
 pub(super) type ApiResult = Result<Response, ApiError>;
 
-/// A request that fails. A statement that fails is no refusal: its page has the error, under status 200.
+/// A failed request. A failed statement is not one: its error is returned in its page, with status 200.
 pub(super) struct ApiError {
     status: StatusCode,
     code: u16,
@@ -29,7 +29,7 @@ impl ApiError {
         Self { code, ..self }
     }
 
-    /// The field `error` of an answer. The message has the place and the hint, since clients show nothing else.
+    /// The `error` field of a response. The message includes the position and the hint, since clients show nothing else.
     pub(super) fn field(&self) -> Value {
         json!({"code": self.code, "message": self.error.to_string(), "kind": self.error.kind()})
     }

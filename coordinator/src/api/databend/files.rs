@@ -1,6 +1,6 @@
-//! The routes that carry files: into a stage, into a table, and by the links of PRESIGN.
+//! The file transfer routes: upload to a stage, load into a table, and PRESIGN links.
 //!
-//! Bytes are passed on piece by piece and never decoded. A file appears only when all of it has come.
+//! Bytes are streamed in chunks and never decoded. A file becomes visible only after it has been received completely.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,11 +32,11 @@ use super::statement::Statement;
 use crate::api::http::{Call, discard, json_response, next_chunk, task_failed};
 use crate::tables::stores::ResolvedSource;
 
-/// Has the session of a streaming load, in both directions.
+/// The header that carries the session of a streaming load, in both directions.
 const QUERY_CONTEXT: &str = "x-databend-query-context";
-/// The parser holds what belongs to no file in memory; it may be so many bytes in a row.
+/// The limit on consecutive bytes outside any file, which the parser buffers in memory.
 const MAX_BETWEEN_FILES: usize = 4 << 20;
-/// The first boundary stands within so many bytes.
+/// The first boundary must appear within this many bytes.
 const HEAD_BYTES: usize = 4 << 10;
 
 type Pieces<'a> = BoxStream<'a, Result<Bytes>>;
@@ -52,7 +52,7 @@ fn pieces_of(body: &mut BodyDataStream) -> Pieces<'_> {
 /// A body of `multipart/form-data`.
 struct Form<'a> {
     parts: multer::Multipart<'a>,
-    /// Bytes that the parser has taken since it last gave some.
+    /// Bytes that the parser has consumed since it last produced output.
     held: Arc<AtomicUsize>,
 }
 
@@ -73,7 +73,7 @@ impl<'a> Form<'a> {
     async fn new(call: &Call, body: &'a mut BodyDataStream) -> Result<Self> {
         let boundary =
             multer::parse_boundary(call.header("content-type").unwrap_or_default()).map_err(bad_form)?;
-        // The parser may miss a first boundary that is not there when it first looks.
+        // The parser may miss the first boundary if it is not in the first data that it reads.
         let mut head = Vec::new();
         while head.len() < HEAD_BYTES
             && let Some(piece) = next_chunk(body).await?
@@ -85,7 +85,7 @@ impl<'a> Form<'a> {
         let pieces = pieces_of(body).and_then(move |piece| {
             let before = taken.fetch_add(piece.len(), Ordering::Relaxed);
             async move {
-                // The parser reads on for as long as pieces are ready.
+                // The parser keeps reading for as long as chunks are ready.
                 tokio::task::yield_now().await;
                 match before > MAX_BETWEEN_FILES {
                     true => {
@@ -108,7 +108,7 @@ impl<'a> Form<'a> {
 }
 
 impl AppState {
-    /// Answers the size of the file.
+    /// Returns the size of the file.
     async fn write(
         &self,
         user: Option<&str>,
@@ -135,7 +135,7 @@ impl AppState {
         writer.finish().await.map(|()| size)
     }
 
-    /// PUT, with its privilege and its record.
+    /// Performs a PUT, including the privilege check and the audit record.
     async fn put(
         &self,
         call: &Call,
@@ -160,7 +160,7 @@ impl AppState {
     }
 
     async fn put_all(&self, call: &Call, body: &mut BodyDataStream) -> ApiResult {
-        // The second names are those of old drivers.
+        // Old drivers use the fallback header names.
         let stage = call.header("x-databend-stage-name").or(call.header("stage_name"));
         let folder =
             call.header("x-databend-relative-path").or(call.header("relative_path")).unwrap_or_default();
@@ -179,13 +179,13 @@ impl AppState {
         Ok(json_response(&json!({"id": id, "stage_name": stage, "state": "SUCCESS", "files": files})))
     }
 
-    /// Keeps the file in the user's stage for as long as the statement runs.
+    /// Keeps the file in the user stage while the statement runs.
     async fn load(&self, call: &Call, body: &mut BodyDataStream) -> ApiResult {
         let id = query_id(call)?;
         let sql = call.header("x-databend-sql").ok_or_else(|| missing("X-DATABEND-SQL"))?;
         let sent = call.header(QUERY_CONTEXT).map(sent_session).transpose()?;
         let session = Session::of(call, sent.unwrap_or_default(), &id)?;
-        // A retry must come to the same statement.
+        // The path is deterministic, because a retry must produce the same statement.
         let path =
             format!("{LOAD_FOLDER}{}", derived_id(Uuid::nil(), format!("{id} {sql}").as_bytes()).simple());
         let sql = with_sent_file(sql, &path)?;
@@ -216,7 +216,7 @@ fn missing(header: &str) -> Error {
     Error::invalid(format!("the request needs the header {header}"))
 }
 
-/// JSON, as it is or in base64.
+/// Parses JSON, either plain or base64-encoded.
 fn sent_session(header: &str) -> Result<SentSession> {
     serde_json::from_slice(&URL_SAFE.decode(header).unwrap_or_else(|_| header.into()))
         .map_err(|e| Error::invalid(format!("the header X-DATABEND-QUERY-CONTEXT does not contain a valid session: {e}")))
@@ -238,7 +238,7 @@ pub(super) async fn streaming_load(
     Extension(call): Extension<Call>,
     body: Body,
 ) -> ApiResult {
-    // As a task it removes its file even if the client goes away.
+    // Run as a task, so that the file is removed even if the client disconnects.
     let loading = call.clone().spawn(async move {
         let mut body = body.into_data_stream();
         let answer = app.load(&call, &mut body).await;
@@ -269,7 +269,7 @@ pub(super) async fn download_by_link(State(app): State<Arc<AppState>>, uri: Uri)
     let pieces = file.chunks(0..size, ReadAhead::default()).inspect(move |_| {
         let _held_until_the_end = &transfer;
     });
-    // A browser must save the file, and never show it as a page of this host.
+    // A browser must download the file, and never render it as a page of this host.
     let headers = [("content-type", "application/octet-stream"), ("content-disposition", "attachment")];
     Ok((headers, [("content-length", size)], Body::from_stream(pieces)).into_response())
 }

@@ -21,7 +21,7 @@ use crate::api::sessions::own_session_id;
 use crate::engine::{DATABEND_VERSION, Engine, WAREHOUSE};
 use crate::security::sign_in::{Caller, SESSION_LIFE_MS, SessionToken};
 
-/// Drivers refresh only once this token has ended, so it must end long before the one that refreshes it.
+/// Drivers refresh only after this token has expired, so it must expire long before the refresh token does.
 const TOKEN_LIFE_SECONDS: i64 = 3_600;
 
 pub(super) async fn login(
@@ -33,7 +33,7 @@ pub(super) async fn login(
     let sent = read_json(body, app.request_bytes).await?;
     let mut session = Session::of(&call, sent, &Uuid::new_v4().simple().to_string())?;
     check(&app.engine, &mut session).await.map_err(|error| match error.kind() {
-        // Drivers take 404 for a server without this route, and go on.
+        // Drivers take 404 to mean that the server lacks this route, and continue.
         ErrorKind::NotFound => ApiError::from(error).with_status(StatusCode::BAD_REQUEST),
         _ => error.into(),
     })?;
@@ -51,7 +51,7 @@ pub(super) async fn login(
     Ok((headers, json_response(&answer)).into_response())
 }
 
-/// Finds a mistake in the DSN now, before a statement runs with another role than was meant.
+/// Detects a mistake in the DSN now, before a statement runs with an unintended role.
 async fn check(engine: &Engine, session: &mut Session) -> Result<()> {
     session.check_settings(engine).await?;
     let client = &session.client;
@@ -82,7 +82,7 @@ pub(super) async fn refresh(State(app): State<Arc<AppState>>, Extension(call): E
             .hint("log in to get one")
             .into());
     };
-    // Some drivers look for them at the top, others in `tokens`.
+    // Some drivers expect the tokens at the top level, others in `tokens`.
     let mut answer = tokens(&app, session)?;
     answer["tokens"] = answer.clone();
     Ok(json_response(&answer))

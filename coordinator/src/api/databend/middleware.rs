@@ -19,7 +19,7 @@ pub(super) const REFRESH: &str = "/v1/session/refresh";
 /// The route of the URLs that PRESIGN returns.
 pub(super) const FILES: &str = "/v1/file";
 
-/// Refuses an id that could not stand in a URL or a cookie.
+/// Rejects an id that is not safe in a URL or a cookie.
 pub(super) fn check_id(what: &str, id: &str) -> Result<()> {
     if id.len() > MAX_NAME_BYTES
         || !id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
@@ -31,7 +31,7 @@ pub(super) fn check_id(what: &str, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// The id that the client gives its statement, or a new one.
+/// The client's id for its statement, or a new one.
 pub(super) fn query_id(call: &Call) -> Result<String> {
     match call.header("x-databend-query-id") {
         Some(id) => check_id("query id", id).map(|()| id.to_owned()),
@@ -39,7 +39,7 @@ pub(super) fn query_id(call: &Call) -> Result<String> {
     }
 }
 
-/// Gives routes their [`Call`].
+/// Authenticates the request and provides routes with its [`Call`].
 pub(super) async fn sign_in(
     State(app): State<Arc<AppState>>,
     ConnectInfo(remote): ConnectInfo<Remote>,

@@ -1,8 +1,8 @@
 //! Databend's HTTP protocol on the HTTP port, so that its clients connect unchanged.
 //!
-//! Owns: the routes below `/v1`. Comes in: JSON requests and files. Goes out: calls to the [`Engine`], pages of rows.
-//! A session travels with its client and a transaction lives in the state, so any coordinator takes the next statement.
-//! Only the pages of a result stay with the coordinator that started it. The query id is the statement's idempotency key.
+//! Serves the routes under `/v1`: takes JSON requests and files, calls the [`Engine`], and returns pages of rows. The client
+//! carries its session and transactions are in the replicated state, so any coordinator can run the next statement. Only the
+//! pages of a result stay on the coordinator that started it. The query id is the statement's idempotency key.
 
 mod arrow_body;
 mod binding;
@@ -35,20 +35,20 @@ use crate::api::http::{OriginPolicy, check_origin};
 use crate::config::CoordinatorConfig;
 use crate::engine::Engine;
 
-/// What all routes share.
+/// State shared by all routes.
 struct AppState {
     engine: Arc<Engine>,
     authenticator: Authenticator,
     queries: Arc<OpenQueries>,
     transfers: Transfers,
     cluster_id: String,
-    /// Clients send it back with requests for pages, so that a proxy can route by it.
+    /// Clients send this back with page requests, so that a proxy can route by it.
     node_id: String,
-    /// The largest JSON request.
+    /// The maximum size of a JSON request.
     request_bytes: usize,
 }
 
-/// The routes. Results that nobody fetches expire, until `closing`.
+/// Builds the routes, and expires unfetched results until `closing` is cancelled.
 pub fn routes(
     engine: Arc<Engine>,
     authenticator: Authenticator,
@@ -81,7 +81,7 @@ pub fn routes(
         .route("/v1/streaming_load", put(files::streaming_load))
         .route("/v1/{*other}", any(unknown_route))
         .route_layer(from_fn_with_state(app.clone(), middleware::sign_in))
-        // A link is its own permission.
+        // A link carries its own authorization.
         .route(middleware::FILES, get(files::download_by_link).put(files::upload_by_link))
         .route_layer(from_fn_with_state(
             OriginPolicy::of(config.http_listen, config.http_sql),

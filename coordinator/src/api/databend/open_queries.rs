@@ -1,7 +1,7 @@
 //! The queries whose pages this coordinator holds, by user and query id.
 //!
-//! Their number and their memory are bounded, and what nobody fetches expires. Forgetting one never repeats a change:
-//! the engine knows a statement that is sent again by its key.
+//! Their number and memory are bounded, and unfetched results expire. Evicting one never causes a change to be repeated,
+//! because the engine recognizes a resent statement by its key.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use uuid::Uuid;
 
 use super::pages::Query;
 
-/// Results that are not read to their end: of all users, and of one.
+/// Limits on results that have not been read to the end: in total, and per user.
 const MAX_OPEN: usize = 256;
 const MAX_OPEN_OF_USER: usize = 128;
-/// Results that keep their final page for a retry, and the bytes of these pages.
+/// Limits on finished results that keep their final page for a retry: their number, and the bytes of those pages.
 const MAX_ENDED: usize = 1_024;
 const MAX_ENDED_BYTES: usize = 64 << 20;
 const TRIM_EVERY: Duration = Duration::from_millis(500);
@@ -36,7 +36,7 @@ impl Drop for Kept {
 pub(super) struct OpenQueries(Mutex<HashMap<(String, String), Kept>>);
 
 impl OpenQueries {
-    /// The query that was sent under this id before, if it is the same `run`; else the one that `start` makes.
+    /// Returns the query already sent under this id if it is the same `run`; otherwise creates one with `start`.
     pub(super) fn find_or_start(
         &self,
         user: &str,
@@ -71,7 +71,7 @@ impl OpenQueries {
         Ok(query)
     }
 
-    /// A user's query, whose time begins anew. Another user's gets the same answer as one that is not there.
+    /// Returns a user's query and resets its expiry. Another user's query gets the same error as one that does not exist.
     pub(super) fn touch(&self, user: &str, id: &str) -> Result<Arc<Query>> {
         let mut all = self.0.lock();
         let kept = all.get_mut(&(user.to_owned(), id.to_owned())).ok_or_else(|| {

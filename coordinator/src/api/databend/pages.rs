@@ -1,7 +1,7 @@
 //! One statement and its result, page by page.
 //!
-//! Rows are taken from the engine only while the client asks for a page. So a result holds the rest of one batch and
-//! its last page, which the client may ask for again. Must never end a result early without an error.
+//! Rows are pulled from the engine only while the client requests a page. So a result holds only the rest of one batch and its
+//! last page, which the client may request again. A result must never end early without an error.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -26,12 +26,12 @@ use super::types::{sent_field, type_name};
 use crate::api::http::{Call, JSON, task_failed};
 use crate::engine::{Engine, Execution};
 
-/// A page ends once its values take this much as Arrow arrays.
+/// A page is full once its values take this many bytes as Arrow arrays.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// How the client wants its pages.
+/// The client's paging options.
 pub(super) struct Paging {
-    /// After this a page goes out with the rows that there are.
+    /// After this time, a page is sent with the rows available so far.
     pub(super) wait: Duration,
     pub(super) rows: usize,
     pub(super) as_arrow: bool,
@@ -47,7 +47,7 @@ pub(super) struct Query {
     id: String,
     node_id: String,
     session_id: String,
-    /// The engine's id, which the same statement gets again under the same query id.
+    /// The engine's id for the statement. The same statement under the same query id gets the same one.
     pub(super) run: Uuid,
     pub(super) timeout: Duration,
     paging: Paging,
@@ -56,7 +56,7 @@ pub(super) struct Query {
     columns_ahead: Arc<OnceLock<SchemaRef>>,
     killed: CancellationToken,
     pub(super) abandoned: CancellationToken,
-    /// Can be read while a page is being made.
+    /// Readable while a page is being built.
     progress: parking_lot::Mutex<Progress>,
     reader: tokio::sync::Mutex<Reader>,
 }
@@ -68,7 +68,7 @@ struct Progress {
     rows: usize,
     bytes: usize,
     end: Option<Result<()>>,
-    /// Bytes of the page that ends the result, once it is made.
+    /// The size of the final page, once it is built.
     final_page_bytes: Option<usize>,
 }
 
@@ -87,11 +87,11 @@ enum PageSource {
 struct PageRows {
     statement: Statement,
     batches: BoxStream<'static, Result<RecordBatch>>,
-    /// What did not fit into the last page, and the mean bytes of its rows.
+    /// The rows that did not fit in the last page, and their mean size in bytes.
     rest: Option<(RecordBatch, usize)>,
 }
 
-/// What goes into a page.
+/// The contents of a page.
 #[derive(Default)]
 struct Content {
     batches: Vec<RecordBatch>,
@@ -102,7 +102,7 @@ struct Content {
 }
 
 impl PageRows {
-    /// Adds rows until the page is full or the time is up. True: there are no more.
+    /// Adds rows until the page is full or the deadline passes. Returns true if there are no more rows.
     async fn fill(&mut self, content: &mut Content, most_rows: usize, deadline: Instant) -> Result<bool> {
         while content.rows < most_rows && content.bytes < PAGE_BYTES {
             let (batch, row_bytes) = match self.rest.take() {
@@ -131,7 +131,7 @@ fn weighed(batch: RecordBatch) -> Result<(RecordBatch, usize)> {
     for column in batch.columns() {
         bytes += column.to_data().get_slice_memory_size()?;
     }
-    // NULLs and booleans take nearly nothing here, but some bytes as text.
+    // NULLs and booleans take almost no space in Arrow, but several bytes as text.
     let row_bytes = (bytes / batch.num_rows().max(1)).max(batch.num_columns()).max(1);
     Ok((batch, row_bytes))
 }
@@ -170,12 +170,12 @@ impl Query {
         }
     }
 
-    /// What is still kept of a result that has ended, bytes.
+    /// The bytes still retained for a finished result.
     pub(super) fn final_page_bytes(&self) -> Option<usize> {
         self.progress.lock().final_page_bytes
     }
 
-    /// Whether it failed in a way that sending it again may mend.
+    /// Whether the query failed in a way that a retry may fix.
     pub(super) fn may_run_again(&self) -> bool {
         matches!(&self.progress.lock().end, Some(Err(error)) if error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown)
     }
@@ -184,7 +184,7 @@ impl Query {
         self.reader.try_lock().is_err()
     }
 
-    /// The next page, or the last one again. Run it as a task: dropped halfway it would lose rows.
+    /// Returns the next page, or the last one again. Run it as a task: it would lose rows if dropped halfway.
     pub(super) async fn page(self: Arc<Self>, number: u64) -> Result<Page> {
         let mut reader = self.reader.lock().await;
         if let Some(page) = reader.last_page.as_ref().filter(|_| reader.next_number - 1 == number) {
@@ -222,7 +222,7 @@ impl Query {
         Ok(page)
     }
 
-    /// True: the result has ended.
+    /// Returns true if the result has ended.
     async fn read(&self, source: &mut PageSource, content: &mut Content) -> Result<bool> {
         let deadline = Instant::now() + self.paging.wait;
         if let PageSource::Starting(task) = source {
@@ -235,13 +235,13 @@ impl Query {
             };
             let (mut statement, execution) = started.map_err(task_failed)?;
             let has_columns = execution.as_ref().is_ok_and(|execution| !execution.schema.fields().is_empty());
-            // Later pages have no session: it would undo what the client has run in between.
+            // Later pages carry no session, since it would undo statements that the client has run in the meantime.
             content.session = statement.session_to_send(has_columns).await;
             content.warnings = std::mem::take(&mut statement.warnings);
             let Execution { schema, batches, affected, session_change: _ } = execution?;
             let mut progress = self.progress.lock();
             let told = std::mem::replace(&mut progress.columns, sent(&schema));
-            // Drivers would read the rows by the types that they were told first.
+            // Drivers would decode the rows with the types that were reported first.
             let types =
                 |fields: &Fields| fields.iter().map(|field| field.data_type().clone()).collect::<Vec<_>>();
             if affected.is_none() && !told.is_empty() && types(&told) != types(&progress.columns) {
@@ -279,7 +279,7 @@ impl Query {
         Ok(Page { content_type: JSON, body: self.style.encode(head, &columns, &content.batches)?.into() })
     }
 
-    /// An answer without rows and without a next page.
+    /// A response without rows and without a next page.
     pub(super) fn summary(&self) -> Value {
         let progress = self.progress.lock();
         let (state, error) = match &progress.end {
@@ -318,13 +318,13 @@ impl Query {
         })
     }
 
-    /// Cancels it, unless it is done. The next page says which. Run it as a task.
+    /// Cancels the query unless it has finished; the next page reports the outcome. Run it as a task.
     pub(super) async fn kill(self: Arc<Self>, engine: Arc<Engine>, call: Call) -> Result<()> {
         if !engine.cancel(self.run, &call.caller.who()).await? {
             self.killed.cancel();
             return Ok(());
         }
-        // The worker is let go only once the engine's error is read.
+        // The worker is released only after the engine's error has been read.
         if let PageSource::Reading(rows) = &mut self.reader.lock().await.source {
             let error = rows.batches.next().await.and_then(Result::err);
             let error = error.unwrap_or_else(|| Error::cancelled("the query was cancelled"));

@@ -1,4 +1,4 @@
-//! The routes of a statement: start it, fetch its pages, keep it, kill it, close it.
+//! The routes of a statement: start it, fetch its pages, keep it alive, kill it and close it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,13 +68,13 @@ pub(super) async fn start(
 ) -> ApiResult {
     let QueryRequest { sql, session, pagination, stage_attachment, params, arrow_result_version_max } =
         read_json(body, app.request_bytes).await?;
-    // No form of a web page can send this type.
+    // An HTML form cannot send this content type.
     if !call.header("content-type").is_some_and(|given| given.starts_with(JSON)) {
         let error = Error::invalid(format!("the request needs the header Content-Type: {JSON}"));
         return Err(ApiError::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
     let id = query_id(&call)?;
-    // Named after the query, a new session is the same one when the request is sent again.
+    // A new session takes the query's id, so that a resent request gets the same session.
     let session = Session::of(&call, session.unwrap_or_default(), &id)?;
     let cookie = [("set-cookie", session.cookie())];
     let as_arrow = call.header("accept").is_some_and(|accepted| accepted.contains(ARROW))

@@ -1,7 +1,6 @@
-//! The session that a client sends with each statement, and gets back changed.
+//! The session that a client sends with each statement and gets back updated.
 //!
-//! None of it is believed: settings are checked, roles count only if the user has them, and a session's id means
-//! another session for each user.
+//! None of it is trusted: settings are validated, roles apply only if the user has them, and session ids are scoped per user.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -22,13 +21,13 @@ use crate::api::http::Call;
 use crate::api::sessions::{ClientSession, own_session_id};
 use crate::engine::{CATALOG, Engine, TransactionRef, WAREHOUSE};
 
-/// Names the session in requests that have no body, such as logout.
+/// Identifies the session in requests without a body, such as logout.
 pub(super) const SESSION_COOKIE: &str = "session_id";
 /// Databend's name for the catalog, and for the first database.
 pub(super) const DEFAULT: &str = "default";
 const RESULT_TIMEOUT: &str = "http_handler_result_timeout_secs";
 const NULL_AS_TEXT: &str = "format_null_as_str";
-/// Room for all the variables that a session may have, escaped.
+/// Large enough for the maximum size of a session's variables, escaped.
 const MAX_INTERNAL_BYTES: usize = 512 << 10;
 
 /// A session as clients send it.
@@ -43,7 +42,7 @@ pub(super) struct SentSession {
     internal: Option<String>,
 }
 
-/// What clients carry for us without reading it.
+/// Opaque state that clients carry for us.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Internal {
@@ -55,22 +54,22 @@ struct Internal {
 
 #[derive(Clone)]
 pub(super) struct Session {
-    /// As the client knows it. The engine's is in `client`.
+    /// The id that the client uses. The engine's id is in `client`.
     pub(super) id: String,
     pub(super) client: ClientSession,
     /// How long a result waits for its client.
     pub(super) result_timeout: Duration,
     pub(super) null_as_text: bool,
-    /// Settings of the protocol, which the engine does not see.
+    /// Protocol settings, which the engine does not see.
     own_settings: BTreeMap<String, String>,
-    /// Drivers go on sending it after UNSET, so only a new value counts.
+    /// Drivers keep sending this header after UNSET, so only a new value takes effect.
     warehouse_header: Option<String>,
     believes_in_transaction: bool,
     transaction: Option<TransactionId>,
 }
 
 impl Session {
-    /// `new_id` is for a client that names no session.
+    /// `new_id` is used if the client specifies no session.
     pub(super) fn of(call: &Call, sent: SentSession, new_id: &str) -> Result<Self> {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         if let Some(catalog) = given(sent.catalog).filter(|name| name != DEFAULT && name != CATALOG) {
@@ -120,10 +119,10 @@ impl Session {
         })
     }
 
-    /// Checks the settings, and drops those without an effect. Answers a warning for each of these.
+    /// Validates the settings and drops those that have no effect. Returns a warning for each one dropped.
     pub(super) async fn check_settings(&mut self, engine: &Engine) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
-        // Statements look for their warehouse themselves. UNSET must work after it was dropped.
+        // Each statement looks up its own warehouse. UNSET must work after the warehouse was dropped.
         for (name, value) in self.client.settings.iter().filter(|(name, _)| *name != WAREHOUSE) {
             engine.check_setting(&self.client.who(), name, Some(value)).await?;
             if !engine.has_effect(name) {
@@ -143,10 +142,10 @@ impl Session {
         format!("{SESSION_COOKIE}={}; Path=/", self.id)
     }
 
-    /// The transaction of the next statement. A client that believes it is in one never runs outside of it.
+    /// The transaction for the next statement. If the client believes that it is in one, the statement never runs outside it.
     pub(super) fn transaction(&self, view: &dyn ReadView) -> Result<Option<TransactionRef>> {
         let record = match (transactions::transaction_of_session(view, &self.client.id)?, self.transaction) {
-            // It has ended: a COMMIT that is sent again learns how, and other statements are refused.
+            // The transaction has ended. A resent COMMIT gets its outcome, and other statements are rejected.
             (None, Some(id)) => transactions::transaction(view, id)?
                 .filter(|record| record.session.as_ref() == Some(&self.client.id)),
             (record, _) => record,
@@ -160,7 +159,7 @@ impl Session {
         Ok(record.map(|record| TransactionRef { id: record.id, named: false }))
     }
 
-    /// The session as its client is to send it from now on.
+    /// The session that the client should send from now on.
     pub(super) fn to_send(&self, view: &dyn ReadView) -> Result<Value> {
         let transaction = transactions::transaction_of_session(view, &self.client.id)?;
         let txn_state = match &transaction {
@@ -183,7 +182,7 @@ impl Session {
             "settings": settings,
             "txn_state": txn_state,
             "need_sticky": transaction.is_some(),
-            // Drivers then log out as they close, which rolls the transaction back.
+            // This makes drivers log out on close, which rolls back the transaction.
             "need_keep_alive": transaction.is_some(),
             "internal": json!(internal).to_string(),
         }))
@@ -200,7 +199,7 @@ impl Internal {
     }
 }
 
-/// Whether the client of this `User-Agent` fails on JSON's null: databend-py does, and drivers before 0.20.
+/// Whether the client with this `User-Agent` fails on JSON null. databend-py does, as do drivers before 0.20.
 fn reads_only_texts(agent: &str) -> bool {
     let Some((name, version)) = agent.split_once('/') else { return false };
     let minor = version.strip_prefix("0.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());

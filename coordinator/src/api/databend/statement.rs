@@ -1,6 +1,6 @@
 //! Runs one statement of a session on the engine, up to its first row.
 //!
-//! Must never call a statement killed that has committed: a kill only asks, and the engine says how it ended.
+//! Never reports a committed statement as killed: a kill is only a request, and the engine decides the outcome.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -18,19 +18,19 @@ use super::session::Session;
 use crate::api::http::Call;
 use crate::engine::{DATABEND, Engine, Execution, IDEMPOTENCY_KEY, IDENTIFY_AS, StatementHandle};
 
-/// A kill may come before there is a job or a query to cancel. It is tried again after this, then ever more slowly.
+/// A kill may arrive before there is a job or query to cancel. It is retried after this delay, with backoff.
 const KILL_AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// A statement that takes longer is asked for its columns: bendsql heeds Ctrl-C only once it knows them.
+/// A statement that runs longer than this is described, because bendsql handles Ctrl-C only once it knows the columns.
 const DESCRIBE_AFTER: Duration = Duration::from_millis(800);
 
 pub(super) struct Statement {
     engine: Arc<Engine>,
     pub(super) handle: StatementHandle,
     pub(super) session: Session,
-    /// Why it cannot run, if the request showed that already.
+    /// The reason why it cannot run, if that is already clear from the request.
     mistake: Option<Error>,
     pub(super) warnings: Vec<String>,
-    /// Its columns, where they are known before its first row.
+    /// The result columns, if they are known before the first row.
     pub(super) columns_ahead: Arc<OnceLock<SchemaRef>>,
 }
 
@@ -64,7 +64,7 @@ impl Statement {
         }
     }
 
-    /// Runs it and changes the session. Once it is `abandoned` a query stops, while a change goes on to its end.
+    /// Runs the statement and updates the session. Once `abandoned` is cancelled, a query stops but a write runs to completion.
     pub(super) async fn run(
         &mut self,
         killed: &CancellationToken,
@@ -96,7 +96,7 @@ impl Statement {
         if execution.schema.fields().is_empty()
             && let Ok(statement) = self.parsed()
         {
-            // The statement is done, whether or not its notes can be read.
+            // The statement has completed, even if its notes cannot be read.
             self.warnings.extend(self.engine.notes(&self.handle, &statement).await.unwrap_or_default());
         }
         Ok(execution)
@@ -116,7 +116,7 @@ impl Statement {
         std::future::pending().await
     }
 
-    /// Passes a kill on to the engine. Returns only for a query whose rows nobody will fetch.
+    /// Forwards a kill to the engine. Returns only for an abandoned query.
     async fn stop_when(&self, killed: &CancellationToken, abandoned: &CancellationToken) -> Error {
         tokio::select! {
             biased;
@@ -139,10 +139,10 @@ impl Statement {
         std::future::pending().await
     }
 
-    /// The session for the client. None, where the state cannot be read: the client then keeps the one that it has.
+    /// The session to send to the client. `None` if the state cannot be read; the client then keeps its current one.
     pub(super) async fn session_to_send(&self, has_columns: bool) -> Option<Value> {
         let replica = self.engine.replica();
-        // What gives columns neither begins nor ends a transaction, so the leader need not be asked again.
+        // A statement with result columns neither begins nor ends a transaction, so the local state is recent enough.
         let view = if has_columns { replica.local() } else { replica.read().await.ok()? };
         self.session.to_send(&*view).ok()
     }

@@ -1,6 +1,6 @@
-//! A page as JSON: each value as the text that Databend's drivers read.
+//! Encodes a page as JSON, with each value as the string that Databend's drivers expect.
 //!
-//! They misread other texts without an error: `true` as false, and `1` in a `Decimal(10, 2)` as 0.01.
+//! They silently misread other strings: `true` as false, and `1` in a `Decimal(10, 2)` as 0.01.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use stevedore_types::{Error, Result};
 
 use super::types::{VARIANT, sent_columns};
 
-/// Arrow writes numbers, dates and binaries as drivers read them.
+/// Arrow's default formats for numbers, dates and binary values are what drivers expect.
 const PLAIN: FormatOptions<'static> = FormatOptions::new();
 
 /// Appends the value of a row.
@@ -23,17 +23,17 @@ type Writer<'a> = Box<dyn Fn(usize, &mut String) -> Result<()> + 'a>;
 #[derive(Clone, Copy)]
 pub(super) struct TextStyle {
     pub(super) timezone: Tz,
-    /// `"NULL"` in place of JSON's null.
+    /// Write `"NULL"` instead of JSON null.
     pub(super) null_as_text: bool,
 }
 
 impl TextStyle {
-    /// The answer `head` with the rows as its `data`.
+    /// Encodes the response `head` with the rows as its `data`.
     pub(super) fn encode(self, mut head: Value, fields: &Fields, batches: &[RecordBatch]) -> Result<Vec<u8>> {
         if let Some(head) = head.as_object_mut() {
             head.remove("data");
         }
-        // Rows are written straight into the object: a tree of values would take many times their size.
+        // Rows are written directly into the output, because a tree of JSON values would take many times their size.
         let mut body = head.to_string().into_bytes();
         body.pop();
         body.extend(b",\"data\":[");
@@ -46,7 +46,7 @@ impl TextStyle {
         Ok(body)
     }
 
-    /// Each row with a comma behind it.
+    /// Writes each row followed by a comma.
     fn write_rows(self, fields: &Fields, batch: &RecordBatch, body: &mut Vec<u8>) -> Result<()> {
         let columns = sent_columns(fields, batch)?;
         let writers = columns.iter().map(|column| self.writer(column)).collect::<Result<Vec<_>>>()?;
@@ -71,7 +71,7 @@ impl TextStyle {
         Ok(())
     }
 
-    /// For values that are not NULL.
+    /// Returns the writer for non-NULL values.
     fn writer(self, array: &dyn Array) -> Result<Writer<'_>> {
         Ok(match array.data_type() {
             DataType::Boolean => from_texts(|row| Ok(if array.as_boolean().value(row) { "1" } else { "0" })),
@@ -113,7 +113,7 @@ impl TextStyle {
         })
     }
 
-    /// For values within an array, a map or a tuple.
+    /// Returns the writer for values inside an array, a map or a tuple.
     fn inner_writer(self, array: &dyn Array) -> Result<Writer<'_>> {
         let write = self.writer(array)?;
         let is_quoted = *array.data_type() == DataType::Utf8 || array.data_type().is_temporal();

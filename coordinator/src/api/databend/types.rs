@@ -1,6 +1,6 @@
 //! The Arrow types that Databend's drivers read, and their names.
 //!
-//! Comes in: results in the Arrow types of the dialect (`SqlType::to_arrow`), which are the only ones that workers give.
+//! Takes results in the dialect's Arrow types (`SqlType::to_arrow`), which are the only types that workers return.
 
 use std::sync::Arc;
 
@@ -13,15 +13,15 @@ use stevedore_types::{Error, Result};
 /// A VARIANT is sent as the bytes of its JSON. Nothing else has this type.
 pub(super) const VARIANT: DataType = DataType::LargeBinary;
 
-/// A field of a result as it is sent.
+/// Converts a result field to the type that is sent.
 pub(super) fn sent_field(field: &Field) -> FieldRef {
     let is_json = field.metadata().get(EXTENSION_NAME).is_some_and(|name| name == JSON_EXTENSION);
     let (data_type, extension) = match field.data_type() {
         _ if is_json => (VARIANT, Some("Variant")),
         vector @ DataType::FixedSizeList(..) => (vector.clone(), Some("Vector")),
-        // Drivers read up to 19 digits into 64 bits, where not all of them fit.
+        // Drivers read decimals of up to 19 digits into 64 bits, but not every 19-digit value fits.
         DataType::Decimal128(19, scale) => (DataType::Decimal128(20, *scale), None),
-        // Still the instant in UTC: drivers refuse a zone here.
+        // The value is still the instant in UTC; drivers reject a time zone here.
         DataType::Timestamp(..) => (DataType::Timestamp(TimeUnit::Microsecond, None), None),
         DataType::List(item) => (DataType::List(sent_field(item)), None),
         DataType::Map(entries, is_sorted) => (DataType::Map(sent_field(entries), *is_sorted), None),
@@ -34,7 +34,7 @@ pub(super) fn sent_field(field: &Field) -> FieldRef {
     Arc::new(Field::new(field.name(), data_type, field.is_nullable()).with_metadata(metadata))
 }
 
-/// The columns of a batch in the types of `fields`, which [`sent_field`] has made.
+/// Casts the columns of a batch to the types of `fields`, which come from [`sent_field`].
 pub(super) fn sent_columns(fields: &Fields, batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
     let options = CastOptions { safe: false, ..CastOptions::default() };
     let cast = |(field, column): (&FieldRef, &ArrayRef)| {
@@ -46,7 +46,7 @@ pub(super) fn sent_columns(fields: &Fields, batch: &RecordBatch) -> Result<Vec<A
     fields.iter().zip(batch.columns()).map(cast).collect()
 }
 
-/// What Databend calls the type of a field that [`sent_field`] has made.
+/// Databend's name for the type of a field from [`sent_field`].
 pub(super) fn type_name(field: &Field) -> String {
     let members = |of: &Field| match of.data_type() {
         DataType::Struct(fields) => {
@@ -65,7 +65,7 @@ pub(super) fn type_name(field: &Field) -> String {
         DataType::List(item) | DataType::FixedSizeList(item, _) => format!("Array({})", type_name(item)),
         DataType::Map(entries, _) => format!("Map({})", members(entries)),
         DataType::Struct(_) => format!("Tuple({})", members(field)),
-        // Boolean, Binary and the numbers have the same names in Arrow.
+        // Boolean, Binary and the numeric types have the same names in Arrow.
         other => other.to_string(),
     };
     if field.is_nullable() { format!("Nullable({name})") } else { name }

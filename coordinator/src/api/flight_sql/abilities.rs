@@ -1,7 +1,7 @@
-//! What the server says of its SQL, for drivers that ask for all of it.
+//! The SQL capabilities that the server reports, for drivers that request all of them.
 //!
-//! JDBC's driver reads everything at once, and each value as one type of Java: of its versions, some throw for what is
-//! missing, and all for a number of another width. The widths here are those that it and ODBC's driver read.
+//! The JDBC driver reads everything at once, each value as a fixed Java type. Some of its versions throw on a missing value,
+//! and all throw on a number of the wrong width. The widths here are those that the JDBC and ODBC drivers read.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const FLAGS: [(SqlInfo, bool); 19] = [
     (I::SqlSupportsDifferentTableCorrelationNames, false),
     (I::SqlSupportsExpressionsInOrderBy, true),
     (I::SqlSupportsOrderByUnrelated, true),
-    // Backslashes escape without one.
+    // A backslash is the escape character, without an ESCAPE clause.
     (I::SqlSupportsLikeEscapeClause, false),
     (I::SqlSupportsNonNullableColumns, true),
     (I::SqlSupportsIntegrityEnhancementFacility, false),
@@ -32,13 +32,13 @@ const FLAGS: [(SqlInfo, bool); 19] = [
     (I::SqlStoredFunctionsUsingCallSyntaxSupported, false),
 ];
 
-/// A bit for each value of an enumeration of Flight SQL.
+/// Bitmasks, with one bit per value of a Flight SQL enum.
 const SETS: [(SqlInfo, i32); 11] = [
-    // By columns that are not selected.
+    // Including by columns that are not selected.
     (I::SqlSupportedGroupBy, 0b11),
     // Minimum and core.
     (I::SqlSupportedGrammar, 0b11),
-    // Entry.
+    // Entry level.
     (I::SqlAnsi92SupportedLevel, 0b1),
     // Limited and full.
     (I::SqlOuterJoinsSupportLevel, 0b110),
@@ -54,7 +54,7 @@ const SETS: [(SqlInfo, i32); 11] = [
     (I::SqlSupportedConcurrenciesForResultSetForwardOnly, 0b10),
 ];
 
-/// These have no limit of their own.
+/// These have no specific limit.
 const UNLIMITED: [SqlInfo; 19] = [
     I::SqlMaxBinaryLiteralLength,
     I::SqlMaxCharLiteralLength,
@@ -77,7 +77,7 @@ const UNLIMITED: [SqlInfo; 19] = [
     I::SqlMaxUsernameLength,
 ];
 
-/// Names that tools complete; the server has no list of them.
+/// Names that tools use for completion. The server has no list of them.
 const LISTS: [SqlInfo; 5] = [
     I::SqlKeywords,
     I::SqlNumericFunctions,
@@ -86,7 +86,7 @@ const LISTS: [SqlInfo; 5] = [
     I::SqlDatetimeFunctions,
 ];
 
-/// Repeatable read, as `java.sql.Connection` numbers it.
+/// The value of `java.sql.Connection` for repeatable read.
 const REPEATABLE_READ: i64 = 4;
 
 pub(super) fn append(info: &mut SqlInfoDataBuilder) {

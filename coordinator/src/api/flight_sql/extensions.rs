@@ -3,9 +3,9 @@
 
 use std::collections::HashMap;
 
-/// The action that sets options of the session.
+/// The action that sets session options.
 pub const SET_SESSION_OPTIONS: &str = "SetSessionOptions";
-/// The action that reads them.
+/// The action that reads session options.
 pub const GET_SESSION_OPTIONS: &str = "GetSessionOptions";
 /// The action that ends the session.
 pub const CLOSE_SESSION: &str = "CloseSession";
@@ -14,31 +14,25 @@ pub const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StringListValue {
-    /// The strings.
     #[prost(string, repeated, tag = "1")]
     pub values: Vec<String>,
 }
 
-/// A value of an option; none at all unsets it.
+/// An option value. An absent value unsets the option.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SessionOptionValue {
     #[prost(oneof = "OptionValue", tags = "1, 2, 3, 4, 5")]
     pub option_value: Option<OptionValue>,
 }
 
-/// The kinds of values.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum OptionValue {
-    /// Text.
     #[prost(string, tag = "1")]
     String(String),
-    /// Boolean.
     #[prost(bool, tag = "2")]
     Bool(bool),
-    /// Integer.
     #[prost(sfixed64, tag = "3")]
     Int64(i64),
-    /// Floating point.
     #[prost(double, tag = "4")]
     Double(f64),
     #[prost(message, tag = "5")]
@@ -47,15 +41,15 @@ pub enum OptionValue {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SetSessionOptionsRequest {
-    /// By name.
+    /// Keyed by option name.
     #[prost(map = "string, message", tag = "1")]
     pub session_options: HashMap<String, SessionOptionValue>,
 }
 
-/// What went wrong, by name.
+/// The errors, by option name.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SetSessionOptionsResult {
-    /// Empty: all were set.
+    /// Empty if all options were set.
     #[prost(map = "string, message", tag = "1")]
     pub errors: HashMap<String, SetSessionOptionError>,
 }
@@ -63,7 +57,6 @@ pub struct SetSessionOptionsResult {
 /// Why an option was not set: 1 invalid name, 2 invalid value, 3 other.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SetSessionOptionError {
-    /// The reason.
     #[prost(int32, tag = "1")]
     pub value: i32,
 }
@@ -71,7 +64,7 @@ pub struct SetSessionOptionError {
 /// All options of the session.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct GetSessionOptionsResult {
-    /// By name.
+    /// Keyed by option name.
     #[prost(map = "string, message", tag = "1")]
     pub session_options: HashMap<String, SessionOptionValue>,
 }
@@ -84,7 +77,7 @@ pub struct CloseSessionResult {
 }
 
 impl OptionValue {
-    /// The value as SET would write it.
+    /// The value as it would be written in SET.
     pub fn to_text(&self) -> String {
         match self {
             Self::String(text) => text.clone(),

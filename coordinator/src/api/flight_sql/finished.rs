@@ -1,8 +1,8 @@
-//! Results of statements that ran before their tickets are redeemed.
+//! Caches the results of statements that ran before their tickets were redeemed.
 //!
-//! Comes in: the rows of a statement that changed something. Goes out: the same rows, as often as they are asked for,
-//! for a while. Must never be needed: a ticket whose result was forgotten, or that comes to another coordinator, runs
-//! its statement again, which changes nothing more.
+//! Takes the rows of a statement that changed something, and returns them on every request for a limited time. Correctness
+//! never depends on this cache: a ticket whose result was evicted, or that reaches another coordinator, reruns its statement,
+//! which changes nothing more.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::engine::Execution;
 
-/// Results kept, and the bytes that they may take together.
+/// Limits on the number of cached results and on their total size in bytes.
 const MAX_RESULTS: usize = 1024;
 const MAX_BYTES: usize = 32 << 20;
 
@@ -26,15 +26,15 @@ pub(super) struct Finished {
     pub(super) schema: SchemaRef,
     pub(super) batches: Vec<RecordBatch>,
     bytes: usize,
-    /// Whose statement it was.
+    /// The user who ran the statement.
     user: String,
 }
 
 impl Finished {
-    /// Reads the rows to their end; `None` where they are more than are kept.
+    /// Reads all rows. Returns `None` if they are too large to cache.
     ///
     /// # Errors
-    /// What came in the statement's way.
+    /// The statement's error.
     pub(super) async fn of(mut execution: Execution, user: &str) -> Result<Option<Self>> {
         let user = user.to_owned();
         let mut finished = Self { schema: execution.schema, batches: Vec::new(), bytes: 0, user };
@@ -44,7 +44,7 @@ impl Finished {
             if finished.bytes <= MAX_BYTES / 4 {
                 finished.batches.push(batch);
             } else {
-                // The statement ends with its rows.
+                // Keep reading: the statement completes only when all its rows are read.
                 finished.batches.clear();
             }
         }

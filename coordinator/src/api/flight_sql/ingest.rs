@@ -14,7 +14,7 @@ use crate::api::sessions::ClientSession;
 use crate::engine::{CATALOG, IngestMode, IngestRequest};
 
 impl FlightSql {
-    /// Writes a client's rows to a table. Answers how many.
+    /// Writes a client's rows to a table, and returns their count.
     pub(super) async fn ingest(
         &self,
         session: &ClientSession,
@@ -37,7 +37,7 @@ impl FlightSql {
 }
 
 fn schema_of(message: &FlightData) -> Option<Schema> {
-    // What is no flatbuffer of a schema is an error here, not a panic: the bytes are verified.
+    // The bytes are verified, so an invalid schema flatbuffer causes an error, not a panic.
     if message.data_header.is_empty() {
         return None;
     }

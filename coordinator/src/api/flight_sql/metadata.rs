@@ -1,4 +1,4 @@
-//! What Flight SQL clients ask about the server: SQL info, catalogs, schemas, tables, types.
+//! Server metadata for Flight SQL clients: SQL info, catalogs, schemas, tables and types.
 
 use std::sync::Arc;
 
@@ -19,16 +19,16 @@ use tonic::metadata::MetadataMap;
 use super::{CATALOG, abilities};
 use crate::engine::{DEFAULT_IDLE_SECONDS, STREAM, SYSTEM_VIEW, TABLE, TableListing, VIEW};
 
-/// The version of Flight SQL's Arrow format that we speak.
+/// The Arrow format version that the server reports to Flight SQL clients.
 const ARROW_VERSION: &str = "1.3";
 
-/// The header by which a client says how it reads the types of tables: `upper` (the default) or `lower`.
+/// The header with which a client chooses the case of table types: `upper` (the default) or `lower`.
 const TABLE_TYPES: &str = "x-stevedore-table-types";
 
-/// How long a transaction may be idle, unless its session says otherwise.
+/// How long a transaction may be idle, unless its session overrides it.
 const IDLE_TIMEOUT_MS: i32 = (DEFAULT_IDLE_SECONDS * 1_000) as i32;
 
-/// What never changes while the server runs.
+/// Metadata that never changes while the server runs.
 pub struct StaticInfo {
     sql_info: SqlInfoData,
     types: XdbcTypeInfoData,
@@ -63,7 +63,7 @@ impl StaticInfo {
         info.append(SqlInfo::SqlAllTablesAreSelectable, true);
         info.append(SqlInfo::SqlNullOrdering, 0i32);
         info.append(SqlInfo::SqlTransactionsSupported, true);
-        // A bit for each level. Snapshot isolation is repeatable read, and more.
+        // One bit per level. Snapshot isolation is at least as strong as repeatable read.
         let repeatable_read = 1i32 << SqlTransactionIsolationLevel::SqlTransactionRepeatableRead as i32;
         info.append(SqlInfo::SqlSupportedTransactionsIsolationLevels, repeatable_read);
         info.append(SqlInfo::SqlDataDefinitionCausesTransactionCommit, false);
@@ -139,7 +139,7 @@ fn text(name: &str, nullable: bool) -> Field {
     Field::new(name, DataType::Utf8, nullable)
 }
 
-/// The columns of what names the primary keys of tables, which have none.
+/// The schema of the primary keys result. Tables have no primary keys.
 pub(super) fn primary_keys() -> SchemaRef {
     Arc::new(Schema::new(vec![
         text("catalog_name", true),
@@ -151,7 +151,7 @@ pub(super) fn primary_keys() -> SchemaRef {
     ]))
 }
 
-/// The columns of what names foreign keys.
+/// The schema of the foreign keys result.
 pub(super) fn foreign_keys() -> SchemaRef {
     Arc::new(Schema::new(vec![
         text("pk_catalog_name", true),
@@ -184,7 +184,7 @@ pub(super) fn schemas(command: CommandGetDbSchemas, databases: &[String]) -> Res
     builder.build().map_err(arrow_error)
 }
 
-/// The columns of a table with the names of their types, as Flight SQL has drivers find them.
+/// Adds type names to a table's columns, in the metadata where Flight SQL drivers expect them.
 fn described(schema: &Schema) -> Schema {
     let fields = schema.fields().iter().map(|field| {
         let mut more = field.metadata().clone();
@@ -205,7 +205,7 @@ fn described(schema: &Schema) -> Schema {
     Schema::new_with_metadata(fields.collect::<Vec<_>>(), schema.metadata().clone())
 }
 
-/// How a client reads the types of tables: JDBC knows `TABLE`, SQLAlchemy's dialect for ADBC `table`.
+/// The case that a client expects for table types: `TABLE` for JDBC, `table` for SQLAlchemy's ADBC dialect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TypeCase {
     Upper,
@@ -213,7 +213,7 @@ pub(super) enum TypeCase {
 }
 
 impl TypeCase {
-    /// As the headers of a call have it.
+    /// Reads it from the headers of a call.
     pub(super) fn of_call(headers: &MetadataMap) -> Result<Self> {
         match headers.get(TABLE_TYPES).map(|value| value.to_str().unwrap_or_default()) {
             None | Some("upper") => Ok(Self::Upper),

@@ -1,9 +1,9 @@
 //! Flight SQL on the client port.
 //!
-//! Owns: the protocol. Comes in: Flight calls. Goes out: calls to the [`Engine`], Arrow streams. A statement that
-//! changes something runs when its `FlightInfo` is asked for (drivers need not fetch what it answers), in `DoPut` or in
-//! a started poll; a query in `DoGet`. Nothing runs when it is prepared, or when `GetSchema` asks what it gives. Tickets
-//! are [`StatementHandle`]s, so redeeming one twice, on any coordinator, runs it once.
+//! Takes Flight calls, calls the [`Engine`], and returns Arrow streams. A statement that changes something runs when its
+//! `FlightInfo` is requested (drivers need not fetch its result), in `DoPut`, or when polling starts. A query runs in `DoGet`.
+//! Preparing a statement or calling `GetSchema` runs nothing. Tickets are [`StatementHandle`]s, so redeeming one twice, on any
+//! coordinator, runs the statement once.
 
 mod abilities;
 mod extensions;
@@ -46,8 +46,7 @@ use crate::security::sign_in::{Caller, Credential, SignIn};
 
 type DoGetStream = Pin<Box<dyn Stream<Item = std::result::Result<FlightData, Status>> + Send + 'static>>;
 
-/// The Flight SQL handlers; [`FlightSqlServer`] wraps them for the calls that arrow-flight's blanket
-/// implementation leaves out.
+/// The Flight SQL handlers. [`FlightSqlServer`] wraps them to add the calls that arrow-flight's blanket implementation omits.
 #[derive(Clone)]
 pub struct FlightSql {
     engine: Arc<Engine>,
@@ -59,8 +58,6 @@ pub struct FlightSql {
 }
 
 impl FlightSql {
-    /// The handlers over an engine.
-    ///
     /// # Errors
     /// Internal, if the static metadata cannot be built.
     pub fn new(engine: Arc<Engine>, sessions: Arc<Sessions>, sign_in: Arc<SignIn>) -> Result<Self> {
@@ -82,7 +79,7 @@ impl FlightSql {
         self.sessions.of_request(metadata, caller).map_err(status_of)
     }
 
-    /// A statement in the transaction that the client names, else in the one that its session is in.
+    /// Creates a statement handle in the transaction that the client specifies, or else in its session's transaction.
     async fn handle(
         &self,
         session: &ClientSession,
@@ -97,7 +94,7 @@ impl FlightSql {
         self.in_session(handle).await
     }
 
-    /// The handle in the transaction that its session is in now, unless it names one.
+    /// Puts the handle in its session's current transaction, unless it already specifies one.
     async fn in_session(&self, mut handle: StatementHandle) -> std::result::Result<StatementHandle, Status> {
         if handle.transaction.is_none_or(|transaction| !transaction.named) {
             handle.transaction =
@@ -107,7 +104,7 @@ impl FlightSql {
         Ok(handle)
     }
 
-    /// The handle that a client brings back, on behalf of who brings it. Somebody else's is refused, and recorded.
+    /// Decodes a handle that a client sent back, to run as that caller. Another user's handle is rejected and audited.
     fn returned(&self, bytes: &[u8], caller: &Caller) -> Result<StatementHandle> {
         let mut entry = self.engine.audit().begin(caller.user()).only_failure();
         entry.action("REDEEM TICKET");
@@ -118,7 +115,7 @@ impl FlightSql {
         let execution = self.engine.execute(handle).await.map_err(status_of)?;
         if let Some(change) = &execution.session_change {
             self.sessions.update(&handle.session, |session| {
-                // A ticket may name any session; it changes its owner's only.
+                // A ticket can name any session, but may change only a session of its owner.
                 if handle.who.principal == Principal::Nobody || session.user == handle.user {
                     session.change(change);
                 }
@@ -127,7 +124,7 @@ impl FlightSql {
         Ok(execution)
     }
 
-    /// Runs a statement for its row count; rows are read to the end, since a statement ends with them.
+    /// Runs a statement and returns its row count. Reads all rows, since the statement completes only then.
     async fn run_update(&self, handle: &StatementHandle) -> std::result::Result<i64, Status> {
         let mut execution = self.run(handle).await?;
         while let Some(batch) = execution.batches.next().await {
@@ -137,7 +134,7 @@ impl FlightSql {
     }
 }
 
-/// The handle that a client brings back, on behalf of who brings it.
+/// Decodes a handle that a client sent back, to run as that caller.
 fn returned(bytes: &[u8], caller: &Caller) -> Result<StatementHandle> {
     let mut handle = StatementHandle::decode(bytes)?;
     if caller.user().is_some_and(|user| user != handle.user) {
@@ -149,7 +146,7 @@ fn returned(bytes: &[u8], caller: &Caller) -> Result<StatementHandle> {
     Ok(handle)
 }
 
-/// The handle of a prepared statement under the key that a call has.
+/// Applies the call's idempotency key to the handle of a prepared statement.
 fn with_key(handle: StatementHandle, metadata: &MetadataMap) -> StatementHandle {
     match key_of_call(metadata) {
         Some(key) => StatementHandle { key, ..handle },
@@ -157,7 +154,7 @@ fn with_key(handle: StatementHandle, metadata: &MetadataMap) -> StatementHandle 
     }
 }
 
-/// The transaction that a client names by the id that it was given.
+/// Parses a transaction id that was issued to the client.
 fn named_transaction(id: Option<&[u8]>) -> Result<Option<TransactionRef>> {
     let Some(id) = id.filter(|id| !id.is_empty()) else { return Ok(None) };
     let known = Uuid::from_slice(id).ok().filter(|id| id.get_version_num() == 7);
@@ -169,12 +166,12 @@ fn named_transaction(id: Option<&[u8]>) -> Result<Option<TransactionRef>> {
     }
 }
 
-/// Refuses BEGIN where the session that would be in the transaction is not the client's to come back to.
+/// Rejects BEGIN if the client cannot return to the session that would hold the transaction.
 fn check_begin(handle: &StatementHandle, session: Option<String>, given: bool) -> Result<()> {
     if handle.transaction.is_some() || (!given && session.as_deref() == Some(handle.session.as_str())) {
         return Ok(());
     }
-    // Few statements have to be parsed once more for this.
+    // This check avoids parsing most statements a second time.
     let mut words = handle.sql.split(|c: char| !c.is_ascii_alphabetic());
     let may_begin =
         words.any(|word| word.eq_ignore_ascii_case("BEGIN") || word.eq_ignore_ascii_case("START"));
@@ -192,7 +189,7 @@ fn check_begin(handle: &StatementHandle, session: Option<String>, given: bool) -
     )))
 }
 
-/// The answer to `GetFlightInfo` for a statement.
+/// The `GetFlightInfo` response for a statement.
 fn statement_info(
     handle: &StatementHandle,
     description: &Description,
@@ -229,7 +226,7 @@ fn info_of<M: ProstMessageExt>(
         .with_descriptor(descriptor))
 }
 
-/// Batches as Flight data, the schema first, every message well under the gRPC limit.
+/// Encodes batches as Flight data, schema first, with every message well under the gRPC limit.
 fn encode(schema: SchemaRef, batches: BoxStream<'static, Result<RecordBatch>>) -> DoGetStream {
     let batches = batches.map_err(|e| FlightError::Tonic(Box::new(status_of(e))));
     let stream = FlightDataEncoderBuilder::new().with_schema(schema).build(batches).map_err(|e| match e {
@@ -249,16 +246,16 @@ fn command_of(descriptor: &FlightDescriptor) -> std::result::Result<Command, Sta
     Command::try_from(any).map_err(|e| status_of(Error::invalid(format!("unknown Flight SQL command: {e}"))))
 }
 
-/// What a client sends that redeems the ticket of each statement: nothing runs before, so that it knows the id of a job
-/// while it runs.
+/// The header sent by a client that redeems the ticket of every statement. Nothing runs until then, so the client knows a job's
+/// id while the job is running.
 pub const DEFERRED: &str = "x-stevedore-deferred";
 
-/// The action that takes the `FlightInfo` of a running query and answers its `stevedore.v1.Progress`.
+/// The action that takes the `FlightInfo` of a running query and returns its `stevedore.v1.Progress`.
 pub const GET_QUERY_PROGRESS: &str = "GetQueryProgress";
-/// What marks a call whose client did not name a session.
+/// Marks a call whose client specified no session.
 const GIVEN_SESSION: &str = "x-stevedore-given-session";
 
-/// Gives a call without a session one: the handlers find it in the request, whatever the call is.
+/// Assigns a session to a call that has none, so that every handler finds one in the request.
 fn give_session<T>(request: &mut Request<T>) -> Option<AsciiMetadataValue> {
     request.metadata_mut().remove(GIVEN_SESSION);
     if session_id(request.metadata(), &caller_of(request.extensions())).is_some() {
@@ -271,7 +268,7 @@ fn give_session<T>(request: &mut Request<T>) -> Option<AsciiMetadataValue> {
     format!("{cookie}; Path=/").parse().ok()
 }
 
-/// Tells a client how to keep the session that it was given.
+/// Sets a cookie so that the client can keep its assigned session.
 fn with_cookie<T>(mut response: Response<T>, given: Option<AsciiMetadataValue>) -> Response<T> {
     if let Some(value) = given {
         response.metadata_mut().insert("set-cookie", value);
@@ -279,7 +276,7 @@ fn with_cookie<T>(mut response: Response<T>, given: Option<AsciiMetadataValue>) 
     response
 }
 
-/// Whether the statement has rows to advertise to whoever prepares it.
+/// The schema to advertise when the statement is prepared, if it returns rows.
 fn advertised_schema(description: &Description) -> Option<&SchemaRef> {
     match description.kind {
         StatementKind::Query | StatementKind::RowsAndChanges => Some(&description.schema),
@@ -292,7 +289,7 @@ fn unsupported<T>(what: &str) -> std::result::Result<T, Status> {
 }
 
 impl FlightSql {
-    /// What a client shows from now on that has just made the first user. Drivers take it from the answer's header.
+    /// The credential for a client that has just created the first user. Drivers take it from the response header.
     async fn shown_by_first_user(&self, session: &str) -> Option<AsciiMetadataValue> {
         let mut user = None;
         self.sessions.update(session, |session| user = session.first_user.take());
@@ -300,7 +297,7 @@ impl FlightSql {
         format!("Bearer {token}").parse().ok()
     }
 
-    /// The answer to `GetFlightInfo`; the statement has run then, if it changes something.
+    /// Builds the `GetFlightInfo` response, and first runs the statement if it changes something.
     async fn run_for_info(
         &self,
         handle: &StatementHandle,
@@ -325,7 +322,7 @@ impl FlightSql {
             let execution = self.run(handle).await?;
             let mut handle = handle.clone();
             if let Some(SessionChange::SignedIn(user)) = &execution.session_change {
-                // Who fetches the result has signed in.
+                // The client will fetch the result as the newly signed-in user.
                 handle.user.clone_from(user);
             }
             if let Some(result) = finished::Finished::of(execution, &handle.user).await.map_err(status_of)? {

@@ -1,8 +1,8 @@
 //! Prepared statements: reusable handles, and parameters bound to them.
 //!
-//! A prepared handle is a [`StatementHandle`] too, so it works on any coordinator. Binding answers an
-//! updated handle that carries the parameters; for clients that go on with the old one, the last
-//! parameters of a handle are kept here as well, for a bounded number of handles.
+//! A prepared handle is also a [`StatementHandle`], so it works on any coordinator. Binding returns an updated handle that
+//! carries the parameters. For clients that keep using the old handle, the last parameters are also stored here, for a bounded
+//! number of handles.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -23,10 +23,10 @@ use uuid::Uuid;
 use crate::engine::StatementHandle;
 
 const MAX_BOUND: usize = 10_000;
-/// Most rows of parameters that one call may bind.
+/// The maximum number of parameter rows that one call may bind.
 const MAX_PARAMETER_ROWS: usize = 100_000;
 
-/// Parameters of handles, by the handle's id.
+/// Bound parameters, by handle id.
 #[derive(Debug, Default)]
 pub struct PreparedStatements {
     bound: Mutex<Bound>,
@@ -51,7 +51,7 @@ impl PreparedStatements {
         }
     }
 
-    /// The handle with its parameters, if they were bound to the old handle.
+    /// Adds the parameters to the handle, if they were bound to the old handle.
     pub(super) fn resolve(&self, handle: StatementHandle) -> StatementHandle {
         if handle.parameters.is_some() {
             return handle;

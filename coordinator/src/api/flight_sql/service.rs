@@ -50,7 +50,7 @@ use crate::config::Peer;
 use crate::engine::{StatementHandle, StatementKind, TransactionRef};
 use crate::security::sign_in::{Caller, basic_text};
 
-/// The longest name of a user, bytes: with it the token stays within what a session's id may have.
+/// The maximum length of a user name in bytes, which keeps the token within the length limit of session ids.
 const MAX_USER: usize = 96;
 
 type Result<T> = std::result::Result<T, Status>;
@@ -73,7 +73,7 @@ impl FlightSql {
         Ok(self.prepared.resolve(ok_or_status(self.returned(bytes, caller))?))
     }
 
-    /// Runs a statement once for each row of parameters; answers how many rows were changed in all.
+    /// Runs a statement once per parameter row, and returns the total number of changed rows.
     async fn run_for_each(&self, handle: &StatementHandle, batches: &[RecordBatch]) -> Result<i64> {
         let mut affected = 0;
         let rows = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row)));
@@ -84,7 +84,7 @@ impl FlightSql {
         Ok(affected)
     }
 
-    /// The answer to a handshake: the token that names the client's session from here on.
+    /// The handshake response: the token that identifies the client's session from now on.
     fn welcome(&self, token: &str) -> Result<Response<Welcome>> {
         let answer = HandshakeResponse { protocol_version: 0, payload: token.to_owned().into() };
         let mut response = Response::new(futures::stream::iter([Ok(answer)]).boxed() as Welcome);
@@ -104,7 +104,7 @@ impl FlightSql {
         Ok(Response::new(encode(execution.schema, execution.batches)))
     }
 
-    /// The statement that a client was given this answer for; `None`: it was for something else.
+    /// The statement handle in a `FlightInfo` that was issued to a client; `None` if it is not for a statement.
     fn handle_in(&self, info: &FlightInfo, caller: &Caller) -> Result<Option<StatementHandle>> {
         let ticket = info.endpoint.first().and_then(|endpoint| endpoint.ticket.as_ref());
         let descriptor = FlightDescriptor::new_cmd(ticket.map(|t| t.ticket.clone()).unwrap_or_default());
@@ -173,7 +173,7 @@ impl FlightSqlService for FlightSql {
                 None => self.welcome(&ok_or_status(self.sign_in.begin_session(&name, credential).await)?),
             };
         }
-        // Without accounts any name is let in and gets a session of its own, and a token is one already.
+        // Without accounts, any name is accepted and gets its own session, and a token already identifies a session.
         if let Some(token) = token {
             ok_or_status(self.sessions.get_or_make(&token))?;
             return self.welcome(&token);
@@ -215,7 +215,7 @@ impl FlightSqlService for FlightSql {
         query: CommandPreparedStatementQuery,
         request: Request<FlightDescriptor>,
     ) -> Result<Response<FlightInfo>> {
-        // Each execution of a prepared statement is a run of its own.
+        // Each execution of a prepared statement is a separate run.
         let caller = caller_of(request.extensions());
         let handle = self.prepared_handle(&query.prepared_statement_handle, &caller)?;
         let handle = self.in_session(with_key(handle, request.metadata()).fresh(0)).await?;
@@ -485,7 +485,7 @@ impl FlightSqlService for FlightSql {
                 self.run_for_each(&handle, &batches).await
             }
             _ => {
-                // All of them or none.
+                // Use a transaction, so that either all rows are applied or none.
                 let id = self.engine.new_transaction();
                 let handle =
                     StatementHandle { transaction: Some(TransactionRef { id, named: true }), ..handle };
@@ -557,7 +557,7 @@ impl FlightSqlService for FlightSql {
         query: ActionClosePreparedStatementRequest,
         _request: Request<Action>,
     ) -> Result<()> {
-        // Nobody guesses the id of another's, and who has signed in meanwhile closes what he had.
+        // No owner check: ids cannot be guessed, and a client that has signed in since must be able to close its old handles.
         let handle = ok_or_status(StatementHandle::decode(&query.prepared_statement_handle))?;
         self.prepared.close(handle.id);
         Ok(())
@@ -638,29 +638,29 @@ impl FlightSqlService for FlightSql {
     async fn register_sql_info(&self, _id: i32, _result: &SqlInfo) {}
 }
 
-/// The Flight service: the blanket implementation of arrow-flight over [`FlightSql`], and the calls that
-/// it leaves out (`PollFlightInfo`, `GetSchema`).
+/// The Flight service: arrow-flight's blanket implementation over [`FlightSql`], plus the calls that it omits
+/// (`PollFlightInfo`, `GetSchema`).
 #[derive(Clone)]
 pub struct FlightSqlServer(FlightSql, Option<Locations>);
 
-/// Where answers say that rows can be fetched.
+/// The locations that responses list for fetching rows.
 #[derive(Clone)]
 pub struct Locations {
-    /// At any of them.
+    /// Rows can be fetched from any of these.
     pub coordinators: Arc<Peers>,
-    /// Whether their client ports take TLS only.
+    /// Whether their client ports require TLS.
     pub has_tls: bool,
 }
 
 type BoxedStream<T> = BoxStream<'static, Result<T>>;
 
 impl FlightSqlServer {
-    /// Over the handlers. Without `locations` answers name no places to fetch rows from.
+    /// Without `locations`, responses list no locations to fetch rows from.
     pub fn new(handlers: FlightSql, locations: Option<Locations>) -> Self {
         Self(handlers, locations)
     }
 
-    /// Says where the rows can be fetched: by default where the client got the ticket, and nothing is said.
+    /// Adds the locations where rows can be fetched. By default there are none, and the client fetches where it got the ticket.
     fn located(&self, mut info: FlightInfo) -> FlightInfo {
         let Some(Locations { coordinators, has_tls }) = &self.1 else { return info };
         let scheme = if *has_tls { "grpc+tls" } else { "grpc+tcp" };
@@ -676,8 +676,9 @@ impl FlightSqlServer {
         info
     }
 
-    /// Starts a job at the first poll, then tells how far it is; the last answer has the ticket. Any other statement has
-    /// its ticket at once: a query runs while its rows are fetched, so how far it is nobody knows, and the rest has run.
+    /// Starts a job on the first poll, then reports its progress; the last response has the ticket. Any other statement gets
+    /// its ticket immediately: a query runs while its rows are fetched, so its progress is unknown, and the rest have already
+    /// run.
     async fn poll(&self, request: Request<FlightDescriptor>) -> Result<PollInfo> {
         let sql = &self.0;
         let (metadata, extensions, descriptor) = request.into_parts();
@@ -760,7 +761,7 @@ impl FlightService for FlightSqlServer {
     }
 
     async fn get_schema(&self, mut r: Request<FlightDescriptor>) -> Result<Response<SchemaResult>> {
-        // What a statement gives is known before it runs.
+        // The schema is known without running the statement.
         r.metadata_mut().insert(DEFERRED, AsciiMetadataValue::from_static("true"));
         let info = FlightService::get_flight_info(&self.0, r).await?.into_inner();
         Ok(Response::new(SchemaResult { schema: IpcMessage(info.schema).0 }))

@@ -1,4 +1,4 @@
-//! Reads request bodies within limits of size and time, and writes JSON responses.
+//! Reads request bodies with size and time limits, and writes JSON responses.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::{HttpError, task_failed};
 
 pub(crate) const JSON: &str = "application/json";
-/// A client that sends nothing of its body for so long is cut off.
+/// A client that sends no body data for this long is disconnected.
 const MAX_SILENCE: Duration = Duration::from_secs(60);
 const DISCARD_FOR: Duration = Duration::from_secs(10);
 
@@ -31,12 +31,13 @@ pub(crate) async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes
     piece.transpose().map_err(|e| Error::invalid(format!("the request body is incomplete: {e}")))
 }
 
-/// Reads on for a while and keeps nothing: a client that is still sending would see a broken connection, not the answer.
+/// Reads and discards the body for a while. Otherwise a client that is still sending would see a broken connection instead of
+/// the response.
 pub(crate) async fn discard(body: &mut BodyDataStream) {
     let _ = timeout(DISCARD_FOR, async { while let Some(Ok(_)) = body.next().await {} }).await;
 }
 
-/// The JSON of a request; no body counts as `{}`.
+/// Parses a request's JSON. An empty body counts as `{}`.
 pub(crate) async fn read_json<T: DeserializeOwned + Send + 'static>(
     body: Body,
     max_bytes: usize,

@@ -17,16 +17,16 @@ pub(crate) const MAX_NAME_BYTES: usize = 100;
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) caller: Caller,
-    /// Without accounts it is whatever the client calls itself.
+    /// Without accounts, this is whatever name the client supplies.
     pub(crate) user: String,
-    /// Whose open results are: not those of an earlier user of the same name.
+    /// The owner of open results. It differs from that of an earlier user with the same name.
     pub(crate) account: String,
     remote: Remote,
     headers: HeaderMap,
 }
 
 impl Call {
-    /// Verifies the `authorization` header. `begins_session`: the request is a login, which the audit log always records.
+    /// Verifies the `authorization` header. `begins_session` marks a login, which the audit log always records.
     ///
     /// # Errors
     /// Unauthenticated; unavailable.
@@ -63,7 +63,7 @@ impl Call {
         Some(format!("{}://{}{path}", if is_secured { "https" } else { "http" }, self.header("host")?))
     }
 
-    /// Starts work that goes on if the connection breaks. The audit log still gets the client's address.
+    /// Starts work that continues if the connection breaks. The audit log still gets the client's address.
     pub(crate) fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -72,7 +72,7 @@ impl Call {
     }
 }
 
-/// Clients write UTF-8 into headers.
+/// Reads a header as UTF-8, which clients do send.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     std::str::from_utf8(headers.get(name)?.as_bytes()).ok().filter(|value| !value.is_empty())
 }
@@ -84,7 +84,7 @@ pub(crate) fn credential(headers: &HeaderMap) -> &str {
         .map_or("", |(_, credential)| credential)
 }
 
-/// What a caller calls itself where there are no accounts.
+/// The name that a caller supplies when there are no accounts.
 fn own_name(basic: &str) -> Result<String> {
     match basic_text(basic).as_deref().and_then(|text| text.split_once(':')) {
         None | Some(("", _)) => Ok(DEFAULT_USER.to_owned()),

@@ -16,7 +16,7 @@ use stevedore_types::{Error, Result};
 use super::{HttpError, header, reject};
 use crate::security::audit::calling_from;
 
-/// From where the port takes SQL.
+/// Where the port accepts SQL from.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum OriginPolicy {
     Nowhere,
@@ -25,7 +25,7 @@ pub(crate) enum OriginPolicy {
 }
 
 impl OriginPolicy {
-    /// A port that was opened to the network for its metrics takes no SQL until the operator says so.
+    /// A port that was exposed to the network for its metrics accepts no SQL until the operator enables it.
     pub(crate) fn of(listen: Option<SocketAddr>, http_sql: Option<bool>) -> Self {
         match http_sql {
             Some(true) => Self::Anywhere,
@@ -35,7 +35,7 @@ impl OriginPolicy {
     }
 
     fn check(self, headers: &HeaderMap) -> Result<()> {
-        // Browsers send it with every POST and PUT, also to the page's own host.
+        // Browsers send this header with every POST and PUT, even to the page's own host.
         if headers.contains_key("origin") {
             return Err(Error::denied("the request has an Origin header, and web pages may not send SQL")
                 .hint("connect with a driver"));

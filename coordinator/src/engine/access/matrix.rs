@@ -1,7 +1,7 @@
-//! Each statement against each privilege: what is enough, what is not, and what somebody learns who has nothing.
+//! Tests each statement against each privilege: what is sufficient, what is not, and what a user without privileges can learn.
 //!
-//! The table in the guide is what comes out here. A new statement does not compile before it has a number, and fails
-//! before it has an example.
+//! The table in the guide is generated here. A new statement does not compile until it has a number, and fails the test until
+//! it has an example.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -28,8 +28,8 @@ use uuid::Uuid;
 use super::{Check, Verdict, needs_to_run};
 use crate::engine::session::handle::StatementHandle;
 
-/// Statements on objects that there are: table `t`, view `v`, stream `c` on it, stage `s`, connection `k`, file format `f`, task
-/// `j`, user `bob`, role `r`. They stand in the guide in this order.
+/// Statements on existing objects: table `t`, view `v`, stream `c` on it, stage `s`, connection `k`, file format `f`, task `j`,
+/// user `bob`, role `r`. They appear in the guide in this order.
 const EXAMPLES: &[&str] = &[
     "SELECT * FROM t",
     "SELECT * FROM t AT (SNAPSHOT => '1')",
@@ -258,7 +258,7 @@ fn number(statement: &Statement) -> usize {
     }
 }
 
-/// A catalog with one object of each kind, and users: `root` is the administrator, `ada` the one who asks.
+/// A catalog with one object of each kind, and two users: `root` is the administrator and `ada` runs the statements.
 struct World {
     state: MemoryState,
     sequence: u64,
@@ -362,7 +362,7 @@ impl World {
             comment: String::new(),
             if_not_exists: false,
         });
-        // Nobody works anywhere of himself here.
+        // No user may use a warehouse by default here.
         world.account(AccountCommand::Revoke {
             object: Object::Warehouse(WorkerGroup::default()),
             privileges: BTreeSet::from([P::Usage]),
@@ -384,7 +384,7 @@ impl World {
         self.run(Command::Account(command));
     }
 
-    /// Every object with each privilege that there is on it, ownership first.
+    /// Every object with each privilege that applies to it, ownership first.
     fn all(&self) -> Vec<(P, Object)> {
         let view = &self.state;
         let table = catalog::table(view, "default", "t").unwrap().unwrap();
@@ -400,7 +400,7 @@ impl World {
             Object::Task(tasks::task(view, "j").unwrap().unwrap().id),
             Object::Warehouse(WorkerGroup::default()),
         ];
-        // What is for the whole cluster alone: the rest is granted on the objects themselves.
+        // Only cluster-wide privileges are granted globally; the rest are granted on the objects themselves.
         let elsewhere: BTreeSet<P> =
             objects.iter().flat_map(|object| object.kind().privileges()).copied().collect();
         let global = P::ALL.into_iter().filter(|p| {
@@ -408,7 +408,7 @@ impl World {
         });
         let owned = objects.iter().cloned().map(|object| (P::Ownership, object));
         let global = global.map(|privilege| (privilege, Object::Everything));
-        // A privilege on a database is one on all that is in it: the table's own come first to be needed.
+        // A privilege on a database applies to everything in it, so prefer the table's own privileges as the required ones.
         let held = objects.iter().flat_map(|object| {
             let on = |privilege: &P| (*privilege, object.clone());
             let is_own =
@@ -418,7 +418,7 @@ impl World {
         owned.chain(global).chain(held).collect()
     }
 
-    /// The same with something given to `ada`, or taken.
+    /// A copy with a privilege granted to or revoked from `ada`.
     fn with(&self, (privilege, object): &(P, Object), gives: bool) -> Self {
         let mut world = Self { state: self.state.clone(), sequence: self.sequence };
         let (object, ada) = (object.clone(), Grantee::User("ada".into()));
@@ -434,7 +434,7 @@ impl World {
         world
     }
 
-    /// What comes of a statement for `ada`.
+    /// The result of authorizing a statement for `ada`.
     fn ask(&self, sql: &str) -> Result<(), String> {
         let who = Identity { principal: Principal::User("ada".into()), ..Identity::default() };
         let rights = Rights::of(Arc::new(self.state.clone()), &who).unwrap();
@@ -450,8 +450,7 @@ impl World {
     }
 }
 
-/// A smallest set of privileges that is enough for a statement, out of all that `ada` has; none: only an administrator may
-/// run it.
+/// A minimal subset of `ada`'s privileges that is sufficient for a statement; `None` if only an administrator may run it.
 fn needed(all: &World, sql: &str) -> Option<Vec<(P, Object)>> {
     all.ask(sql).ok()?;
     let mut needed = all.all();
@@ -466,7 +465,7 @@ fn needed(all: &World, sql: &str) -> Option<Vec<(P, Object)>> {
     Some(needed)
 }
 
-/// Whether any privilege on the object of a need does as well.
+/// Whether any privilege on the object is sufficient.
 fn any_does(nothing: &World, sql: &str, object: &Object) -> bool {
     let others = object.kind().privileges();
     let does = |privilege: &P| nothing.with(&(*privilege, object.clone()), true).ask(sql).is_ok();
@@ -489,7 +488,7 @@ fn table() -> String {
         let needs = match needed(&all, sql) {
             None => "to be an administrator".to_owned(),
             Some(needed) => {
-                // With nothing but that it runs.
+                // It runs with only these privileges.
                 let world = needed.iter().fold(World::new(), |world, one| world.with(one, true));
                 assert_eq!(world.ask(sql), Ok(()), "{sql}");
                 let (workers, others): (Vec<_>, Vec<_>) =
@@ -529,7 +528,7 @@ fn the_guide_has_the_table_that_comes_out_here() {
     }
 }
 
-/// Who has nothing learns the same of objects that there are and of others.
+/// A user without privileges gets the same errors for existing and missing objects.
 #[test]
 fn errors_do_not_tell_what_there_is() {
     let world = World::new();

@@ -1,8 +1,8 @@
-//! Whether somebody may run a statement: what it needs ([`needs`]) against what he may do ([`Rights::may`]).
+//! Authorization: compares what a statement requires ([`needs`]) with what the user may do ([`Rights::may`]).
 //!
-//! An object to which one may do nothing is not there: the answer is the one for objects that do not exist, and IF EXISTS
-//! does nothing. For that, names are looked up in the state as this one sees it ([`Seen`]); what lists objects reads
-//! through it too. Without accounts, and for administrators, nothing is looked at.
+//! An object on which the user has no privilege is treated as missing: the error is the same as for an object that does not
+//! exist, and IF EXISTS does nothing. For this, names are resolved in the state as the user sees it ([`Seen`]), which listings
+//! also read. Nothing is checked without accounts, or for administrators.
 
 #[cfg(test)]
 mod matrix;
@@ -32,14 +32,14 @@ use super::names::{existing_database, existing_table, qualified};
 use super::session::handle::StatementHandle;
 use crate::security::audit::Entry;
 
-/// What a need comes to.
+/// The result of checking a requirement.
 enum Verdict {
     Allowed,
-    /// The object is not there, and IF EXISTS says that this is fine.
+    /// The object does not exist, and IF EXISTS allows that.
     NothingToDo,
 }
 
-/// An object that is there, and its name in messages.
+/// An existing object, and its name for messages.
 struct FoundObject {
     object: Object,
     name: String,
@@ -65,7 +65,7 @@ fn runs_on_workers(statement: &Statement) -> bool {
         )
 }
 
-/// What a statement needs in a session.
+/// The requirements of a statement in a session.
 fn needs_to_run(statement: &Statement, handle: &StatementHandle) -> Result<Needs> {
     let mut needs = needs(statement);
     if runs_on_workers(statement) {
@@ -88,19 +88,19 @@ fn denied(rights: &Rights, privilege: Privilege, what: &str, name: &str) -> Erro
         .hint(hint)
 }
 
-/// A look at what somebody asks for. It needs nothing but the state.
+/// The authorization check of one request. It needs only the state.
 #[derive(Clone)]
 struct Check<'a> {
     rights: &'a Rights,
-    /// The state as he sees it.
+    /// The state as the user sees it.
     seen: Arc<dyn ReadView>,
     handle: &'a StatementHandle,
-    /// Whether stores without keys are reached with the identity of the machine.
+    /// Whether stores without keys are accessed with the machine's identity.
     allows_ambient: bool,
 }
 
 impl Check<'_> {
-    /// Looks at all needs, and tells the audit log if the answer hides an object that is there.
+    /// Checks all requirements, and notes in the audit log if the result hides an existing object.
     fn all(&self, needs: &Needs, entry: &mut Entry) -> Result<Verdict> {
         let verdict = self.needs(needs);
         let is_missing = match &verdict {
@@ -126,7 +126,7 @@ impl Check<'_> {
         Ok(Verdict::Allowed)
     }
 
-    /// A view or a task acts with its owner's rights, so who gives one away must have those rights himself.
+    /// A view or a task runs with its owner's privileges, so a user who transfers one must have the new owner's privileges.
     fn acting_as(&self, on: &On, owner: &Grantee) -> Result<()> {
         let rights = self.rights;
         let is_his = match owner {
@@ -163,7 +163,7 @@ impl Check<'_> {
                     if !rights.may(*privilege, &object)? {
                         return Err(denied(rights, *privilege, object.kind().as_str(), &name));
                     }
-                    // Who reads a stream reads its table.
+                    // Reading a stream reads its table.
                     if let (Privilege::Select, Object::Stream(id)) = (privilege, &object)
                         && let Some(stream) = streams::stream_by_id(&**rights.view(), *id)?
                         && !rights.may(Privilege::Select, &Object::Table(stream.table))?
@@ -176,10 +176,10 @@ impl Check<'_> {
                     }
                 }
             }
-            // What one sees is found.
+            // The lookup finds only objects that the user can see.
             Need::Sight(on) => drop(find(&**seen, handle, on)?),
             Need::Replacing(privilege, on) => {
-                // One that is not seen is in the way all the same.
+                // An object that the user cannot see still occupies the name.
                 for FoundObject { object, name } in find(&**rights.view(), handle, on).unwrap_or_default() {
                     let kind = object.kind().as_str();
                     if !rights.sees(&object)? {
@@ -239,10 +239,10 @@ impl Check<'_> {
     }
 }
 
-/// The objects that a name stands for in a view: none for what is nobody's, two for a stream and its table.
+/// The objects that a name resolves to in `view`: none for built-in objects, and two for a stream and its table.
 ///
 /// # Errors
-/// Not found, as the statement itself would say it.
+/// Not found, with the message that the statement itself would give.
 fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<FoundObject>> {
     let one = |object: Object, name: &str| Ok(vec![FoundObject { object, name: name.to_owned() }]);
     match on {
@@ -264,7 +264,7 @@ fn find(view: &dyn ReadView, handle: &StatementHandle, on: &On) -> Result<Vec<Fo
             }
         }
         On::Warehouse(name) => {
-            // By its name, whether or not workers have joined it: the answer does not tell.
+            // Resolved by name only, so that the result does not reveal whether workers have joined it.
             one(Object::Warehouse(WorkerGroup::parse(name).map_err(|error| error.about(name))?), name)
         }
         On::Task(name) => one(Object::Task(tasks::require_task(view, name)?.id), name),
@@ -291,7 +291,7 @@ fn find_relation(
     relation: &ObjectRef,
 ) -> Result<Vec<FoundObject>> {
     let (database, name) = qualified(handle, relation);
-    // Its tables show to each what he may see.
+    // Its tables show each user only what they may see.
     if is_virtual_database(&database) {
         return Ok(Vec::new());
     }
@@ -309,21 +309,21 @@ fn find_relation(
 }
 
 impl Engine {
-    /// What somebody may do, as of now.
+    /// The current privileges of a user.
     ///
     /// # Errors
-    /// Unauthenticated, for who is nobody where there are users; unavailable.
+    /// Unauthenticated, for an anonymous caller in a cluster that has users; unavailable.
     pub async fn rights(&self, who: &Identity) -> Result<Rights> {
         Rights::of(self.replica.read().await?, who)
     }
 
-    /// The state as somebody sees it, for whatever lists objects.
+    /// The state as a user sees it, for listing objects.
     pub(crate) async fn seen(&self, who: &Identity) -> Result<Arc<dyn ReadView>> {
         Ok(Seen::by(&self.rights(who).await?))
     }
 
-    /// Checks that a handle's statement may run, and notes who asked for it, and for the audit log what it touches. Answers
-    /// the statement to run.
+    /// Checks that a handle's statement may run. Records who requested it, and notes the objects that it touches for the audit
+    /// log. Returns the statement to run.
     pub(crate) async fn authorized(
         &self,
         handle: &mut StatementHandle,
@@ -347,7 +347,7 @@ impl Engine {
             return Ok(statement);
         }
         handle.asked_by = rights.asked_by();
-        // A ticket may name the job of somebody else, whose answer it would get.
+        // A ticket could name another user's job and so obtain its result.
         if !rights.may_see_job(JobId(handle.id))? {
             return Err(Error::denied("the statement belongs to another user"));
         }
@@ -367,7 +367,8 @@ impl Engine {
         Check { rights, seen, handle, allows_ambient: self.stores.allows_ambient_credentials() }
     }
 
-    /// Checks needs that no statement has, and notes for the audit log what they name. Answers the handle with who asked.
+    /// Checks requirements that do not come from a statement, and notes their objects for the audit log. Returns the handle
+    /// with its requester set.
     pub(crate) async fn require(
         &self,
         handle: &StatementHandle,
@@ -385,7 +386,7 @@ impl Engine {
         Ok(StatementHandle { asked_by: rights.asked_by(), ..handle.clone() })
     }
 
-    /// Whether somebody may see and cancel what runs under an id: it is no job, or his own.
+    /// Whether a user may see and cancel the work with this id: it is either not a job, or their own job.
     ///
     /// # Errors
     /// Unauthenticated; unavailable.
@@ -401,7 +402,7 @@ impl Engine {
         on: &GrantedOn,
     ) -> Result<Object> {
         if let GrantedOn::Warehouse(name) = on {
-            // It may be granted before its workers come.
+            // A warehouse may be granted before any worker joins it.
             return WorkerGroup::parse(name).map(Object::Warehouse).map_err(|error| error.about(name));
         }
         let found = find(view, handle, &On::of(on))?.into_iter().next();

@@ -1,5 +1,5 @@
-//! What each statement needs: which privilege on which object. It is said here and nowhere else, and there is no default:
-//! a new statement does not compile before it is said of it.
+//! The requirements of each statement: which privilege on which object. They are defined only here, and there is no default: a
+//! new statement does not compile until it is added.
 
 use stevedore_sql::ast::{
     AlterTaskAction, AnalyzedQuery, Change, ConnectionRef, ConnectionSpec, CopyInto, CreateMode, FunctionArg,
@@ -18,14 +18,14 @@ use crate::engine::session::settings::WAREHOUSE;
 pub(crate) enum On {
     Everything,
     Database(String),
-    /// The database that a table is in, or is to be.
+    /// The database that a table is in or will be created in.
     DatabaseOf(ObjectRef),
-    /// A table, a view or a stream. To read a stream is to read its table too.
+    /// A table, a view or a stream. Reading a stream also reads its table.
     Relation(ObjectRef),
     Stage(String),
     FileFormat(String),
     Connection(String),
-    /// The connection that a stage rests on, if it rests on one.
+    /// The connection that a stage uses, if any.
     ConnectionOf(String),
     Warehouse(String),
     Task(String),
@@ -33,39 +33,39 @@ pub(crate) enum On {
     Predecessor(GivenName),
 }
 
-/// What a statement needs.
+/// A requirement of a statement.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Need {
-    /// A privilege on an object that is there.
+    /// A privilege on an existing object.
     Privilege {
         privilege: Privilege,
         on: On,
-        /// IF EXISTS: where it is not there, nothing happens.
+        /// IF EXISTS: nothing happens if the object is missing.
         if_exists: bool,
     },
-    /// To see an object: some privilege on it.
+    /// Visibility of an object: any privilege on it.
     Sight(On),
-    /// OR REPLACE: this privilege, if the object is there.
+    /// OR REPLACE: this privilege, if the object exists.
     Replacing(Privilege, On),
-    /// A URL without keys of its own: what it reaches is reached with the operator's rights.
+    /// A URL that, without its own keys, is accessed with the operator's permissions.
     Operators { url: String, has_keys: bool, privilege: Privilege },
-    /// To give away what is one's own; with GRANT anything.
+    /// Granting on an object: requires ownership of it, or the GRANT privilege.
     Giving(On),
-    /// To make somebody the owner of an object, if it is one that acts with its owner's rights.
+    /// Changing the owner of an object that runs with its owner's privileges.
     ActingAs(On, Grantee),
-    /// To give and take a role; only administrators do so with theirs.
+    /// Granting or revoking a role. Only administrators can do so for the administrator role.
     GivingRole(String),
-    /// To change another user; only administrators change what others sign in with.
+    /// Altering another user. Only administrators can change the credentials of others.
     Administration { of_user: Option<String> },
-    /// To drop or replace a user; only administrators drop administrators.
+    /// Dropping or replacing a user. Only administrators can drop administrators.
     DroppingUser(String),
 }
 
-/// The needs of a statement, in the order in which they are looked at.
+/// The requirements of a statement, in the order in which they are checked.
 #[derive(Debug, Default)]
 pub(crate) struct Needs(pub(crate) Vec<Need>);
 
-/// What a statement needs.
+/// Returns the requirements of a statement.
 pub(crate) fn needs(statement: &Statement) -> Needs {
     use Privilege as P;
     let mut needs = Needs::default();
@@ -114,7 +114,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         Statement::TruncateTable { table } => needs.relation(P::Delete, table),
         Statement::OptimizeTable { table, what: _, dry_run: _ } => needs.relation(P::Super, table),
         Statement::RenameTable { table, if_exists, to } => {
-            // Elsewhere others may do to it what they may do to all tables there.
+            // Moving a table exposes it to everyone who has privileges on all tables of the new database.
             let moves = to.database.is_some() && to.database != table.database;
             let privilege = if moves { P::Ownership } else { P::Alter };
             needs.existing(privilege, On::Relation(table.clone()), *if_exists);
@@ -158,7 +158,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         Statement::CreateStage(create) => {
             needs.on(P::CreateStage, On::Everything);
             needs.replacing(create.mode, P::Ownership, || On::Stage(create.name.clone()));
-            // Who owns the stage reads and writes there.
+            // The owner of the stage can read and write there.
             for privilege in [P::Read, P::Write] {
                 create.location.iter().for_each(|location| needs.files(location, privilege));
             }
@@ -169,7 +169,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
                 Some(ConnectionSpec::Named(name)) => {
                     needs.on(P::AccessConnection, On::Connection(name.clone()));
                 }
-                // Another URL is reached with the keys that the stage has.
+                // The new URL is accessed with the stage's existing keys.
                 None if alter.url.is_some() => {
                     needs.on(P::AccessConnection, On::ConnectionOf(alter.name.clone()));
                 }
@@ -208,7 +208,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.task_options(&create.options);
             needs.predecessors(&create.after);
         }
-        // Its statements run with what its owner may do.
+        // A task's statements run with its owner's privileges.
         Statement::AlterTask(alter) => {
             needs.existing(P::Ownership, On::Task(alter.name.clone()), alter.if_exists);
             match &alter.action {
@@ -254,7 +254,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             create.default_role.iter().for_each(|role| needs.0.push(Need::GivingRole(role.clone())));
         }
         Statement::AlterUser(alter) => {
-            // One's own password and default role are one's own.
+            // Users may change their own password and default role.
             let of_user = alter.name.clone().filter(|_| alter.disabled.is_none());
             let is_own = alter.name.is_none() && alter.disabled.is_none();
             if !is_own {
@@ -265,7 +265,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.on(P::DropUser, On::Everything);
             needs.0.push(Need::DroppingUser(name.clone()));
         }
-        // One's own tokens are one's own.
+        // Users may manage their own tokens.
         Statement::CreateToken(create) => needs.of_user(create.user.as_ref()),
         Statement::DropToken { name: _, user, if_exists: _ } => needs.of_user(user.as_ref()),
         Statement::CreateRole { .. } => needs.on(P::CreateRole, On::Everything),
@@ -286,10 +286,10 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             }
         },
 
-        // They reach only the work that one may see.
+        // These reach only the work that the user may see.
         Statement::ShowJobs { .. } | Statement::ShowProcesslist { .. } | Statement::Kill { .. } => {}
 
-        // They show what one may see, and change one's own session.
+        // These show only what the user may see, or change the user's own session.
         Statement::ShowDatabases { .. }
         | Statement::ShowTables { .. }
         | Statement::ShowViews { .. }
@@ -316,7 +316,7 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
 }
 
 impl On {
-    /// What GRANT names. The current database has no name here.
+    /// The object that a GRANT names. The current database has no name here.
     pub(crate) fn of(on: &GrantedOn) -> Self {
         match on {
             GrantedOn::Everything => Self::Everything,
@@ -369,7 +369,7 @@ impl Needs {
         options.warehouse.iter().for_each(|name| self.warehouse(name));
     }
 
-    /// A task holds up the schedule of its predecessors and keeps them from being dropped, so they must be the user's own.
+    /// A task delays the schedule of its predecessors and prevents dropping them, so the user must own them.
     fn predecessors(&mut self, after: &[GivenName]) {
         after.iter().for_each(|name| self.on(Privilege::Ownership, On::Predecessor(name.clone())));
     }
@@ -384,7 +384,7 @@ impl Needs {
                 RelationTarget::Table(name)
                 | RelationTarget::Stream { stream: name, options: _ }
                 | RelationTarget::TableAt { table: name, at: _ } => self.relation(Privilege::Select, name),
-                // What happens to it is said of the statement.
+                // The statement itself declares what it requires on its target.
                 RelationTarget::Target(_) => {}
                 RelationTarget::Stage(stage) => self.files(&stage.location, Privilege::Read),
                 RelationTarget::Function(function) => self.function(function),
@@ -397,14 +397,14 @@ impl Needs {
         let first = function.arguments.first().and_then(|(_, value)| value.text());
         match function.name.as_str() {
             "copy_history" | "system.snapshots" | "stream_status" => {
-                // What is no name is refused by the function itself.
+                // The function itself rejects an invalid name.
                 if let Some(Ok(name)) = text("table_name").or(first).map(stevedore_sql::parse_table_name) {
                     self.relation(Privilege::Select, &name);
                 }
             }
-            // It shows the runs of the tasks that one may see.
+            // It shows only the runs of tasks that the user may see.
             "task_history" => {}
-            // All others are about files.
+            // All other functions read files.
             _ => {
                 let connection = text("connection").map(str::to_owned);
                 let location = text("location").or(first).map(|text| location_of(text, connection));
@@ -444,7 +444,7 @@ impl Needs {
         }
     }
 
-    /// To read or write files somewhere.
+    /// Requires read or write access to files at a location.
     pub(crate) fn files(&mut self, location: &LocationRef, privilege: Privilege) {
         match location {
             LocationRef::Stage { name, path: _ } => self.on(privilege, On::Stage(name.clone())),
@@ -464,7 +464,7 @@ impl Needs {
     }
 }
 
-/// Whether a URL is reached with rights that nobody has given: those of the machines.
+/// Whether a URL is accessed with the machines' own permissions instead of supplied credentials.
 pub(crate) fn is_operators(url: &str, has_keys: bool, allows_ambient: bool) -> bool {
     match StorageType::of_uri(url) {
         Ok(StorageType::Fs) => true,

@@ -1,13 +1,14 @@
-//! What nobody does who has not signed in himself: a program that has a user's access token, and a task of his, change
-//! nothing of what he signs in with. Else a token that was lost would outlive its end.
+//! Restrictions on callers that did not sign in as the user. A program with a user's access token, or a task of that user,
+//! cannot change the user's credentials. Otherwise a leaked token could be used to keep access after it ends.
 //!
-//! An administrator's token still manages other users: after `stevedore login` the command line has nothing else.
+//! An administrator's token can still manage other users, because the command line has no other credential after `stevedore
+//! login`.
 
 use stevedore_sql::ast::{CreateMode, Statement};
 use stevedore_state::accounts::{Identity, Principal};
 use stevedore_types::{Error, Result};
 
-/// Refuses a statement that its user must have signed in for with the password.
+/// Rejects a statement that requires signing in with a password.
 ///
 /// # Errors
 /// Permission denied.

@@ -1,4 +1,4 @@
-//! The objects that a statement touches, for the audit log: those that its needs name, and those that are made by it or
+//! The objects that a statement touches, for the audit log: those in its requirements, those that it creates, and those that
 //! have no privileges of their own.
 
 use stevedore_sql::ast::{Granted, Grantee, Statement};
@@ -11,7 +11,8 @@ use crate::engine::names::qualified;
 use crate::engine::session::handle::StatementHandle;
 use crate::security::audit::Entry;
 
-/// Notes what needs name. `seen`: the state as whoever asks sees it; `made`: what is made where it is to be in a database.
+/// Records the objects in `needs`. `seen` is the state as the caller sees it; `made` is the kind of object being created in a
+/// database.
 pub(super) fn touch(
     entry: &mut Entry,
     (seen, handle): (&dyn ReadView, &StatementHandle),
@@ -26,12 +27,12 @@ pub(super) fn touch(
     for need in &needs.0 {
         match need {
             Need::Privilege { on, .. } | Need::Sight(on) | Need::Replacing(_, on) => match on {
-                // Of the cluster, and of the workers that anything runs on, nothing is touched.
+                // The cluster and the warehouse that a statement runs on do not count as touched.
                 On::Everything | On::Warehouse(_) => {}
                 on => touch_object(entry, on),
             },
             Need::Giving(on) => touch_object(entry, on),
-            // Its object and its owner are named beside it.
+            // The object and its owner are recorded separately.
             Need::ActingAs(..) => {}
             Need::Operators { url, .. } => entry.touch("location", &place_of(url)),
             Need::GivingRole(role) => entry.touch("role", role),
@@ -43,7 +44,7 @@ pub(super) fn touch(
     }
 }
 
-/// A URL without what may be a secret: the user before its host, and what follows a `?`.
+/// A URL without the parts that may be secret: the user info and the query string.
 fn place_of(url: &str) -> String {
     let url = url.split('?').next().unwrap_or_default();
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
@@ -81,16 +82,16 @@ fn object<'a>(
         On::Stage(name) => ("stage", name.clone()),
         On::FileFormat(name) => ("file format", name.clone()),
         On::Connection(name) => ("connection", name.clone()),
-        // The stage itself is named beside it.
+        // The stage itself is recorded separately.
         On::ConnectionOf(_) => return None,
-        // The task that is created or altered is named beside it.
+        // The task being created or altered is recorded separately.
         On::Predecessor(_) => return None,
         On::Warehouse(name) => ("warehouse", name.clone()),
         On::Task(name) => ("task", name.clone()),
     })
 }
 
-/// Notes what the needs of a statement do not name.
+/// Records the objects that are not in a statement's requirements.
 pub(super) fn touch_named(entry: &mut Entry, statement: &Statement) {
     let (kind, name) = match statement {
         Statement::CreateDatabase { name, .. } => ("database", name),

@@ -1,4 +1,4 @@
-//! A view reads with the rights of its owner. Its reader needs SELECT on the view alone.
+//! A view reads with its owner's privileges. Its reader needs SELECT only on the view.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::engine::names::{qualified, view_of_name};
 use crate::engine::session::handle::StatementHandle;
 
 impl Engine {
-    /// The query of a name that is a view's, if the view's owner may still run it.
+    /// If the name is a view, returns its query, provided that the view's owner may still run it.
     pub(crate) fn query_of_view(
         &self,
         state: &Arc<dyn ReadView>,
@@ -33,7 +33,8 @@ impl Engine {
         )))
     }
 
-    /// The text of a view in a database as a query that its owner may run. A view without an owner is the administrators'.
+    /// Parses the text of a view in a database into a query that its owner may run. A view without an owner belongs to the
+    /// administrators.
     pub(crate) fn query_of_owner(
         &self,
         state: &Arc<dyn ReadView>,

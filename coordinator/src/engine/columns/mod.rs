@@ -1,4 +1,4 @@
-//! The columns of everything that the coordinator answers itself.
+//! The columns of all results that the coordinator produces itself.
 
 pub(crate) mod statements;
 pub(crate) mod system;

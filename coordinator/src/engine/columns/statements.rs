@@ -1,4 +1,4 @@
-//! The columns that statements answer.
+//! The result columns of statements.
 
 use stevedore_sql::ast::{Change, GrantsFilter, MergeAction, Mutation, Unload};
 
@@ -225,13 +225,13 @@ pub(crate) const COPY_INTO: Columns = &[
     ("First_error_line", Int),
 ];
 
-/// The columns of the answer.
+/// The columns of EXPLAIN COPY INTO.
 pub(crate) const EXPLAIN_COPY: Columns =
     &[("section", Text), ("name", Text), ("status", Text), ("number", BigInt), ("detail", Text)];
 /// The columns of COPY INTO a location.
 pub(crate) const UNLOADED: Columns =
     &[("rows_unloaded", UnsignedBigInt), ("input_bytes", UnsignedBigInt), ("output_bytes", UnsignedBigInt)];
-/// The same with DETAILED_OUTPUT.
+/// The columns of COPY INTO a location with DETAILED_OUTPUT.
 pub(crate) const UNLOADED_FILES: Columns =
     &[("file_name", Text), ("file_size", BigInt), ("row_count", BigInt)];
 
@@ -246,7 +246,7 @@ macro_rules! counts {
     };
 }
 
-/// Whether a statement can insert, update and delete rows. Its result has a column for each that it can, in this order.
+/// Whether a statement can insert, update and delete rows. Its result has one column per possible action, in this order.
 pub(crate) fn mutation_actions(mutation: &Mutation) -> [bool; 3] {
     let clauses = match &mutation.change {
         Change::Delete { .. } => return [false, false, true],

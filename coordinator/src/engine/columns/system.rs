@@ -13,9 +13,9 @@ pub(crate) fn is_virtual_database(name: &str) -> bool {
     VIRTUAL_DATABASES.contains(&name)
 }
 
-/// The one catalog, as Flight SQL and `table_catalog` name it.
+/// The name of the only catalog, in Flight SQL and `table_catalog`.
 pub const CATALOG: &str = stevedore_sql::ast::OWN_CATALOG;
-/// What tables of these databases are to clients that ask for their type.
+/// The table type that is reported for the tables of these databases.
 pub const SYSTEM_VIEW: &str = "SYSTEM VIEW";
 const DATABASES: Columns =
     &[("name", Text), ("database_id", UnsignedBigInt), ("created_on", Timestamp), ("comment", Text)];
@@ -246,7 +246,7 @@ const TRANSACTIONS: Columns = &[
     ("error", Text),
 ];
 
-/// All of them, by database and name.
+/// All virtual tables, by database and name.
 pub(crate) const VIRTUAL_TABLES: &[(&str, &str, Columns)] = &[
     ("information_schema", "columns", INFORMATION_COLUMNS),
     ("information_schema", "keywords", &[("keywords", Text)]),
@@ -312,7 +312,7 @@ pub(crate) const SNAPSHOTS: Columns = &[
 /// The columns of `stream_status('s')`.
 pub(crate) const STATUS: Columns = &[("has_data", Boolean)];
 
-/// The columns of such a table.
+/// The columns of a virtual table.
 ///
 /// # Errors
 /// Not found.

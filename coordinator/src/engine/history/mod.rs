@@ -1,4 +1,4 @@
-//! The history of tables: which snapshot a statement means, and where a stream stands in it.
+//! Table history: which snapshot a statement refers to, and the position of a stream in that history.
 
 pub(crate) mod snapshots;
 pub(crate) mod streams;

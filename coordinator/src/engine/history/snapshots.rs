@@ -1,4 +1,4 @@
-//! The snapshot that `AT (…)` names. Times are evaluated by a worker, as any expression is.
+//! Resolves `AT (…)` to a snapshot. A worker evaluates timestamps, like any other expression.
 
 use arrow::array::{Array, TimestampMicrosecondArray};
 use chrono::{DateTime, SecondsFormat};
@@ -14,18 +14,18 @@ use crate::engine::core::Engine;
 use crate::engine::session::handle::StatementHandle;
 use crate::tables::committer::METADATA_SUFFIX;
 
-/// What errors call the time that a table is read at.
+/// How errors refer to the time travel timestamp.
 pub(crate) const AT_TIME: &str = "AT (TIMESTAMP => …)";
 
-/// What pins the snapshot of a relation, beside the metadata of its table.
+/// The pin key for a relation's snapshot, which is pinned in addition to its table's metadata.
 pub(crate) fn pin_of(table: TableId, relation: &str) -> String {
     format!("{table}@{relation}")
 }
 
-/// The metadata file that a handle pins a table to. Clients can write anything into their tickets.
+/// The metadata file that a handle pins a table to. It is validated, because clients can put anything in their tickets.
 ///
 /// # Errors
-/// Permission denied, if it is not one of this table.
+/// Permission denied, if the file does not belong to this table.
 pub(crate) fn pinned_metadata(handle: &StatementHandle, table: &Table) -> Result<Option<String>> {
     let Some(pin) = handle.pin(&table.id.to_string()) else { return Ok(None) };
     if !is_metadata_beside(pin, &table.metadata_location) {
@@ -35,7 +35,7 @@ pub(crate) fn pinned_metadata(handle: &StatementHandle, table: &Table) -> Result
     Ok(Some(pin.clone()))
 }
 
-/// Whether `pin` is a metadata file directly in the folder of `current`, by a name that no store reads as a path.
+/// Whether `pin` is a metadata file directly in the directory of `current`, with a name that no store interprets as a path.
 fn is_metadata_beside(pin: &str, current: &str) -> bool {
     let (Some((folder, name)), Some((own_folder, _))) = (pin.rsplit_once('/'), current.rsplit_once('/'))
     else {
@@ -45,7 +45,7 @@ fn is_metadata_beside(pin: &str, current: &str) -> bool {
     folder == own_folder && is_plain && name.ends_with(METADATA_SUFFIX)
 }
 
-/// A time as messages show it.
+/// Formats a timestamp for messages.
 pub(crate) fn shown(micros: i64) -> String {
     match DateTime::from_timestamp_micros(micros) {
         Some(time) => time.to_rfc3339_opts(SecondsFormat::AutoSi, true),
@@ -57,7 +57,7 @@ fn hint_of(table: &str) -> String {
     format!("SELECT * FROM system.snapshots('{table}') lists them")
 }
 
-/// The snapshot of an id.
+/// Looks up a snapshot by id.
 pub(crate) fn named(metadata: &TableMetadata, table: &str, id: &str) -> Result<i64> {
     id.trim().parse().ok().filter(|id| metadata.snapshot_by_id(*id).is_some()).ok_or_else(|| {
         Error::not_found(format!("snapshot '{id}' of table '{table}' does not exist"))
@@ -66,7 +66,7 @@ pub(crate) fn named(metadata: &TableMetadata, table: &str, id: &str) -> Result<i
     })
 }
 
-/// The snapshot that was the current one at a time.
+/// The snapshot that was current at the given time.
 fn as_of(metadata: &TableMetadata, table: &str, at_us: i64) -> Result<i64> {
     let about = |error: Error| error.about(table.rsplit('.').next().unwrap_or(table));
     let Some(first) = metadata.history().first() else {
@@ -100,7 +100,7 @@ impl Engine {
         }
     }
 
-    /// The value of a constant expression as a TIMESTAMP, in microseconds; errors say what it is.
+    /// Evaluates a constant expression as a TIMESTAMP, in microseconds. Errors refer to it as `what`.
     pub(crate) async fn instant(&self, handle: &StatementHandle, time: &str, what: &str) -> Result<i64> {
         let context = |e: Error| e.context(what);
         let spec = v1::QuerySpec {

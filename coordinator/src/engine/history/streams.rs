@@ -1,6 +1,6 @@
-//! Where a stream stands: the snapshots behind its offset, how much they changed, or why that cannot be told.
+//! The status of a stream: the snapshots after its offset and how much they changed, or why that cannot be determined.
 //!
-//! All of it is judged from the table's metadata alone.
+//! Everything is derived from the table's metadata alone.
 
 use std::sync::Arc;
 
@@ -37,13 +37,13 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// What a snapshot has for a stream.
+    /// The changes that a snapshot contributes to a stream.
     fn of(snapshot: &SnapshotRef, append_only: bool) -> Self {
         if snapshot.summary().operation == Operation::Replace {
             return Self { snapshots: 1, ..Self::default() };
         }
         let summary = &snapshot.summary().additional_properties;
-        // What did not change is left out of a summary.
+        // A summary omits counts that did not change.
         let number = |key: &str| summary.get(key).and_then(|text| text.parse::<u64>().ok());
         let some = |key: &str| number(key).unwrap_or(0);
         let (files, rows) = if append_only {
@@ -56,7 +56,7 @@ impl Lag {
         Self { snapshots: 1, files, rows }
     }
 
-    /// What a snapshot has of those before it.
+    /// The rows and files that a snapshot inherited from earlier ones.
     fn taken_over(snapshot: &SnapshotRef) -> Self {
         let summary = &snapshot.summary().additional_properties;
         let number = |key: &str| summary.get(key).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
@@ -74,7 +74,7 @@ impl Lag {
     }
 }
 
-/// The snapshots behind one up to another, oldest first, or why what they changed cannot be told.
+/// The snapshots after one snapshot up to another, oldest first, or the reason why their changes cannot be determined.
 pub(crate) fn between(
     metadata: &TableMetadata,
     from: Option<i64>,
@@ -111,23 +111,23 @@ pub(crate) fn read_up_to(
     to
 }
 
-/// The error of a stream, by its full name, whose changes cannot be told.
+/// The error for a stream whose changes cannot be determined. `stream` is its full name.
 pub(crate) fn unreadable(stream: &str, why: &str) -> Error {
     Error::conflict(format!("stream '{stream}' cannot be read: {why}"))
         .about(stream.rsplit('.').next().unwrap_or(stream))
         .hint(format!("CREATE OR REPLACE STREAM {stream} … recreates it from a point that you choose"))
 }
 
-/// A stream and what it has.
+/// A stream and its pending changes.
 pub(crate) struct StreamStatus {
     pub(crate) stream: Stream,
-    /// `database.table`; none: it is gone.
+    /// `database.table`; `None` if the table no longer exists.
     pub(crate) table_on: Option<String>,
     pub(crate) table: Option<Table>,
     pub(crate) metadata: Option<Arc<TableMetadata>>,
-    /// The snapshots behind its offset, oldest first, or why it cannot be read.
+    /// The snapshots after its offset, oldest first, or the reason why it cannot be read.
     pub(crate) behind: std::result::Result<Vec<SnapshotRef>, String>,
-    /// It lags so much that its changes will soon not be kept any more.
+    /// It lags so far that its changes will soon expire.
     pub(crate) is_nearly_lost: bool,
 }
 
@@ -135,7 +135,7 @@ impl StreamStatus {
     pub(crate) fn lag(&self) -> Lag {
         let of = |snapshot| Lag::of(snapshot, self.stream.append_only);
         let lag = self.behind.iter().flatten().map(of).fold(Lag::default(), Lag::plus);
-        // To a stream that began before the first row, those are new too whose snapshots are gone.
+        // For a stream that started before the first row, rows from expired snapshots are new too.
         let oldest = self.behind.iter().flatten().next().filter(|_| self.stream.offset.is_none());
         oldest.map_or(lag, |oldest| lag.plus(Lag::taken_over(oldest)))
     }
@@ -153,8 +153,8 @@ impl StreamStatus {
 }
 
 impl Engine {
-    /// A stream within a transaction ends where the transaction began, and has none of its changes: where these will
-    /// be in the table's history is known once it has committed.
+    /// Within a transaction, a stream ends where the transaction began and excludes the transaction's changes. Their position
+    /// in the table's history is known only after the commit.
     pub(crate) async fn status_of_stream(
         &self,
         view: &dyn ReadView,

@@ -1,5 +1,5 @@
-//! SHOW USERS, SHOW TOKENS, SHOW ROLES and SHOW GRANTS. One sees what is about oneself; who may GRANT sees all but the
-//! tokens, which administrators see.
+//! SHOW USERS, SHOW TOKENS, SHOW ROLES and SHOW GRANTS. Users see their own entries. Users with GRANT see everything except
+//! others' tokens, which only administrators see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ impl<'a> Names<'a> {
         Ok(Self { view, databases, others })
     }
 
-    /// The name of an object as a statement writes it; none: it is not there any more.
+    /// The name of an object as written in a statement; `None` if it no longer exists.
     fn of(&self, object: &Object) -> Result<Option<String>> {
         let within = |database: u64, name: &str| {
             let database = self.databases.get(&database)?;
@@ -89,7 +89,7 @@ fn shown_grantee(grantee: &Grantee) -> String {
     format!("{} {}", grantee.kind(), quoted_name(grantee.name()))
 }
 
-/// Whether somebody sees what others have.
+/// Whether a user may see the privileges of others.
 fn sees_others(rights: &Rights) -> Result<bool> {
     rights.may(Privilege::Grant, &Object::Everything)
 }
@@ -177,7 +177,7 @@ impl Engine {
         let like = Like::new(like)?;
         let view = &**rights.view();
         let sees_all = sees_others(&rights)?;
-        // Whom the grants are of; none: everybody.
+        // The grantee to filter by; `None` means all.
         let (holders, object) = match shown {
             GrantsFilter::Holders(role) => return self.show_holders(&rights, role, &like),
             GrantsFilter::Own => (Some(Grantee::User(rights.name().to_owned())), None),

@@ -11,7 +11,7 @@ use crate::engine::core::Engine;
 use crate::engine::results::Value;
 use crate::security::audit::{Newest, Record};
 
-/// What the row of a coordinator says whose records are missing.
+/// Marks the row of a coordinator whose records are missing.
 const MISSING: &str = "missing";
 
 fn row(record: Record) -> Vec<Value> {
@@ -35,7 +35,7 @@ fn row(record: Record) -> Vec<Value> {
     ]
 }
 
-/// The row of a coordinator that did not answer, so that nobody takes the others' records for all that happened.
+/// The row for a coordinator that did not respond, so that the remaining records are not mistaken for the complete log.
 fn missing(now_ms: i64, peer: Peer, error: ErrorKind) -> Vec<Value> {
     let name = if peer.name.is_empty() { peer.id.to_string() } else { peer.name };
     let known = |column: &str| match column {
@@ -48,27 +48,27 @@ fn missing(now_ms: i64, peer: Peer, error: ErrorKind) -> Vec<Value> {
     AUDIT_LOG.iter().map(|(column, _)| known(column)).collect()
 }
 
-/// The records of all answers, the newest first, as far back as every answer has them.
+/// Merges the records of all responses, newest first, as far back as every response reaches.
 fn merged(answers: Vec<Newest>) -> Vec<Record> {
     let since_ms = answers.iter().map(|answer| answer.since_ms).max().unwrap_or_default();
     let lines = answers.into_iter().flat_map(|answer| answer.lines);
-    // A newer coordinator may say what this one does not know.
+    // A newer coordinator may send records that this one cannot parse.
     let records = lines.filter_map(|line| serde_json::from_str::<Record>(&line).ok());
     let mut records: Vec<Record> = records.filter(|record| record.time >= since_ms).collect();
-    // Those of one coordinator stay in their order.
+    // The sort is stable, so each coordinator's records keep their order.
     records.sort_by_key(|record| std::cmp::Reverse(record.time));
     records
 }
 
 impl Engine {
-    /// The rows of `system.audit_log`: all for who looks after the cluster, one's own for others.
+    /// The rows of `system.audit_log`: all for cluster administrators, and their own for other users.
     pub(super) async fn audit_rows(&self, rights: &Rights) -> Result<Vec<Vec<Value>>> {
         let sees_all = rights.may(Privilege::Super, &Object::Everything)?;
         if !sees_all && rights.is_role() {
             return Ok(Vec::new());
         }
         let user = (!sees_all).then(|| rights.name().to_owned());
-        // Older records of the name are those of a user who was dropped.
+        // Older records with this name belong to a user who was dropped.
         let since_ms = match &user {
             Some(name) => accounts::user(&**rights.view(), name)?.map_or(i64::MAX, |user| user.created_on_ms),
             None => i64::MIN,

@@ -1,4 +1,4 @@
-//! LIST, and places in stages.
+//! LIST, and locations in stages.
 
 use futures::StreamExt;
 use stevedore_sql::ast::{ListFiles, LocationRef};
@@ -16,12 +16,11 @@ use crate::tables::stores::ResolvedSource;
 
 /// Rows in one batch of LIST.
 const BATCH_ROWS: usize = 4096;
-/// A listing up to this size is sorted by name; beyond it the order is the store's.
+/// A listing up to this size is sorted by name; a larger one keeps the store's order.
 pub(crate) const MAX_SORTED: usize = 100_000;
 
 impl Engine {
-    /// A place in a stage, by the names that the catalog has, for somebody who may do this there; `~` is the user's own
-    /// stage.
+    /// Resolves a location in a stage by its catalog name, and checks the user's privilege on it. `~` is the user's own stage.
     ///
     /// # Errors
     /// Not found; permission denied; invalid input for a path that leaves the stage.
@@ -63,7 +62,7 @@ impl Engine {
                 Value::from(source.name_of(path)),
                 version.size.into(),
                 version.etag.clone().into(),
-                // Not every store tells it.
+                // Not every store reports the modification time.
                 Some(version.last_modified_ms).filter(|ms| *ms != 0).into(),
                 creator.clone().into(),
             ]

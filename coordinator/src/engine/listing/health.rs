@@ -1,4 +1,4 @@
-//! How healthy tables are: `system.table_health`.
+//! `system.table_health`: the maintenance status of tables.
 
 use futures::{StreamExt, TryStreamExt};
 use iceberg::spec::Operation;
@@ -11,7 +11,7 @@ use crate::engine::results::Value;
 use crate::tables::maintenance::compaction::{Candidates, CompactionMode};
 use crate::tables::maintenance::history;
 
-/// Tables looked at together.
+/// The number of tables examined concurrently.
 const CONCURRENCY: usize = 8;
 
 impl Engine {

@@ -1,4 +1,4 @@
-//! `system.jobs` and SHOW JOBS: the live jobs that somebody may see, then the newest ended ones.
+//! `system.jobs` and SHOW JOBS: the live jobs that a user may see, then the newest ended ones.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +18,14 @@ use crate::engine::rows::PAGE;
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::progress::{Pace, display_phase};
 
-/// Ended jobs in `system.jobs`, at most.
+/// The maximum number of ended jobs in `system.jobs`.
 const ENDED_IN_TABLE: usize = 1_000;
-/// Ended jobs in SHOW JOBS, at most.
+/// The maximum number of ended jobs in SHOW JOBS.
 const ENDED_IN_SHOW: usize = 100;
-/// Pages of the cluster's newest jobs that are searched for them.
+/// How many pages of the cluster's newest jobs are searched for ended jobs.
 const MAX_PAGES: usize = 10;
 
-/// A job, and how far it is now.
+/// A job and its current progress.
 pub(crate) struct ListedJob {
     pub(crate) job: Job,
     pub(crate) spec: JobSpec,
@@ -35,17 +35,17 @@ pub(crate) struct ListedJob {
     totals: v1::Progress,
 }
 
-/// A job, if it is one's own, or one looks after the cluster.
+/// Returns a job if it belongs to the user, or the user administers the cluster.
 pub(crate) fn seen_job(rights: &Rights, id: JobId) -> Result<Option<Job>> {
     if rights.may_see_job(id)? { jobs::job(&**rights.view(), id) } else { Ok(None) }
 }
 
-/// NULL without accounts, and for upkeep.
+/// NULL without accounts, and for maintenance jobs.
 pub(crate) fn user_value(asked_by: Option<&Requester>) -> Value {
     asked_by.map(|asked| asked.by.name()).into()
 }
 
-/// Live jobs, then ended ones; the newest first in both.
+/// Live jobs, then ended ones, each newest first.
 fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job, JobSpec)>> {
     let view = &**rights.view();
     let wanted = |job: Job| -> Result<Option<(Job, JobSpec)>> {
@@ -78,7 +78,7 @@ fn find_jobs(rights: &Rights, like: &Like, most_ended: usize) -> Result<Vec<(Job
     Ok(found)
 }
 
-/// The workers that hold slices of a job now.
+/// The workers that currently hold slices of a job.
 fn workers_of(view: &dyn ReadView, job: &Job) -> Result<Option<String>> {
     let mut workers = BTreeSet::new();
     if job.phase.is_loading() {
@@ -121,7 +121,7 @@ fn job_row(view: &dyn ReadView, listed: ListedJob) -> Result<Vec<Value>> {
 }
 
 impl Engine {
-    /// The live jobs that somebody may see and whose statements match, then up to `most_ended` ended ones.
+    /// The live jobs that a user may see and whose statements match, then up to `most_ended` ended ones.
     pub(crate) async fn listed_jobs(
         &self,
         rights: &Rights,
@@ -129,7 +129,7 @@ impl Engine {
         most_ended: usize,
     ) -> Result<Vec<ListedJob>> {
         let found = find_jobs(rights, like, most_ended)?;
-        // All at once: a silent leader then costs one timeout, not one for each job.
+        // Request them concurrently, so that an unresponsive leader costs one timeout instead of one per job.
         let mut asking = Vec::with_capacity(found.len());
         for (job, _) in &found {
             asking.push(self.progress.totals(job));

@@ -3,11 +3,11 @@
 use regex::Regex;
 use stevedore_types::{Error, Result};
 
-/// LIKE with `%` and `_`, in any case.
+/// Case-insensitive LIKE with `%` and `_`.
 pub(crate) struct Like(Option<Regex>);
 
 impl Like {
-    /// Every name.
+    /// Matches every name.
     pub(crate) fn all() -> Self {
         Self(None)
     }

@@ -1,7 +1,7 @@
 //! The load history as rows: `copy_history('t')` and `system.load_history`.
 //!
-//! Reads the state in small steps and returns pages of a bounded size, newest job first, so that no history can take a
-//! coordinator's memory or one of its threads.
+//! Reads the state in small steps and returns pages of bounded size, newest job first, so that a long history cannot exhaust a
+//! coordinator's memory or occupy one of its threads.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -21,7 +21,7 @@ use crate::engine::columns::system::{COPY_HISTORY, LOAD_HISTORY};
 use crate::engine::results::{Columns, Value, schema_of};
 use crate::engine::rows::{MAX_ROWS, PAGE, RowBuffer};
 
-/// What is told of a file, whatever the columns.
+/// The details reported for a file, independent of the column layout.
 struct FileDetails {
     name: String,
     status: &'static str,
@@ -118,20 +118,20 @@ fn load_history_row((database, table): &(String, Table), entry: HistoryEntry) ->
     ]
 }
 
-/// A read of the histories of some tables, one after the other.
+/// A sequential scan of the histories of several tables.
 pub(crate) struct HistoryScan {
     columns: Columns,
     row: fn(&(String, Table), HistoryEntry) -> Vec<Value>,
     /// Tables with their databases. The first is being read.
     tables: VecDeque<(String, Table)>,
-    /// Those of them whose errors are withheld, since they quote values that the user may not SELECT.
+    /// The tables whose errors are withheld, since they quote values that the user may not SELECT.
     unreadable: BTreeSet<TableId>,
     position: Position,
     /// Rows that may still be returned.
     remaining: u64,
 }
 
-/// Where the read of one table's history stands.
+/// The scan position in one table's history.
 #[derive(Default)]
 struct Position {
     /// Entries that were read from the state and not returned yet.
@@ -139,12 +139,12 @@ struct Position {
     after: Option<HistoryCursor>,
     is_at_end: bool,
     latest_run: Option<JobId>,
-    /// Skipped files that a later run has shown.
+    /// Skipped files that were already returned for a later run.
     shown: BTreeSet<(SkipReason, String)>,
 }
 
 impl Position {
-    /// Whether an entry only repeats what later runs say.
+    /// Whether an entry only repeats what later runs report.
     fn is_repetition(&mut self, entry: &HistoryEntry) -> bool {
         let is_latest = *self.latest_run.get_or_insert(entry.job) == entry.job;
         match &entry.file {
@@ -179,7 +179,7 @@ impl HistoryScan {
         }
     }
 
-    /// The same for a user, who may see more tables than they can read.
+    /// Restricts the scan for a user, who may see more tables than they can read.
     pub(crate) fn for_user(mut self, rights: &Rights) -> Result<Self> {
         for (_, table) in &self.tables {
             if !rights.may(Privilege::Select, &Object::Table(table.id))? {
@@ -209,7 +209,7 @@ impl HistoryScan {
         self.tables.is_empty() || self.remaining == 0
     }
 
-    /// As many rows as one statement may read.
+    /// Returns as many rows as one statement may read.
     pub(crate) async fn next_page(&mut self, replica: &Replica) -> Result<RecordBatch> {
         let mut rows = RowBuffer::new(self.columns, MAX_ROWS);
         while let Some(table) = self.tables.front().filter(|_| self.remaining > 0) {

@@ -1,9 +1,9 @@
-//! `system.members`: the coordinators of the cluster, as the one that is asked finds them.
+//! `system.members`: the coordinators of the cluster, as seen by the one that is queried.
 
 use crate::cluster::members::Member;
 use crate::engine::results::Value;
 
-/// A coordinator; what it does not say is NULL.
+/// The row of a coordinator. Values that it does not report are NULL.
 pub(super) fn member_row(member: Member) -> Vec<Value> {
     vec![
         i64::try_from(member.peer.id.0).unwrap_or(i64::MAX).into(),

@@ -1,7 +1,6 @@
 //! The rows of SHOW, DESC and LIST, of the tables in `system` and `information_schema`, and of table functions.
 //!
-//! Comes in: the state, read page by page, and the metadata of tables. Goes out: rows of a bounded number. No secret is in
-//! them.
+//! Reads the state page by page, and table metadata. Returns a bounded number of rows, which never contain secrets.
 
 mod accounts;
 mod audit_log;

@@ -24,7 +24,7 @@ pub(crate) fn file_format_row(format: NamedFileFormat) -> Vec<Value> {
     vec![format.name.into(), format.format.to_string().into()]
 }
 
-/// The settings as the session has them.
+/// The settings with their values in the session.
 pub(crate) fn setting_rows(handle: &StatementHandle) -> impl Iterator<Item = Vec<Value>> {
     SETTINGS.iter().map(move |setting| {
         let value = handle.settings.get(setting.name).map_or(setting.default, String::as_str);
@@ -40,7 +40,7 @@ pub(crate) fn connection_row(connection: &Connection) -> Vec<Value> {
     ]
 }
 
-/// The user's own stage: nobody made it, and nothing about it can be set.
+/// The row of the user's own stage, which has no creator and no options.
 pub(crate) fn user_stage_row(user: &str) -> Vec<Value> {
     let mut row = vec![Value::from("~"), "User".into(), Value::Null, Value::Null, Value::Null];
     row.extend([false.into(), false.into(), "".into(), "".into(), "".into()]);
@@ -57,7 +57,7 @@ pub(crate) fn stage_row(view: &dyn ReadView, stage: &Stage) -> Result<Vec<Value>
         StageKind::Internal => ("Internal", Value::Null, Value::Null),
         StageKind::External { url, source } => {
             let (storage_type, params, secrets) = match source {
-                // Who may use the stage need not see what it rests on.
+                // A user who may use the stage may not be able to see its connection.
                 StageSource::Named(name) => match catalog::connection(whole(view), name)? {
                     Some(connection) => (connection.storage_type, connection.params, connection.secrets),
                     None => Default::default(),
@@ -163,7 +163,7 @@ impl Engine {
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        // Like all that is shown, it is shown only where the state is up to date.
+        // Like every SHOW, this requires an up-to-date state.
         self.replica.read().await?;
         let like = Like::new(like)?;
         let rows: Vec<_> = setting_rows(handle)
@@ -177,7 +177,7 @@ impl Engine {
         handle: &StatementHandle,
         like: Option<&str>,
     ) -> Result<Execution> {
-        // Like all that is shown, it is shown only where the state is up to date.
+        // Like every SHOW, this requires an up-to-date state.
         self.replica.read().await?;
         let like = Like::new(like)?;
         let rows: Vec<_> = variables::rows(&handle.variables)

@@ -81,7 +81,7 @@ impl Engine {
         Execution::rows(SHOW_COLUMNS, &rows)
     }
 
-    /// The columns of a table; `last` gives the last value of a row.
+    /// The columns of a table; `last` computes the last value of each row.
     async fn column_rows(
         &self,
         handle: &StatementHandle,

@@ -14,7 +14,7 @@ fn row_of(metadata: &TableMetadata, snapshot: &Snapshot) -> Vec<Value> {
     let summary = snapshot.summary();
     let text = |key: &str| summary.additional_properties.get(key).cloned();
     let total = |key: &str| -> Value { text(key).and_then(|number| number.parse::<u64>().ok()).into() };
-    // What did not change is left out of a summary.
+    // A summary omits counts that did not change.
     let change =
         |key: &str| -> Value { text(key).map_or(Some(0), |number| number.parse::<u64>().ok()).into() };
     vec![

@@ -1,8 +1,8 @@
 //! The tables of `system` and `information_schema`: the catalog as rows that any SELECT can read.
 //!
-//! Comes in: the state, and the tables' metadata where columns are asked for. Goes out: Arrow batches
-//! of a bounded size, each of one applied index. No secret is in them: what is masked in SHOW is masked
-//! here. They are read-only, and never name a table that is dropped.
+//! Reads the state, and table metadata if columns are requested. Returns Arrow batches of bounded size, each from a single
+//! applied index. They contain no secrets: whatever SHOW masks is masked here too. The tables are read-only, and never list a
+//! dropped table.
 
 use arrow::array::RecordBatch;
 use futures::{StreamExt, TryStreamExt};
@@ -29,7 +29,7 @@ use crate::engine::results::Value;
 use crate::engine::rows::{MAX_ROWS, RowBuffer};
 use crate::engine::session::handle::StatementHandle;
 
-/// Metadata files that are read at a time.
+/// The number of metadata files read concurrently.
 const METADATA_READS: usize = 16;
 
 /// The engine and the type of every table.
@@ -135,7 +135,7 @@ fn column_row(database: &str, table: &str, index: usize, column: Column) -> Vec<
     ]
 }
 
-/// Precision in decimal digits, radix and scale; of times, the digits of a second.
+/// The precision in decimal digits, the radix, the scale, and for timestamps the number of fractional second digits.
 fn numbers_of(ty: &SqlType) -> [Value; 4] {
     let exact =
         |precision: i64, scale: i64| [Value::Int(precision), Value::Int(10), Value::Int(scale), Value::Null];
@@ -211,7 +211,7 @@ impl Engine {
     /// The rows of a table of `system` or `information_schema`, other than the load history.
     ///
     /// # Errors
-    /// Not found; resource exhausted, where it has more rows than fit an answer; storage.
+    /// Not found; resource exhausted, if it has more rows than fit in a result; storage.
     pub(crate) async fn virtual_rows(
         &self,
         handle: &StatementHandle,
@@ -220,7 +220,7 @@ impl Engine {
     ) -> Result<Vec<RecordBatch>> {
         let columns = columns_of(database, name)?;
         let rights = self.rights(&handle.who).await?;
-        // Each sees what there is for him.
+        // Users see only the objects that are visible to them.
         let view = &*Seen::by(&rights);
         let catalog = handle.facts().catalog;
         let mut rows = RowBuffer::new(columns, MAX_ROWS);
@@ -233,7 +233,7 @@ impl Engine {
         };
         match (database, name) {
             ("system", "audit_log") => {
-                // The newest come first; there are more in the files.
+                // The newest records come first; the rest remain in the files.
                 for row in self.audit_rows(&rights).await? {
                     if !rows.push(row)? {
                         break;
@@ -277,7 +277,7 @@ impl Engine {
             ("system", "functions") => {
                 self.function_rows(handle).await?.into_iter().try_for_each(&mut push)?
             }
-            // No table is temporary. SQLAlchemy asks whenever it reflects a database.
+            // There are no temporary tables. SQLAlchemy queries this whenever it reflects a database.
             ("system", "temporary_tables") => {}
             ("information_schema", "keywords") => {
                 keywords().into_iter().try_for_each(|word| push(vec![word.into()]))?

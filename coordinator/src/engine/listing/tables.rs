@@ -1,4 +1,4 @@
-//! Tables as Flight SQL lists them, and the CREATE TABLE that makes one like another.
+//! Table listings for Flight SQL, and the CREATE TABLE statement that reproduces a table.
 
 use arrow::datatypes::Schema;
 use iceberg::spec::{TableMetadata, Transform};
@@ -15,11 +15,11 @@ use crate::engine::core::Engine;
 use crate::engine::history::streams::with_change_columns;
 use crate::engine::results::schema_of;
 
-/// What tables of the catalog are to clients that ask for their type.
+/// The table type that is reported for catalog tables.
 pub const TABLE: &str = "TABLE";
-/// What views are to clients that ask for their type.
+/// The table type that is reported for views.
 pub const VIEW: &str = "VIEW";
-/// What streams are to clients that ask for their type.
+/// The table type that is reported for streams.
 pub const STREAM: &str = "STREAM";
 
 /// A table for Flight SQL's GetTables.
@@ -27,13 +27,12 @@ pub const STREAM: &str = "STREAM";
 pub struct TableListing {
     pub database: String,
     pub name: String,
-    /// Its columns; empty unless they were asked for.
+    /// Empty unless columns were requested.
     pub schema: Schema,
-    /// What it is to clients that ask for its type.
     pub table_type: &'static str,
 }
 
-/// A transform as PARTITION BY names it; `None` for one that no longer partitions.
+/// A transform as written in PARTITION BY; `None` for one that no longer partitions.
 fn transform_in_sql(transform: Transform) -> Option<PartitionTransform> {
     Some(match transform {
         Transform::Identity => PartitionTransform::Identity,
@@ -57,7 +56,7 @@ pub(crate) fn partition_fields(metadata: &TableMetadata, columns: &[Column]) -> 
 }
 
 impl Engine {
-    /// The CREATE TABLE that makes a table like this one.
+    /// The CREATE TABLE statement that reproduces this table's definition.
     pub(crate) async fn create_statement(&self, table: &Table) -> Result<String> {
         let metadata = self.committer.load(&table.metadata_location).await?;
         let schema = TableSchema::from_metadata(&metadata)?;
@@ -94,7 +93,7 @@ impl Engine {
         Ok(text)
     }
 
-    /// The names of all databases that somebody sees, also of those that are not in the catalog.
+    /// The names of all databases that a user can see, including virtual ones.
     pub async fn list_databases(&self, who: &Identity) -> Result<Vec<String>> {
         let view = self.seen(who).await?;
         let mut names: Vec<String> =
@@ -103,10 +102,10 @@ impl Engine {
         Ok(names)
     }
 
-    /// All tables that somebody sees, also those that are made when they are read.
+    /// All tables that a user can see, including virtual ones.
     ///
     /// # Errors
-    /// Unavailable; storage, when columns are asked for.
+    /// Unavailable; storage, if columns are requested.
     pub async fn list_tables(&self, who: &Identity, with_columns: bool) -> Result<Vec<TableListing>> {
         let view = self.seen(who).await?;
         let mut listings = Vec::new();

@@ -24,14 +24,14 @@ use crate::engine::results::Value;
 use crate::engine::rows::{MAX_ROWS, RowBuffer};
 use crate::engine::session::handle::StatementHandle;
 
-/// Rows of TASK_HISTORY without RESULT_LIMIT.
+/// The row limit of TASK_HISTORY without RESULT_LIMIT.
 const DEFAULT_LIMIT: u64 = 100;
 const PAGE: usize = 500;
-/// Runs that one statement looks at.
+/// The maximum number of runs that one statement examines.
 const MAX_EXAMINED: usize = 200_000;
 
 fn settings_text(settings: &BTreeMap<String, String>) -> String {
-    // Maps of strings always serialise.
+    // Serializing a map of strings cannot fail.
     serde_json::to_string(settings).unwrap_or_default()
 }
 
@@ -109,7 +109,7 @@ pub(crate) fn integration_row(integration: &NotificationIntegration) -> Vec<Valu
     ]
 }
 
-/// Which runs are asked for.
+/// Which runs are requested.
 #[derive(Default)]
 struct HistoryFilter {
     name: Option<String>,
@@ -134,8 +134,8 @@ fn too_long() -> Error {
              runs are kept")
 }
 
-/// The newest runs that are asked for, `limit` at most. What is longer than one statement may read is refused, and
-/// never cut in silence.
+/// The newest matching runs, at most `limit`. A result larger than one statement may read is an error, and is never silently
+/// truncated.
 fn history_rows(
     view: &dyn ReadView,
     filter: &HistoryFilter,
@@ -173,12 +173,12 @@ pub(crate) fn all_runs(view: &dyn ReadView, awaited: &Awaited) -> Result<Vec<Rec
     history_rows(view, &HistoryFilter::default(), u64::MAX, awaited)
 }
 
-/// A task's name as users write it in a string: exactly, or in any case.
+/// Resolves a task name given in a string: by exact match, or else case-insensitively.
 fn name_of(view: &dyn ReadView, text: &str) -> Result<String> {
     GivenName::Text(text.to_owned()).resolve(|text| tasks::task(view, text).map(|task| task.is_some()))
 }
 
-/// A time in an argument, read as text without a zone is in this session.
+/// Parses a timestamp argument. One without a time zone uses the session's.
 fn time_of_text(handle: &StatementHandle, name: &str, text: &str) -> Result<UnixMillis> {
     let text = text.trim();
     if let Ok(time) = DateTime::parse_from_rfc3339(&text.replacen(' ', "T", 1)) {
@@ -264,7 +264,7 @@ impl Engine {
         history_rows(view, &filter, limit, &self.awaited(view).await?)
     }
 
-    /// A time in an argument: a text, or what a worker evaluates.
+    /// Evaluates a timestamp argument: a string, or an expression that a worker evaluates.
     async fn time_of(&self, handle: &StatementHandle, name: &str, value: &FunctionArg) -> Result<UnixMillis> {
         match value {
             FunctionArg::Time(time) => {

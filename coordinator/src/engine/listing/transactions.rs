@@ -7,8 +7,8 @@ use stevedore_types::Result;
 use crate::engine::results::Value;
 use crate::engine::rows::MAX_ROWS;
 
-/// The rows of `system.transactions`, one more than fit an answer at most. Which tables one has changed is known
-/// until a while after its end.
+/// The rows of `system.transactions`, at most one more than fit in a result. The tables that a transaction changed remain known
+/// for a while after it ends.
 pub(crate) fn transaction_rows(view: &dyn ReadView) -> Result<Vec<Vec<Value>>> {
     let row = |record: ClientTransaction| -> Result<Vec<Value>> {
         let tables = transactions::transaction_tables(view, record.id)?;

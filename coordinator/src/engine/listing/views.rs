@@ -1,4 +1,4 @@
-//! Views as rows, and the CREATE VIEW that makes one like another.
+//! Views as rows, and the CREATE VIEW statement that reproduces a view.
 
 use stevedore_sql::variables::text_literal;
 use stevedore_state::accounts::{self, Object};

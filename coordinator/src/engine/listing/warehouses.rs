@@ -1,4 +1,4 @@
-//! Warehouses as rows: the groups of workers that the state knows, and the workers as the leader lists them.
+//! Warehouses as rows: the worker groups in the state, and the workers that the leader lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::results::Value;
 use crate::engine::session::handle::StatementHandle;
 
-/// Whoever asks for a job does not wait longer to learn whether it has workers.
+/// How long a request for a job waits to learn whether the job has workers.
 const ASK_FOR: Duration = Duration::from_millis(500);
 
-/// What the workers of a group add up to.
+/// The totals over the workers of a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Sums {
     workers: i64,
@@ -30,7 +30,7 @@ struct Sums {
     running: i64,
 }
 
-/// Every group that is known, by name, with what the workers of it that are connected add up to.
+/// Every known group, by name, with the totals over its connected workers.
 fn sums(
     known: impl IntoIterator<Item = WorkerGroup>,
     listed: &[WorkerStatus],
@@ -59,7 +59,7 @@ fn row(group: &WorkerGroup, sums: Sums, created_on_ms: Option<UnixMillis>) -> Ve
     ]
 }
 
-/// What is said of a warehouse that a task names.
+/// The remark about a task's warehouse that has no workers yet.
 pub(crate) fn awaits(group: &WorkerGroup) -> String {
     format!("no worker of warehouse '{group}' has joined yet")
 }
@@ -69,15 +69,15 @@ pub(crate) fn awaits(group: &WorkerGroup) -> String {
 pub(crate) struct Awaited(BTreeSet<WorkerGroup>);
 
 impl Awaited {
-    /// What there is to say of a warehouse, if it is one of them.
+    /// The remark about a warehouse, if it is one of these.
     pub(crate) fn remark(&self, group: &WorkerGroup) -> Option<String> {
         self.0.contains(group).then(|| awaits(group))
     }
 }
 
 impl Engine {
-    /// The warehouses that no worker has joined yet. The state tells only since when a group is known, and when a
-    /// worker of it was seen; which workers live is the leader's to say.
+    /// The warehouses that no worker has joined yet. The state records only when a group became known and when one of its
+    /// workers was seen; only the leader knows which workers are alive.
     pub(crate) async fn awaited(&self, view: &dyn ReadView) -> Result<Awaited> {
         let mut groups: BTreeSet<WorkerGroup> = worker_groups(view)?
             .into_iter()
@@ -100,7 +100,7 @@ impl Engine {
         Ok(self.awaited(&*self.replica.local()).await?.remark(group).is_some())
     }
 
-    /// What a job cannot go on without while its group has no worker; empty where it has one, or nobody knows.
+    /// Describes what a job is waiting for while its group has no worker. Empty if the group has one, or if that is unknown.
     pub async fn lacking(&self, group: &WorkerGroup) -> String {
         let Ok(Ok(listed)) = tokio::time::timeout(ASK_FOR, self.workers.listed()).await else {
             return String::new();
@@ -126,7 +126,7 @@ impl Engine {
         Execution::rows(WAREHOUSES, &rows)
     }
 
-    /// The warehouses that somebody may use, by name.
+    /// The warehouses that a user may use, by name.
     pub(crate) async fn warehouse_rows(&self, rights: &Rights) -> Result<Vec<(String, Vec<Value>)>> {
         let mut created: BTreeMap<WorkerGroup, Option<UnixMillis>> =
             BTreeMap::from([(WorkerGroup::default(), None)]);

@@ -1,4 +1,4 @@
-//! Table functions: rows that the coordinator has, and questions about files that a worker answers.
+//! Table functions: rows that the coordinator produces, and file inspections that a worker performs.
 
 use arrow::array::RecordBatch;
 use base64::Engine as _;
@@ -117,7 +117,7 @@ fn format_of(view: &dyn ReadView, text: &str) -> Result<FileFormatRef> {
     match stevedore_sql::parse(&format!("CREATE FILE FORMAT f {text}")) {
         Ok(Statement::CreateFileFormat { format, .. }) => Ok(FileFormatRef::Inline(format)),
         Ok(_) => Err(Error::internal("the options of a file format were parsed as another statement")),
-        // Its position is not one in the user's statement.
+        // The error's position does not refer to the user's statement.
         Err(error) => {
             let unplaced = Error::new(error.kind(), format!("file_format: {}", error.message()));
             Err(error.hint_text().into_iter().fold(unplaced, Error::hint))

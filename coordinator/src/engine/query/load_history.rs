@@ -17,11 +17,11 @@ use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
 /// The query that reads a relation.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Reader<'a> {
-    /// It is only described, and needs no rows.
+    /// The query is only described, and needs no rows.
     Description,
-    /// Its rendered text.
+    /// The query's rendered text.
     Query(&'a str),
-    /// It may read any row.
+    /// The query may read any row.
     Unknown,
 }
 

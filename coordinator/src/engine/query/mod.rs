@@ -32,7 +32,7 @@ use crate::jobs::planner::plan::{NewTablePlan, QueryPlan, RelationPlan, Relation
 use crate::jobs::statement_timeout;
 use crate::tables::stores::LocationPlan;
 
-/// Shorter planning is not listed: a KILL would come too late for it, and too early for the run that follows.
+/// Planning that takes less time is not listed: a KILL would be too late for it, and too early for the run that follows.
 const LISTED_AFTER: Duration = Duration::from_millis(500);
 
 fn text_of(query: &AnalyzedQuery, explain: Explain) -> String {
@@ -47,7 +47,7 @@ fn text_of(query: &AnalyzedQuery, explain: Explain) -> String {
     }
 }
 
-/// Whether the values of a statement's parameters are there.
+/// Checks that a statement's parameters are bound.
 pub(super) fn check_parameters(handle: &StatementHandle, parameters: usize) -> Result<()> {
     if parameters > 0 && handle.parameters.is_none() {
         return Err(Error::invalid(format!("the statement has {parameters} parameters, but none were bound"))
@@ -88,7 +88,7 @@ impl Engine {
         })
     }
 
-    /// All that the columns of a query depend on; none, if it reads anything but tables as they are now.
+    /// A cache key with everything that a query's columns depend on; `None` if it reads anything but current tables.
     async fn key_of_columns(
         &self,
         handle: &StatementHandle,
@@ -123,7 +123,7 @@ impl Engine {
         Ok(execution)
     }
 
-    /// The columns and parameters of a query. If planning takes long, it can be seen and cancelled like a running query.
+    /// The columns and parameters of a query. If planning takes long, it is listed and can be cancelled like a running query.
     async fn describe_on_worker(
         &self,
         handle: &StatementHandle,
@@ -159,7 +159,7 @@ impl Engine {
         let query = new_query(handle);
         let progress = Arc::clone(&query.progress);
         let mut stopped = stopped(query.token.clone(), statement_timeout::of(&handle.settings)).boxed();
-        // Before the worker is asked: an aggregate does nearly all its work before its first batch.
+        // List it before calling the worker, since an aggregate does nearly all its work before its first batch.
         let running = self.list_query(query);
         let (schema, batches) = tokio::select! {
             error = &mut stopped => return Err(error),
@@ -169,7 +169,7 @@ impl Engine {
         Ok(Execution { schema, batches, affected: None, session_change: None })
     }
 
-    /// The queries that run here, are not cancelled, and that somebody may see; newest first.
+    /// The queries running here that are not cancelled and that the user may see, newest first.
     pub(super) fn seen_queries(&self, rights: &Rights) -> Result<Vec<RunningQuery>> {
         let mut all: Vec<RunningQuery> = self.running.iter().map(|query| query.value().clone()).collect();
         all.sort_by_key(|query| std::cmp::Reverse(query.started));
@@ -185,14 +185,14 @@ impl Engine {
         Ok(seen)
     }
 
-    /// How far a query is that runs here. Nothing is known of one that does not, or that its asker may not see.
+    /// The progress of a query running here. Nothing is reported for a query that is not, or that the caller may not see.
     pub(crate) async fn query_progress(&self, handle: &StatementHandle) -> Result<v1::Progress> {
         let seen = self.seen_queries(&self.rights(&handle.who).await?)?;
         let query = seen.iter().find(|query| query.handle.id == handle.id);
         Ok(query.map(|query| *query.progress.lock()).unwrap_or_default())
     }
 
-    /// The columns that a query gives.
+    /// The columns that a query returns.
     pub(super) async fn query_schema(
         &self,
         handle: &StatementHandle,
@@ -207,7 +207,7 @@ impl Engine {
     }
 }
 
-/// A column that is not found in files that are not there: says which place is empty.
+/// If a column is not found because no files matched, adds the empty location to the error.
 fn about_empty(error: Error, spec: &v1::QuerySpec, relations: &[RelationPlan]) -> Error {
     if error.kind() != ErrorKind::NotFound {
         return error;
@@ -243,7 +243,7 @@ fn new_query(handle: &StatementHandle) -> RunningQuery {
     }
 }
 
-/// A query that can be cancelled as long as its stream is there.
+/// A query that can be cancelled for as long as its stream exists.
 struct Running {
     queries: Arc<DashMap<Uuid, RunningQuery>>,
     key: Uuid,
@@ -255,7 +255,7 @@ impl Drop for Running {
     }
 }
 
-/// Waits until a query is cancelled or its time is over, and returns its error.
+/// Waits until a query is cancelled or times out, and returns its error.
 async fn stopped(token: CancellationToken, timeout: Option<Duration>) -> Error {
     match timeout {
         None => token.cancelled().await,

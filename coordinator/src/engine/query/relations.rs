@@ -1,4 +1,4 @@
-//! The relations of a query: from names in the text to what a worker needs to read them.
+//! Resolves the relations named in a query to what a worker needs to read them.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ use crate::jobs::planner::relations;
 use crate::tables::stores::SourcePlan;
 
 impl Engine {
-    /// What the query's relations are, tables pinned as the handle says, else to now.
+    /// Plans the query's relations. Tables use the handle's pins, or else their current version.
     pub(crate) async fn plan_relations(
         &self,
         handle: &StatementHandle,
@@ -101,7 +101,7 @@ impl Engine {
         Ok(plans)
     }
 
-    /// A table as its pin says, else as it is now.
+    /// Plans a table at its pinned version, or else its current one.
     fn plan_table(
         &self,
         view: &dyn ReadView,
@@ -118,7 +118,7 @@ impl Engine {
         })
     }
 
-    /// A table as `AT (…)` says, for a query's relation of this name.
+    /// Plans a table at the version that `AT (…)` specifies, for the query's relation of this name.
     async fn plan_table_at(
         &self,
         view: &dyn ReadView,
@@ -169,7 +169,7 @@ impl Engine {
         pins
     }
 
-    /// The query as a worker gets it.
+    /// The query as it is sent to a worker.
     pub(crate) async fn query_spec(
         &self,
         handle: &StatementHandle,
@@ -195,7 +195,7 @@ impl Engine {
     }
 }
 
-/// Leaves folders alone where HIVE_PARTITIONING of the statement, else of the stage, says so.
+/// Disables Hive partition columns if HIVE_PARTITIONING is off in the statement, or else in the stage.
 pub(crate) fn choose_folder_columns(
     source: &mut SourcePlan,
     said: Option<bool>,
@@ -207,7 +207,7 @@ pub(crate) fn choose_folder_columns(
     Ok(())
 }
 
-/// Rows of the coordinator as a relation.
+/// Wraps rows that the coordinator produced as a relation.
 pub(super) fn rows_target(batches: &[RecordBatch]) -> Result<RelationTarget> {
     Ok(RelationTarget::Rows(BASE64.encode(ipc_stream(batches)?)))
 }

@@ -1,5 +1,4 @@
-//! Streams in queries: the two snapshots between which a worker looks for changes, and the moves of offsets that
-//! reading makes.
+//! Streams in queries: the two snapshots between which a worker finds changes, and the offset moves that reading causes.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +20,12 @@ use crate::engine::session::handle::StatementHandle;
 use crate::engine::statement_results;
 use crate::jobs::planner::plan::{RelationPlan, RelationTarget};
 
-/// What pins the range of a stream, beside the metadata of its table.
+/// The pin key for a stream's range, which is pinned in addition to its table's metadata.
 fn pin_of(stream: StreamId) -> String {
     format!("stream-{stream}")
 }
 
-/// The command that moves offsets: now, or with the transaction's commit.
+/// The command that moves offsets, either now or when the transaction commits.
 pub(crate) fn consumption(handle: &StatementHandle, moves: Vec<StreamMove>) -> Command {
     match handle.transaction_id() {
         Some(id) => Command::Transaction(TransactionCommand::Consume { id, moves }),
@@ -34,12 +33,12 @@ pub(crate) fn consumption(handle: &StatementHandle, moves: Vec<StreamMove>) -> C
     }
 }
 
-/// The moves of the streams that relations read.
+/// The offset moves of the streams that the relations read.
 pub(crate) fn consumed(relations: &[RelationPlan]) -> Vec<StreamMove> {
     moves(relations, |_| true)
 }
 
-/// The moves of the streams that are read WITH CONSUME.
+/// The offset moves of the streams that are read WITH CONSUME.
 pub(crate) fn consumed_by_query(relations: &[RelationPlan]) -> Vec<StreamMove> {
     moves(relations, |consume| consume)
 }
@@ -57,7 +56,7 @@ fn moves(relations: &[RelationPlan], which: impl Fn(bool) -> bool) -> Vec<Stream
 }
 
 impl Engine {
-    /// What a query reads of a stream, as its pins say, else up to now.
+    /// Plans the range of a stream that a query reads: the pinned range, or else up to now.
     pub(crate) async fn plan_stream(
         &self,
         view: &dyn ReadView,
@@ -92,16 +91,16 @@ impl Engine {
         })
     }
 
-    /// The pins of streams among planned relations.
+    /// Adds the pin of a planned relation, if it is a stream.
     pub(crate) fn pin_stream(pins: &mut BTreeMap<String, String>, target: &RelationTarget) {
         if let RelationTarget::Stream { stream, table, metadata_location, from, to, .. } = target {
             pins.insert(table.to_string(), metadata_location.clone());
-            // A pair of numbers always serialises.
+            // Serializing a pair of numbers cannot fail.
             pins.insert(pin_of(*stream), serde_json::to_string(&(from, to)).unwrap_or_default());
         }
     }
 
-    /// The rows of a query, and after the last of them the moves of the streams that they were read from.
+    /// Returns the rows of a query, and after the last one moves the offsets of the streams that they came from.
     pub(crate) fn consuming(
         &self,
         handle: &StatementHandle,
@@ -112,7 +111,7 @@ impl Engine {
         let statement = statement_results::key_of(handle);
         let command = consumption(handle, moves);
         let moved = async move { replica.submit_statement(statement, 1, command).await.into_result() };
-        // A query that failed consumes nothing: its error is the end.
+        // A failed query consumes nothing: its error ends the result.
         futures::stream::try_unfold((batches, moved), |(mut batches, moved)| async move {
             match batches.try_next().await? {
                 Some(batch) => Ok(Some((batch, (batches, moved)))),

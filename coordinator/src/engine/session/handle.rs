@@ -1,5 +1,5 @@
-//! What names one run of a statement: the ticket of Flight SQL, self-contained, so that any coordinator
-//! can redeem it and redeeming it twice runs it once.
+//! The handle that identifies one run of a statement, and serves as its Flight SQL ticket. It is self-contained, so any
+//! coordinator can redeem it, and redeeming it twice runs the statement once.
 
 use std::collections::BTreeMap;
 
@@ -21,25 +21,24 @@ use super::settings::group_of;
 /// A statement to run, with everything that its meaning depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatementHandle {
-    /// Names this run: the job's id, the key by which its commands are deduplicated.
+    /// Identifies this run. It is the job's id, and the key by which its commands are deduplicated.
     pub id: Uuid,
-    /// The text.
     pub sql: String,
     /// The client's session; USE and SET change it.
     pub session: String,
-    /// Whose session it is.
+    /// The session's user.
     #[serde(default = "default_user")]
     pub user: String,
-    /// On whose behalf it runs. Clients carry the roles along; who they are is said by whoever lets them in.
+    /// The identity that it runs as. Clients carry the roles, but the principal is set by authentication.
     #[serde(default, skip_serializing_if = "Identity::is_plain")]
     pub who: Identity,
-    /// What its jobs and new objects are to say of who asked; known once it is sure that he may.
+    /// The requester to record in its jobs and new objects. Set once the statement is authorized.
     #[serde(skip)]
     pub asked_by: Option<Requester>,
-    /// Whether this coordinator has caught up with the leader since the statement came.
+    /// Whether this coordinator has caught up with the leader since the statement arrived.
     #[serde(skip)]
     pub is_caught_up: bool,
-    /// The URL under which the client reaches files through this coordinator; only clients of the HTTP port have one.
+    /// The URL at which the client reaches files through this coordinator. Only clients of the HTTP port have one.
     #[serde(skip)]
     pub files_url: Option<String>,
     /// The session's database.
@@ -53,17 +52,17 @@ pub struct StatementHandle {
     /// The values of `?`: one Arrow IPC stream of one row, base64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parameters: Option<String>,
-    /// The metadata location of each table read, by table id, so that a SELECT that is run again reads
-    /// the same snapshots; and the snapshots that `AT (…)` chose, by table id and relation.
+    /// The metadata location of each table read, by table id, so that a rerun of a SELECT reads the same snapshots. Also the
+    /// snapshots that `AT (…)` chose, by table id and relation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pins: BTreeMap<String, String>,
-    /// The W3C trace of the client's call; empty: none.
+    /// The W3C trace of the client's call, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub traceparent: String,
-    /// The transaction that it runs in; none: it is one of its own.
+    /// The transaction that it runs in; `None` for autocommit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<TransactionRef>,
-    /// What the client calls this run, so that it may send the statement again; empty: nothing.
+    /// The client's idempotency key, which lets it resend the statement, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key: String,
 }
@@ -71,18 +70,17 @@ pub struct StatementHandle {
 /// How a statement belongs to a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionRef {
-    /// The transaction.
     pub id: TransactionId,
-    /// The client named it, by Flight SQL's own calls. Such a transaction begins with its first statement; drivers
-    /// ask for one beforehand whether or not there will be a statement.
+    /// Whether the client specified it through Flight SQL's transaction calls. Such a transaction begins with its first
+    /// statement, because drivers request one in advance whether or not a statement follows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub named: bool,
 }
 
-/// The session of statements that are submitted as jobs: they have none.
+/// The placeholder session of statements that are submitted as jobs, which have none.
 pub const NO_SESSION: &str = "jobs";
 
-/// The user of sessions that name none.
+/// The user of sessions that specify none.
 pub const DEFAULT_USER: &str = "root";
 
 fn default_user() -> String {
@@ -90,7 +88,7 @@ fn default_user() -> String {
 }
 
 impl StatementHandle {
-    /// A statement under a new id, in a session of a user in which nothing is set.
+    /// Creates a statement with a new id, in a user's session with nothing set.
     pub fn new(sql: String, session: String, user: String, database: String) -> Self {
         Self {
             id: Uuid::now_v7(),
@@ -112,16 +110,16 @@ impl StatementHandle {
         }
     }
 
-    /// The bytes that a client carries.
+    /// Encodes the handle for a client to carry.
     pub fn encode(&self) -> Vec<u8> {
-        // A struct of strings and maps of strings always serialises.
+        // Serializing a struct of strings and string maps cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// The inverse.
+    /// Decodes a handle that a client sent back.
     ///
     /// # Errors
-    /// Invalid input: the bytes are not a handle of ours.
+    /// Invalid input, if the bytes are not a valid handle.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes)
             .map_err(|_| Error::invalid("not a valid Stevedore statement handle"))
@@ -137,7 +135,7 @@ impl StatementHandle {
     /// The parameters' Arrow IPC stream.
     ///
     /// # Errors
-    /// Invalid input, if it is damaged.
+    /// Invalid input, if it is corrupt.
     pub fn parameter_bytes(&self) -> Result<Option<Vec<u8>>> {
         self.parameters
             .as_deref()
@@ -147,20 +145,21 @@ impl StatementHandle {
             .transpose()
     }
 
-    /// See [`StatementHandle::pins`]. In a transaction it is that which fixes what is read, its own changes included.
+    /// Looks up one of [`StatementHandle::pins`]. In a transaction pins are ignored: the transaction determines what is read,
+    /// including its own changes.
     pub fn pin(&self, name: &str) -> Option<&String> {
         if self.transaction.is_some() { None } else { self.pins.get(name) }
     }
 
-    /// The workers that it runs on.
+    /// The worker group that it runs on.
     ///
     /// # Errors
-    /// Invalid input, for a setting that no session may have.
+    /// Invalid input, for an invalid setting.
     pub fn group(&self) -> Result<WorkerGroup> {
         group_of(&self.settings)
     }
 
-    /// What `current_user()` and its like answer.
+    /// The values of `current_user()` and similar functions.
     pub(crate) fn facts(&self) -> Session<'_> {
         identity::facts(&self.user, &self.database, self.settings.get(IDENTIFY_AS))
     }
@@ -169,14 +168,14 @@ impl StatementHandle {
         self.transaction.map(|transaction| transaction.id)
     }
 
-    /// The same statement outside of its transaction.
+    /// The same statement outside its transaction.
     #[must_use]
     pub fn outside(&self) -> Self {
         Self { transaction: None, ..self.clone() }
     }
 
-    /// The same statement as a run of its own. Under a key it is the run that the same statement, with the same
-    /// parameters, had under it before; `part` tells those apart that one call makes.
+    /// The same statement as a new run. With an idempotency key, the same statement and parameters always get the same run;
+    /// `part` distinguishes the runs of one call.
     #[must_use]
     pub fn fresh(mut self, part: usize) -> Self {
         self.id = if self.key.is_empty() { Uuid::now_v7() } else { self.id_under_key(part) };
@@ -204,33 +203,32 @@ pub(crate) fn age_ms(id: Uuid, now_ms: i64) -> Option<i64> {
     Some(now_ms - i64::try_from(seconds.saturating_mul(1_000)).ok()?)
 }
 
-/// What a statement is to a client that has not run it yet.
+/// The kind of a statement, as reported to a client before it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StatementKind {
-    /// Gives rows and changes nothing.
+    /// Returns rows and changes nothing.
     Query,
-    /// Changes something and gives rows (COPY, REMOVE).
+    /// Changes something and returns rows (COPY, REMOVE).
     RowsAndChanges,
-    /// Changes something and gives a row count.
+    /// Changes something and returns a row count.
     Dml,
-    /// Changes something and gives nothing.
+    /// Changes something and returns nothing.
     Ddl,
 }
 
 /// What is known of a statement before it runs.
 #[derive(Debug, Clone)]
 pub struct Description {
-    /// What it is.
     pub kind: StatementKind,
     /// The schema of its rows; empty for DDL.
     pub schema: SchemaRef,
-    /// The type that each `?` is wanted in; text where any would do.
+    /// The expected type of each `?`; a string type if any would do.
     pub parameters: Vec<DataType>,
-    /// See [`StatementHandle::pins`].
+    /// The table versions that it reads, as in [`StatementHandle::pins`].
     pub pins: BTreeMap<String, String>,
     /// Whether it runs as a job, whose id is the handle's.
     pub is_job: bool,
-    /// What the client should know although the statement may run.
+    /// Notes for the client that do not prevent the statement from running.
     pub notes: Vec<String>,
 }
 

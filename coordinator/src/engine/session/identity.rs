@@ -1,4 +1,5 @@
-//! What the server calls itself in a session. Databend's clients read `version()` and the catalog's name, and accept only Databend's forms.
+//! How the server identifies itself in a session. Databend's clients read `version()` and the catalog name, and accept only
+//! Databend's forms.
 
 use std::sync::LazyLock;
 
@@ -9,7 +10,7 @@ use stevedore_sql::session::Session;
 pub const IDENTIFY_AS: &str = "identify_as";
 /// Its value for Databend's clients.
 pub const DATABEND: &str = "databend";
-/// The version of Databend by which its clients choose what they send.
+/// The reported Databend version, from which its clients decide what to send.
 pub const DATABEND_VERSION: &str = "1.2.901";
 
 /// SQLAlchemy looks for `vN.N.N-name(`.
@@ -18,7 +19,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     format!("Stevedore {own} for Databend clients v{DATABEND_VERSION}-stevedore({own})")
 });
 
-/// What the functions of a session answer, under a value of [`IDENTIFY_AS`].
+/// The values of the session functions for a value of [`IDENTIFY_AS`].
 pub(super) fn facts<'a>(user: &'a str, database: &'a str, identify_as: Option<&String>) -> Session<'a> {
     if identify_as.is_some_and(|value| value.eq_ignore_ascii_case(DATABEND)) {
         return Session { user, database, catalog: CATALOG, version: Some(&VERSION) };

@@ -1,4 +1,4 @@
-//! What a statement has from its session: the handle that names one run of it, settings and variables.
+//! A statement's session context: the handle that identifies one run of it, settings and variables.
 
 pub(crate) mod handle;
 pub(crate) mod identity;

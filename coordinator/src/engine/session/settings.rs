@@ -1,4 +1,4 @@
-//! The settings of a session: names, defaults, what is allowed.
+//! Session settings: their names, defaults and allowed values.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ use crate::jobs::statement_timeout;
 pub(crate) struct Setting {
     pub name: &'static str,
     pub default: &'static str,
-    /// What it does.
     pub description: &'static str,
     check: fn(&str) -> std::result::Result<(), String>,
 }
@@ -84,24 +83,24 @@ pub(crate) const SETTINGS: &[Setting] = &[
     },
 ];
 
-/// The setting that says which workers statements run on.
+/// The setting that selects the workers that statements run on.
 pub(crate) const WAREHOUSE: &str = "warehouse";
-/// The setting that names what a session does, so that it may do it again.
+/// The setting that gives the next statement a key, so that it can be resent safely.
 pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency_key";
-/// The setting that says how long a transaction may be idle.
+/// The setting for how long a transaction may be idle.
 const TRANSACTION_IDLE_TIMEOUT: &str = "transaction_idle_timeout";
 pub(crate) const DEFAULT_IDLE_SECONDS: i64 = 600;
 
-/// How long a transaction that begins with these settings may be idle, milliseconds.
+/// How long a transaction that begins with these settings may be idle, in milliseconds.
 pub(crate) fn idle_limit_ms(settings: &BTreeMap<String, String>) -> i64 {
     let seconds = settings.get(TRANSACTION_IDLE_TIMEOUT).and_then(|value| value.parse::<i64>().ok());
     seconds.unwrap_or(DEFAULT_IDLE_SECONDS).saturating_mul(1_000)
 }
 
-/// The workers that a session's statements run on.
+/// The worker group that a session's statements run on.
 ///
 /// # Errors
-/// Invalid input, for what is no name.
+/// Invalid input, if the name is not valid.
 pub(crate) fn group_of(settings: &BTreeMap<String, String>) -> Result<WorkerGroup> {
     settings.get(WAREHOUSE).map_or_else(|| Ok(WorkerGroup::default()), |name| WorkerGroup::parse(name))
 }
@@ -110,12 +109,12 @@ fn one_of(value: &str, allowed: &[&str]) -> std::result::Result<(), String> {
     if allowed.contains(&value.to_ascii_lowercase().as_str()) { Ok(()) } else { Err(allowed.join(", ")) }
 }
 
-/// Whether there is such a setting, and it has an effect.
+/// Whether the setting exists and has an effect.
 pub(crate) fn is_known(name: &str) -> bool {
     SETTINGS.iter().any(|setting| setting.name == name)
 }
 
-/// Whether a session may set this; `None` is back to the default. What only tunes Databend may have any value.
+/// Checks that a session may set this value; `None` resets to the default. Databend tuning settings accept any value.
 pub(crate) fn check(name: &str, value: Option<&str>) -> Result<()> {
     if only_tunes(name) {
         return Ok(());

@@ -1,9 +1,9 @@
-//! Settings of Databend that say how it does its work, and change nothing of what comes out.
+//! Databend settings that tune how it executes, without changing results.
 //!
-//! Scripts set them; here they are accepted and have no effect, and whoever sets one is told so. Those that change
-//! results, or limit what a statement may do, are not among them: to ignore one would be a lie.
+//! Scripts set them, so they are accepted here and ignored, with a note to the user. Settings that change results or limit what
+//! a statement may do are not included, because ignoring one would mislead the user.
 
-/// The names, in order.
+/// The names, sorted.
 const TUNING: &[&str] = &[
     "aggregate_spilling_bytes_threshold_per_proc",
     "aggregate_spilling_memory_ratio",
@@ -160,7 +160,7 @@ pub(crate) fn only_tunes(name: &str) -> bool {
     TUNING.binary_search(&name).is_ok()
 }
 
-/// What is told to whoever sets some of them.
+/// The note for a user who sets any of these.
 pub(crate) fn note<'a>(names: impl IntoIterator<Item = &'a String>) -> Option<String> {
     let names: Vec<&str> = names.into_iter().map(String::as_str).filter(|name| only_tunes(name)).collect();
     let (what, does) = match names.len() {

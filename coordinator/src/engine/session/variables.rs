@@ -1,4 +1,4 @@
-//! The values of a session's variables, as literals that every statement of it carries along.
+//! The values of a session's variables, as literals that each of its statements carries.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Field};
@@ -9,7 +9,7 @@ use stevedore_types::{Error, Result};
 
 use crate::engine::results::Value;
 
-/// A value as an expression that reads nothing.
+/// Renders a value as a constant expression.
 pub(crate) fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<String> {
     if array.is_null(0) {
         return Ok("NULL".to_owned());
@@ -42,7 +42,7 @@ pub(crate) fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<Str
     })
 }
 
-/// The type that a literal has, by how [`literal`] wrote it.
+/// Infers the type of a literal from the form in which [`literal`] wrote it.
 fn type_of(literal: &str) -> String {
     let name = match literal.split('(').next().unwrap_or_default() {
         "to_date" => "DATE",

@@ -38,7 +38,7 @@ fn privileges_on(kind: Kind, named: &[Privilege]) -> Result<BTreeSet<Privilege>>
     }
 }
 
-/// What a new password is compared with.
+/// Hashes a new password for later verification.
 async fn password_hash(identified: &Identified) -> Result<PasswordHash> {
     match identified {
         Identified::By(password) => passwords::hash(password).await,
@@ -46,8 +46,8 @@ async fn password_hash(identified: &Identified) -> Result<PasswordHash> {
     }
 }
 
-/// Refuses that somebody gives himself a password who is to sign in at the issuer, where others can lock him out; or the
-/// other way round.
+/// Prevents users from switching between issuer sign-in and password sign-in. With a password, they could avoid being locked
+/// out at the issuer.
 fn check_way_to_sign_in(rights: &Rights, identified: &Identified) -> Result<()> {
     let user = accounts::user(&**rights.view(), rights.name())?;
     let has_password = user.is_some_and(|user| !user.password.is_none());
@@ -62,7 +62,7 @@ impl Engine {
         self.command(handle, Command::Account(command)).await
     }
 
-    /// Proposes a command that may drop or replace a user, and deletes the files of his `@~` if it did.
+    /// Proposes a command that may drop or replace a user, and deletes the files in that user's `@~` if it did.
     async fn propose_for_user(
         &self,
         handle: &StatementHandle,
@@ -71,7 +71,7 @@ impl Engine {
     ) -> Result<CommandResult> {
         let before = accounts::user(&*self.replica.read().await?, name)?;
         let result = self.propose_once(handle, Command::Account(command)).await?;
-        // The user is gone whatever becomes of the files; what is left of them nobody can reach.
+        // The user is dropped even if deleting the files fails; any remaining files are unreachable.
         if let Some(before) = before
             && let Err(error) = self.delete_files_if_gone(&before).await
         {
@@ -202,7 +202,7 @@ impl Engine {
 
     pub(crate) async fn set_role(&self, handle: &StatementHandle, role: String) -> Result<Execution> {
         let rights = self.rights(&handle.who).await?;
-        // Roles that one does not have are as if they were not there.
+        // Roles that the user does not have are treated as nonexistent.
         if !rights.has_role(&role) || !role_exists(&**rights.view(), &role)? {
             return Err(missing_grantee(&Grantee::Role(role)).hint("SHOW ROLES lists your roles"));
         }

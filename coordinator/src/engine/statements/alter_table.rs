@@ -1,4 +1,4 @@
-//! Changes of a table's metadata: TRUNCATE, ALTER TABLE, RENAME.
+//! Changes to a table's metadata: TRUNCATE, ALTER TABLE, RENAME.
 
 use std::collections::HashMap;
 
@@ -21,7 +21,7 @@ use crate::tables::catalog::{Effects, TableChanges};
 use crate::tables::commit::{Attempt, CommitRunner, Locking, Operation};
 use crate::tables::committer::{Committer, PendingCommit, check_column_name, options};
 
-/// A change of a table's metadata, which can be made again on a newer version.
+/// A change to a table's metadata, which can be reapplied to a newer version.
 pub(crate) enum TableEdit {
     Truncate { id: String, now_ms: i64 },
     AddColumns(Vec<Column>),
@@ -32,7 +32,7 @@ pub(crate) enum TableEdit {
 }
 
 impl TableEdit {
-    /// The names that columns have after it and had not before.
+    /// The column names that this edit introduces.
     fn new_names(&self) -> Vec<&str> {
         match self {
             Self::AddColumns(columns) => columns.iter().map(|column| column.name.as_str()).collect(),
@@ -65,7 +65,7 @@ impl TableEdit {
 struct AlterTable<'a> {
     context: &'a Context,
     statement: StatementKey,
-    /// As the statement found it. If it has been replaced or truncated since, the commit is refused.
+    /// The table as the statement found it. The commit is rejected if it has been replaced or truncated since.
     table: &'a Table,
     kind: TableChangeKind,
     edit: TableEdit,
@@ -131,8 +131,8 @@ impl Engine {
         }
     }
 
-    /// Changes the columns of a table. Loads that were planned with the ones before commit where their files
-    /// still fit, and fail otherwise.
+    /// Changes the columns of a table. Loads that were planned with the old columns commit if their files still fit, and fail
+    /// otherwise.
     pub(crate) async fn alter_columns(
         &self,
         handle: &StatementHandle,
@@ -182,7 +182,7 @@ impl Engine {
         let Some(table) = self.table_if_exists(handle, table, if_exists).await? else {
             return Ok(Execution::nothing());
         };
-        // All that was said holds for every table.
+        // Every option in the statement already applies to all tables.
         if options.is_empty() {
             return Ok(Execution::nothing());
         }

@@ -1,4 +1,4 @@
-//! CREATE TABLE, also LIKE another one and AS a query. The first metadata file is written before the catalog has the table.
+//! CREATE TABLE, including LIKE and AS. The first metadata file is written before the table is added to the catalog.
 
 use std::collections::BTreeMap;
 
@@ -120,7 +120,7 @@ impl Engine {
         Ok(Execution::nothing())
     }
 
-    /// CREATE TABLE … LIKE with what it takes from the other table.
+    /// Expands CREATE TABLE … LIKE with the definition of the other table.
     async fn alike(&self, like: &Table, create: &CreateTable) -> Result<CreateTable> {
         let metadata = self.committer.load(&like.metadata_location).await?;
         let columns = TableSchema::from_metadata(&metadata)?.columns;
@@ -139,7 +139,7 @@ impl Engine {
     ) -> Result<Execution> {
         let (database, name) = self.qualify(handle, &create.table);
         let (if_not_exists, or_replace) = mode_flags(create.mode);
-        // The view is let go before the job is waited for.
+        // Release the view before waiting for the job.
         let (known, is_there) = {
             let view = self.replica.read().await?;
             let known = jobs::job(&*view, JobId(handle.id))?.is_some();
@@ -208,7 +208,7 @@ impl Engine {
     }
 }
 
-/// The columns of CREATE TABLE AS: those declared, else the query's.
+/// The columns of CREATE TABLE AS: the declared ones, or else the query's.
 pub(crate) fn columns_of_query(
     schema: &arrow::datatypes::Schema,
     declared: &[Column],

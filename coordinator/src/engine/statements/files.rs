@@ -1,4 +1,4 @@
-//! PRESIGN, and the links that PRESIGN makes where a store signs no URLs.
+//! PRESIGN, and the links that it creates for stores that cannot sign URLs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,23 +19,23 @@ use crate::engine::session::handle::StatementHandle;
 use crate::security::audit::Entry;
 use crate::tables::stores::{ResolvedSource, SourcePlan};
 
-/// What links are sealed for.
+/// The owner that links are sealed for.
 const LINK_OWNER: &str = "link to a file";
 
-/// What the token in a link says.
+/// The contents of a link's token.
 #[derive(Serialize, Deserialize)]
 struct FileLink {
     plan: SourcePlan,
-    /// As the statement had it, for the audit log.
+    /// As written in the statement, for the audit log.
     location: String,
     upload: bool,
-    /// Who made it, and that user's stamp; none without accounts.
+    /// The user who created the link, and that user's stamp; `None` without accounts.
     user: Option<(String, u64)>,
     ends_on_ms: UnixMillis,
 }
 
 impl Engine {
-    /// The URL is signed here; whoever has it reaches the file without signing in.
+    /// The URL is signed here. Anyone who has it can access the file without signing in.
     pub(crate) async fn presign(&self, handle: &StatementHandle, presign: &PresignFile) -> Result<Execution> {
         let view = self.replica.read().await?;
         let (plan, _) = self.stores.plan(&*view, &handle.user, &presign.location, None, None)?;
@@ -81,10 +81,10 @@ impl Engine {
         serde_json::from_str(self.stores.open(LINK_OWNER, &sealed).ok()?.expose()).ok()
     }
 
-    /// The file that a link of PRESIGN leads to, and the entry of its transfer in the audit log.
+    /// The file that a PRESIGN link refers to, and the audit log entry for its transfer.
     ///
     /// # Errors
-    /// Permission denied: the link is not ours, is for the other direction, or has ended.
+    /// Permission denied, if the link is not ours, is for the other direction, or is no longer valid.
     pub async fn follow_link(&self, token: &str, upload: bool) -> Result<(ResolvedSource, Entry)> {
         let refused = |why: &str| Error::denied(format!("the link {why}")).hint("PRESIGN creates a new one");
         let link = self.open_link(token).ok_or_else(|| refused("was not created by this cluster"))?;

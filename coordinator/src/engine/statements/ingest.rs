@@ -1,10 +1,11 @@
-//! Bulk ingestion: a client's rows into a table, in one commit.
+//! Bulk ingestion: writes a client's rows to a table in one commit.
 //!
-//! Comes in: what to do with which table, the rows' schema, the rows as Flight messages that are not decoded here.
-//! A job with one slice is created; the leader leases the slice to a worker as any other; the rows are sent to that
-//! worker under the attempt's name, as fast as it takes them; its report and the commit are those of an INSERT.
-//! Must never: commit rows of a client that went away before it had sent all of them, or send rows twice. So the
-//! job is aborted where the client, the worker or this coordinator fails half-way, and the client sends again.
+//! Takes the table, the mode, the schema, and the rows as Flight messages, which are not decoded here. Creates a job with one
+//! slice, which the leader leases to a worker like any other. The rows are sent to that worker under the attempt's key, as fast
+//! as it accepts them. The report and the commit are the same as for an INSERT.
+//!
+//! Never commits the rows of a client that disconnected before sending all of them, and never sends rows twice. So the job is
+//! aborted if the client, the worker or this coordinator fails partway, and the client must resend.
 
 use std::fmt;
 use std::time::Duration;
@@ -42,42 +43,41 @@ use crate::security::audit::Entry;
 
 /// The only slice of an ingestion.
 const SLICE: SliceIndex = SliceIndex(0);
-/// Messages on their way to the worker; each may hold a large batch.
+/// The number of messages in flight to the worker. Each may hold a large batch.
 const IN_FLIGHT: usize = 2;
-/// The state is looked at this often while its events do not matter.
+/// How often the state is polled, instead of following its events.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The same while rows are sent.
+/// How often the state is polled while rows are being sent.
 const WATCH_EVERY: Duration = Duration::from_millis(500);
-/// How long rows wait for a first worker to appear.
+/// How long an ingestion waits for a first worker to appear.
 const WAIT_FOR_WORKERS: Duration = Duration::from_secs(10);
 
-/// What becomes of the table.
+/// What happens to the target table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IngestMode {
-    /// It is created; one that exists is an error.
+    /// Create the table; fail if it exists.
     Create,
-    /// It is created where it is missing, and gets the rows.
+    /// Create the table if it is missing, and append to it.
     CreateOrAppend,
-    /// It must exist, and gets the rows.
+    /// Append to the table, which must exist.
     Append,
-    /// A new one takes its place, if it exists.
+    /// Create the table, replacing it if it exists.
     Replace,
-    /// A new one takes its place; it must exist.
+    /// Replace the table, which must exist.
     ReplaceExisting,
 }
 
-/// A bulk ingestion.
+/// A bulk ingestion request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IngestRequest {
     /// The database; `None` is the session's current one.
     pub database: Option<String>,
     pub table: String,
-    /// What becomes of it.
     pub mode: IngestMode,
 }
 
 impl fmt::Display for IngestRequest {
-    /// As the record of its job shows it.
+    /// The text shown in the job's record.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mode = match self.mode {
             IngestMode::Create => "create",
@@ -90,7 +90,7 @@ impl fmt::Display for IngestRequest {
     }
 }
 
-/// Aborts its job when it is dropped: the call that sends the rows ends with its client.
+/// Aborts its job on drop, since the call that sends the rows is dropped when its client disconnects.
 struct Abandoned {
     replica: Replica,
     job: Option<JobId>,
@@ -105,7 +105,7 @@ impl Drop for Abandoned {
         tokio::spawn(async move {
             let end = Command::EndJob { job, end: JobEnding::Aborted(error) };
             if let Err(error) = replica.propose(end).await {
-                // The worker, whose rows end too early, aborts it as well.
+                // The worker aborts it too, when its rows end prematurely.
                 tracing::debug!(%job, %error, "an abandoned ingestion was not aborted here");
             }
         });
@@ -113,10 +113,10 @@ impl Drop for Abandoned {
 }
 
 impl Engine {
-    /// Writes rows to a table, all of them or none. Answers how many.
+    /// Writes rows to a table atomically, and returns their count.
     ///
     /// # Errors
-    /// Whatever is wrong with the request, the columns or a row; unavailable where a worker was lost on the way.
+    /// If the request, the columns or a row are invalid; unavailable if the worker was lost.
     pub async fn ingest(
         &self,
         handle: &StatementHandle,
@@ -148,7 +148,7 @@ impl Engine {
         self.or_fail(handle, rows).await
     }
 
-    /// What a bulk ingestion needs: what the statements need that would do the same.
+    /// A bulk ingestion requires the same privileges as the equivalent statements.
     async fn needs_of_ingest(&self, handle: &StatementHandle, request: &IngestRequest) -> Result<Needs> {
         let table = ObjectRef { database: request.database.clone(), name: request.table.clone() };
         let (database, name) = self.qualify(handle, &table);
@@ -183,7 +183,7 @@ impl Engine {
         let mut abandoned = Abandoned { replica: self.replica.clone(), job: Some(job) };
         self.create_job(job, spec).await?;
         let sent = self.send_rows(job, &group, rows).await;
-        // From here on the job ends by itself, whether the client waits for it or not.
+        // From here on the job completes whether or not the client waits for it.
         abandoned.job = None;
         let lost = match sent {
             Ok(attempt) => tokio::select! {
@@ -196,12 +196,12 @@ impl Engine {
         if let Err(error) = self.replica.propose(end).await {
             tracing::debug!(%job, %error, "an ingestion was not aborted here");
         }
-        // The state knows: another reason may have come first, or the commit.
+        // The state has the real outcome: another failure, or the commit, may have come first.
         self.job_result(job).await.map(|job| job.rows)
     }
 
-    /// The request in the handle's transaction, if there is one. A table that is to be created is there at once, empty,
-    /// where the transaction has changed nothing yet; its rows come with the commit.
+    /// Joins the request to the handle's transaction, if there is one. If the transaction has no changes yet, a new table is
+    /// created immediately and empty; its rows appear at commit.
     async fn join_ingest(
         &self,
         handle: &StatementHandle,
@@ -302,7 +302,7 @@ impl Engine {
         })
     }
 
-    /// Sends the rows to whoever runs the job's slice. Answers the attempt that took all of them.
+    /// Sends the rows to the worker that runs the job's slice. Returns the attempt that received all of them.
     async fn send_rows(
         &self,
         job: JobId,
@@ -329,7 +329,7 @@ impl Engine {
         Ok(attempt)
     }
 
-    /// The attempt at the job's slice and who runs it, once a worker does.
+    /// Waits until a worker runs the job's slice, and returns the attempt and the worker.
     async fn holder(&self, job: JobId, group: &WorkerGroup) -> Result<(AttemptKey, WorkerId)> {
         let created = Instant::now();
         loop {
@@ -350,7 +350,7 @@ impl Engine {
         }
     }
 
-    /// Waits until an attempt is not the current one any more, though its job goes on.
+    /// Waits until an attempt is no longer the current one, although its job continues.
     async fn lost(&self, attempt: AttemptKey) -> Error {
         loop {
             tokio::time::sleep(WATCH_EVERY).await;
@@ -372,7 +372,7 @@ fn worker_lost(how: &str) -> Error {
         .hint("nothing was loaded; send them again")
 }
 
-/// A connection that broke says nothing of the outcome, but the job does: it is aborted, unless it is committed.
+/// A broken connection leaves the outcome unknown, but the job settles it: the job is aborted unless it has committed.
 fn of_lost_worker(error: Error) -> Error {
     match error.kind() {
         ErrorKind::Unavailable | ErrorKind::OutcomeUnknown => worker_lost(&error.message_with_context()),
@@ -380,7 +380,7 @@ fn of_lost_worker(error: Error) -> Error {
     }
 }
 
-/// Sends a client's messages on, under the attempt's name, and says when all have come.
+/// Forwards a client's messages under the attempt's key, and signals when all have arrived.
 async fn feed(
     rows: impl Stream<Item = Result<FlightData>> + Send,
     attempt: AttemptKey,
@@ -391,19 +391,19 @@ async fn feed(
     let mut descriptor = Some(FlightDescriptor::new_cmd(command));
     while let Some(message) = rows.next().await {
         let message = message.map_err(|e| e.context("receiving the rows"))?;
-        // Without a header it carries no Arrow data, and to the worker it would mean the end.
+        // A message without a header has no Arrow data, and the worker would take it as the end marker.
         if message.data_header.is_empty() {
             continue;
         }
         let message =
             FlightData { flight_descriptor: descriptor.take(), app_metadata: Default::default(), ..message };
         if to_worker.send(message).await.is_err() {
-            // The worker's answer says why.
+            // The worker's response has the reason.
             std::future::pending::<()>().await;
         }
     }
-    // The stream of a client that was cut off may end as if it were complete; such a call is dropped where it next
-    // waits, and so does not come to say that all rows are there.
+    // The stream of a disconnected client may end as if it were complete. Such a call is dropped at its next await, so yielding
+    // here keeps it from signalling that all rows have arrived.
     tokio::task::yield_now().await;
     if to_worker.send(FlightData::default()).await.is_err() {
         std::future::pending::<()>().await;
@@ -430,7 +430,7 @@ fn check_columns(schema: &Schema) -> Result<()> {
     Ok(())
 }
 
-/// The table that is made for the rows.
+/// The table to create for the rows.
 fn new_table(table: ObjectRef, mode: CreateMode, schema: &Schema) -> Result<CreateTable> {
     Ok(CreateTable {
         table,
@@ -446,14 +446,14 @@ fn new_table(table: ObjectRef, mode: CreateMode, schema: &Schema) -> Result<Crea
     })
 }
 
-/// The columns of a table that is made for the rows.
+/// The columns of a table that is created for the rows.
 fn new_columns(schema: &Schema) -> Result<Vec<Column>> {
     let columns = columns_of_query(schema, &[])?;
     let fields = schema.fields().iter();
     Ok(columns.into_iter().zip(fields).map(|(c, f)| Column { nullable: f.is_nullable(), ..c }).collect())
 }
 
-/// The table's column for each of the rows', by name.
+/// Matches each input column to a table column by name.
 fn matched(schema: &Schema, table: &TableSchema, name: &str) -> Result<Vec<i32>> {
     let known = || table.columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
     let mut ids = Vec::with_capacity(schema.fields().len());

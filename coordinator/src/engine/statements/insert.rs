@@ -1,4 +1,4 @@
-//! INSERT: a job whose rows a query makes.
+//! INSERT: a job whose rows come from a query.
 
 use arrow::datatypes::DataType;
 use stevedore_sql::ast::{Insert, InsertSource, Statement};
@@ -64,7 +64,7 @@ impl Engine {
         })
     }
 
-    /// The types of the parameters of an INSERT: a value has that of its column.
+    /// The parameter types of an INSERT: each value has the type of its column.
     pub(crate) async fn insert_parameters(
         &self,
         handle: &StatementHandle,
@@ -88,10 +88,10 @@ impl Engine {
             .collect())
     }
 
-    /// Whether a statement takes many rows of parameters at once.
+    /// Whether a statement accepts many parameter rows at once.
     ///
     /// # Errors
-    /// What is wrong with its text.
+    /// If its text is invalid.
     pub fn takes_rows(&self, handle: &StatementHandle) -> Result<bool> {
         let statement = stevedore_sql::parse_with(&handle.sql, &handle.variables)?;
         Ok(match statement {

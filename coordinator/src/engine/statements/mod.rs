@@ -1,5 +1,5 @@
-//! What each statement does, a file for each kind: it is bound to the objects that it names, and becomes a job or a
-//! command.
+//! The implementation of each statement, one file per kind. A statement is bound to the objects that it names, and becomes a
+//! job or a command.
 
 mod accounts;
 pub(crate) mod alter_table;

@@ -1,4 +1,4 @@
-//! Notification integrations: the webhooks that are told of failed tasks.
+//! Notification integrations: the webhooks that are notified of failed tasks.
 
 use stevedore_sql::ast::{CreateMode, NotificationOptions, WebhookOptions};
 use stevedore_state::command::Command;
@@ -15,7 +15,7 @@ use crate::engine::session::handle::StatementHandle;
 const DEFAULT_METHOD: &str = "POST";
 
 impl Engine {
-    /// Checks a webhook's URL and seals it.
+    /// Validates a webhook's URL and encrypts it.
     fn sealed_url(
         &self,
         integration: &str,
@@ -34,7 +34,7 @@ impl Engine {
         Ok((self.stores.seal(&SecretLocation::webhook_url(integration).owner(), url)?, shown))
     }
 
-    /// A webhook with what a statement changes of it.
+    /// Returns a webhook with a statement's changes applied.
     fn webhook(&self, name: &str, known: Option<&Webhook>, options: &WebhookOptions) -> Result<Webhook> {
         let (url, shown_url) = match (&options.url, known) {
             (Some(url), _) => self.sealed_url(name, url)?,

@@ -1,7 +1,7 @@
 //! OPTIMIZE TABLE.
 //!
-//! What the leader does to tables by itself (`upkeep`), at once and thoroughly. Any coordinator can: files are written
-//! together by a job, old snapshots go by a commit of the table's metadata.
+//! Runs the leader's automatic table maintenance (`tables::maintenance`) immediately and in full. Any coordinator can run it: a
+//! job compacts the files, and a metadata commit expires old snapshots.
 
 use stevedore_sql::ast::{ObjectRef, OptimizeWhat};
 use stevedore_state::catalog::Table;
@@ -15,9 +15,9 @@ use crate::engine::session::handle::StatementHandle;
 use crate::tables::maintenance::compaction::{Candidates, CompactionMode};
 use crate::tables::maintenance::{compaction, history};
 
-/// What COMPACT does.
+/// The `action` value in the result of COMPACT.
 const COMPACT_ACTION: &str = "write files together";
-/// So often a compaction gives way to statements that change rows.
+/// How many times a compaction yields to statements that change rows.
 const MAX_TRIES: u32 = 5;
 
 /// A row of the result: the action, a count, and bytes.
@@ -57,7 +57,7 @@ impl Engine {
         result_of(rows)
     }
 
-    /// The rows of an OPTIMIZE TABLE that has run.
+    /// The result of an OPTIMIZE TABLE that has already run.
     pub(crate) async fn repeated_optimize(&self, handle: &StatementHandle) -> Result<Option<Execution>> {
         self.saved(handle).await?.map(result_of).transpose()
     }
@@ -76,7 +76,7 @@ impl Engine {
         loop {
             let table = self.require_table(&*self.replica.read().await?, handle, table)?;
             let candidates = Candidates::of(context, &table).await?;
-            // Where others go on writing, there would be no end to it.
+            // Bound the work, which would never end if others keep writing.
             let left = left.get_or_insert(2 * candidates.count());
             let compaction = candidates.compaction(CompactionMode::Full);
             let size = compaction.size();
@@ -88,7 +88,7 @@ impl Engine {
             }
             let job = match compaction::start(context, &table, name, &compaction).await? {
                 Some(job) => job,
-                // The leader's own is at it: what that leaves is looked at after it.
+                // The leader's own compaction is running. Wait, then check what it has left.
                 None => {
                     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
                     continue;
@@ -106,7 +106,7 @@ impl Engine {
     }
 }
 
-/// Old snapshots, and files that no version of the table names.
+/// Removes old snapshots, and files that no version of the table references.
 async fn purge(context: &Context, table: &Table, dry_run: bool) -> Result<[Done; 2]> {
     let moment = history::moment(context).await?;
     let expired = history::expired(context, table, moment).await?;

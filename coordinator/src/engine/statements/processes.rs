@@ -1,6 +1,6 @@
 //! SHOW PROCESSLIST and KILL: the live jobs of the cluster, and the queries that this coordinator relays.
 //!
-//! Work that somebody may not see gets the same answer as work that does not exist.
+//! Work that the user may not see is treated exactly like work that does not exist.
 
 use stevedore_status::progress::percent;
 use stevedore_types::ids::JobId;

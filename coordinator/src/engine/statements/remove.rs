@@ -32,7 +32,7 @@ impl Removal {
     }
 }
 
-/// Whether the file still exists as it was listed. The same content that was uploaded again is another file.
+/// Whether the file still exists as it was listed. The same content uploaded again counts as a different file.
 async fn is_unchanged(store: &Store, listed: &FileEntry) -> Result<bool> {
     // Some stores report milliseconds in a listing, and seconds for a single file.
     let seconds = |file: &FileEntry| file.version.last_modified_ms.div_euclid(1_000);

@@ -9,7 +9,7 @@ use crate::engine::session::handle::StatementHandle;
 use crate::engine::session::settings;
 use crate::engine::session::variables::literal;
 
-/// All variables of a session together, in bytes.
+/// The maximum total size of a session's variables, in bytes.
 const MAX_BYTES: usize = 64 << 10;
 
 impl Engine {
@@ -18,7 +18,7 @@ impl Engine {
         Ok(Execution::changing(SessionChange::Database(database)))
     }
 
-    /// SET and UNSET; a session keeps only what has an effect.
+    /// SET and UNSET. A session stores only settings that have an effect.
     pub(crate) async fn change_settings(
         &self,
         handle: &StatementHandle,

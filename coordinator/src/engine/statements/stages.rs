@@ -90,7 +90,7 @@ impl Engine {
                 let source = self.stage_source(&*view, &create.name, url, connection.as_ref())?;
                 let (url, signed) = self.seal_url(&*view, &create.name, url)?;
                 let source = signed.unwrap_or(source);
-                // A stage that could never be read is refused now rather than at its first use.
+                // Reject a stage that could never be read now, rather than at its first use.
                 self.stores.check_source(&*view, &create.name, &url, &source)?;
                 StageKind::External { url, source }
             }
@@ -202,7 +202,7 @@ impl Engine {
     ) -> Result<Execution> {
         let result = self.propose_once(handle, Command::DropStage { name, if_exists }).await?;
         if let CommandResult::StageDropped { stage: Some(stage), internal: true } = result {
-            // The stage is gone whatever becomes of its files; what is left of them nobody can reach.
+            // The stage is dropped even if deleting its files fails; any remaining files are unreachable.
             if let Err(error) = self.stores.delete_internal_stage(stage).await {
                 tracing::warn!(stage = stage.0, %error, "failed to delete the files of a dropped internal stage");
             }

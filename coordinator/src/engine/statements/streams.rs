@@ -15,10 +15,10 @@ use crate::engine::query::streams::{consumed, consumption};
 use crate::engine::session::handle::StatementHandle;
 use crate::jobs::planner::plan::RelationPlan;
 
-/// How far the clock of a worker, which evaluates times, may be ahead.
+/// How far ahead the clock of the worker that evaluates a timestamp may be.
 const CLOCKS_DIFFER_MS: i64 = 60_000;
 
-/// Refuses a stream on a table with a column that is named as one of the stream's own: it could not be read there.
+/// Rejects a stream on a table that has a column with the name of a stream column, since that column could not be read.
 fn check_hides_nothing(schema: &TableSchema, database: &str, stream: &str, table: &ObjectRef) -> Result<()> {
     let Some(hidden) = schema.columns.iter().find(|column| streams::is_change_column(&column.name)) else {
         return Ok(());
@@ -42,7 +42,7 @@ fn shown_ref(object: &ObjectRef) -> String {
 }
 
 impl Engine {
-    /// Refuses a time that has not come: what the table will be then is not known.
+    /// Rejects a future timestamp, because the table's state at that time is not known yet.
     async fn check_has_come(&self, handle: &StatementHandle, time: &str) -> Result<()> {
         let at_us = self.instant(handle, time, AT_TIME).await?;
         if at_us.div_euclid(1_000) <= self.replica.now_ms().saturating_add(CLOCKS_DIFFER_MS) {
@@ -84,7 +84,7 @@ impl Engine {
                 other.offset
             }
         };
-        // A stream that could never be read is refused now rather than at its first use.
+        // Reject a stream that could never be read now, rather than at its first use.
         between(&metadata, offset, table.snapshot_id).map_err(|why| {
             Error::invalid(format!("stream '{database}.{name}' cannot start at that point: {why}"))
                 .about(name.clone())
@@ -114,7 +114,7 @@ impl Engine {
         self.command(handle, Command::Stream(command)).await
     }
 
-    /// CONSUME STREAM: its offset moves to now.
+    /// CONSUME STREAM: advances the stream's offset to now.
     pub(crate) async fn consume_stream(
         &self,
         handle: &StatementHandle,

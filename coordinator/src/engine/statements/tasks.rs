@@ -1,7 +1,7 @@
 //! Scheduled tasks: CREATE, ALTER, DROP and EXECUTE TASK.
 //!
-//! Goes out: commands that carry the whole of what a task is afterwards, with the version that they rest on. Schedules are
-//! checked and their next tick is computed here, since the state knows no calendar.
+//! Produces commands that carry the task's complete new definition and the version that it is based on. Schedules are validated
+//! and their next tick is computed here, since the state has no calendar.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::engine::session::settings::{self, WAREHOUSE};
 use crate::engine::session::tuning::{self, only_tunes};
 use crate::jobs::schedule::Ticks;
 
-/// Times that a statement on a task is tried when somebody else changes the task meanwhile.
+/// How many times a statement on a task is tried if the task is changed concurrently.
 const TRIES: u64 = 8;
 
 fn schedule_of(schedule: &TaskSchedule) -> Schedule {
@@ -51,7 +51,7 @@ fn check_setting(name: &str, value: &str) -> Result<()> {
     settings::check(name, Some(value))
 }
 
-/// A task keeps its text where everybody who may see it reads it.
+/// Rejects secrets, because every user who may see a task can read its text.
 fn check_no_secret(text: &str) -> Result<()> {
     if !stevedore_sql::has_secret(text) {
         return Ok(());
@@ -68,8 +68,8 @@ fn check_body(body: &str) -> Result<()> {
     Ok(())
 }
 
-/// The workers of a run are its task's to choose, not its statements'; and whoever goes on with a run knows no
-/// variables that it had.
+/// Rejects statements that a task cannot run. The task chooses the workers of a run, not its statements, and a coordinator that
+/// resumes a run does not know its variables.
 pub(crate) fn check_fits_task(statement: &Statement) -> Result<()> {
     let chooses = match statement {
         Statement::Set { settings, .. } | Statement::WithSettings { settings, .. } => {
@@ -93,7 +93,7 @@ pub(crate) fn check_fits_task(statement: &Statement) -> Result<()> {
         .hint("CREATE TASK … WAREHOUSE = 'name', or ALTER TASK … SET WAREHOUSE = 'name'"))
 }
 
-/// The names of tasks, as those that exist; each once.
+/// Resolves names to existing tasks, each once.
 fn tasks_named(view: &dyn ReadView, given: &[GivenName]) -> Result<Vec<String>> {
     let mut names: Vec<String> = Vec::with_capacity(given.len());
     for name in given {
@@ -106,7 +106,7 @@ fn tasks_named(view: &dyn ReadView, given: &[GivenName]) -> Result<Vec<String>> 
     Ok(names)
 }
 
-/// Puts options into a definition.
+/// Applies options to a definition.
 fn apply_options(view: &dyn ReadView, definition: &mut TaskDefinition, options: &TaskOptions) -> Result<()> {
     if let Some(warehouse) = &options.warehouse {
         definition.warehouse = WorkerGroup::parse(warehouse).map_err(|error| error.about(warehouse))?;
@@ -133,7 +133,7 @@ fn apply_options(view: &dyn ReadView, definition: &mut TaskDefinition, options: 
     Ok(())
 }
 
-/// The options that a statement gives a task.
+/// The task options in a statement.
 pub(crate) fn options_of(statement: &Statement) -> Option<&TaskOptions> {
     match statement {
         Statement::CreateTask(create) => Some(&create.options),
@@ -162,7 +162,7 @@ fn unset(definition: &mut TaskDefinition, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// What a task is after a statement, and whether it is resumed.
+/// The task's definition after a statement, and whether the task is resumed.
 fn altered(view: &dyn ReadView, task: &Task, action: &AlterTaskAction) -> Result<(TaskDefinition, bool)> {
     let mut definition = task.definition.clone();
     let mut started = task.started;
@@ -206,7 +206,7 @@ fn altered(view: &dyn ReadView, task: &Task, action: &AlterTaskAction) -> Result
     Ok((definition, started))
 }
 
-/// The next tick of a task that is like this from now on.
+/// The next tick of a task that has this definition from now on.
 fn next_tick(
     task: &Task,
     definition: &TaskDefinition,
@@ -224,7 +224,7 @@ fn next_tick(
 }
 
 impl Engine {
-    /// What the client should know of a statement on a task: that its warehouse has no workers yet.
+    /// A note for the client about a task statement: that its warehouse has no workers yet.
     pub(crate) async fn note_of_task(&self, statement: &Statement) -> Result<Option<String>> {
         let Some(options) = options_of(statement) else { return Ok(None) };
         let tuned = tuning::note(options.settings.iter().map(|(name, _)| name));
@@ -240,7 +240,7 @@ impl Engine {
         })
     }
 
-    /// Makes the warehouse known that the options of a task name, before its workers come.
+    /// Registers the warehouse named in a task's options before any worker joins it.
     async fn expect_workers_of(&self, options: &TaskOptions) -> Result<()> {
         let Some(warehouse) = &options.warehouse else { return Ok(()) };
         let group = WorkerGroup::parse(warehouse).map_err(|error| error.about(warehouse))?;
@@ -275,7 +275,7 @@ impl Engine {
         self.command(handle, Command::Task(command)).await
     }
 
-    /// Reads an object, changes it and proposes the change, until nobody came between.
+    /// Reads an object, changes it and proposes the change, retrying on concurrent modification.
     pub(crate) async fn read_and_propose(
         &self,
         handle: &StatementHandle,
@@ -304,7 +304,8 @@ impl Engine {
             };
             let (definition, started) = altered(view, &task, &alter.action)?;
             let next_tick_ms = next_tick(&task, &definition, started, self.replica.now_ms())?;
-            // Statements reach the `@~` and the tokens of the user that they run as, so nobody writes them for another user.
+            // Statements can access the `@~` and the tokens of the user that they run as, so nobody may write them for another
+            // user.
             let is_rewritten =
                 matches!(alter.action, AlterTaskAction::ModifyBody(_) | AlterTaskAction::ModifyCondition(_));
             let takes_over = task.owner != handle.user
@@ -371,7 +372,7 @@ mod tests {
         assert_eq!(next(&slower, true), Some(11 * MINUTE));
         assert_eq!(next(&running.definition, false), None);
         assert_eq!(next(&TaskDefinition { schedule: None, ..slower }, true), None);
-        // One that is resumed begins anew.
+        // A resumed task restarts its schedule.
         let resumed = task(false, every(1), None);
         assert_eq!(next_tick(&resumed, &resumed.definition, true, MINUTE).unwrap(), Some(2 * MINUTE));
     }

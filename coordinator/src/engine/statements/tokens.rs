@@ -14,7 +14,7 @@ use crate::engine::names::mode_flags;
 use crate::engine::session::handle::StatementHandle;
 use crate::security::sign_in::access_tokens;
 
-/// How long a token is taken whose statement does not say it.
+/// The lifetime of a token whose statement specifies none.
 const USUAL_LIFE: Duration = Duration::from_secs(90 * 24 * 3_600);
 
 fn already_shown(create: &CreateToken) -> Error {
@@ -32,7 +32,7 @@ pub(crate) fn repeated_token(create: &CreateToken, first: &CommandResult) -> Res
 }
 
 impl Engine {
-    /// Whose token a statement means.
+    /// The user whose token a statement refers to.
     async fn token_user(&self, handle: &StatementHandle, named: Option<String>) -> Result<String> {
         let rights = self.rights(&handle.who).await?;
         if !rights.has_accounts() {
@@ -62,7 +62,7 @@ impl Engine {
             CommandResult::Created { id, created: true } => id,
             _ => return Execution::rows(NEW_TOKEN, &[]),
         };
-        // A statement that is run twice makes one token, which has the first run's secret.
+        // A statement that runs twice creates one token, which has the first run's secret.
         let made = accounts::access_token(&*self.replica.read().await?, id)?;
         let made = made.filter(|made| made.hash == hash).ok_or_else(|| already_shown(create))?;
         let text = access_tokens::text_of(id, &secret);

@@ -1,7 +1,7 @@
-//! COPY INTO a location: a job whose query's rows become files of a store.
+//! COPY INTO a location: a job that writes the rows of a query to files in a store.
 //!
-//! Here the statement is bound and its result read from the job's record. Workers write the files under hidden
-//! names; the leader gives them their own names in the job's committing phase (`scheduler::unload`).
+//! This module binds the statement and reads its result from the job's record. Workers write the files under hidden names, and
+//! the leader gives them their final names in the job's committing phase (`jobs::scheduler::unload`).
 
 use futures::StreamExt;
 use iceberg::spec::TableMetadata;
@@ -23,7 +23,7 @@ use crate::jobs::planner::plan::{JobPlan, RelationPlan, RelationTarget, UnloadPl
 use crate::jobs::scheduler::unload::unloaded_files;
 use crate::tables::stores::{LocationPlan, ResolvedSource};
 
-/// The most slices that read one table.
+/// The maximum number of slices that read one table.
 const MAX_PARTS: u64 = 64;
 
 impl Engine {
@@ -110,7 +110,7 @@ impl Engine {
         Ok(JobSpec { table_name, consumes, ..query_job(JobKind::Unload, handle, plan)? })
     }
 
-    /// How many slices read a table as a snapshot has it, none: the current one.
+    /// The number of slices for reading a table at a snapshot; `None` means the current one.
     pub(crate) fn parts_of(&self, metadata: &TableMetadata, snapshot: Option<i64>) -> u32 {
         let snapshot = match snapshot {
             Some(id) => metadata.snapshot_by_id(id),
@@ -127,13 +127,13 @@ impl Engine {
     }
 }
 
-/// How many slices read so many bytes in so many files.
+/// The number of slices for reading this many bytes in this many files.
 fn parts(bytes: u64, files: u64, slice_bytes: u64) -> u32 {
     let parts = bytes.div_ceil(slice_bytes.max(1)).min(files).clamp(1, MAX_PARTS);
     u32::try_from(parts).unwrap_or(1)
 }
 
-/// A location names a folder, also without its slash.
+/// A location is a directory even without a trailing slash.
 fn as_folder(path: &mut String, place: &mut LocationPlan, location: &LocationRef) {
     let slashed = |text: &mut String| {
         if !text.is_empty() && !text.ends_with('/') {
@@ -181,7 +181,7 @@ fn check_format(format: &FileFormat) -> Result<()> {
     Ok(())
 }
 
-/// Names without the query's id may be taken.
+/// Checks that the output names are free. Names without the query id may already exist.
 async fn check_free(unload: &Unload, place: &ResolvedSource) -> Result<()> {
     if unload.overwrite || (unload.include_query_id && !unload.use_raw_path) {
         return Ok(());
@@ -193,7 +193,7 @@ async fn check_free(unload: &Unload, place: &ResolvedSource) -> Result<()> {
             Err(error) => return Err(error),
         }
     } else {
-        // Partitions have folders of their own: any file of such a name counts.
+        // Partitions have their own directories, so a file with such a name counts in any of them.
         let mut files = place.store.list(&place.prefix, ListOptions::default());
         let mut found = None;
         while let Some(file) = files.next().await {

@@ -1,4 +1,4 @@
-//! CREATE, RENAME and DROP of views. A worker plans the query before the catalog has the view.
+//! CREATE, RENAME and DROP of views. A worker plans the query before the view is added to the catalog.
 
 use arrow::datatypes::Schema;
 use stevedore_sql::ast::{CreateView, ObjectRef};
@@ -14,7 +14,7 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::names::{mode_flags, view_of_name};
 use crate::engine::session::handle::StatementHandle;
 
-/// A view travels in one command, beside its names.
+/// A view must fit in one command, together with its names.
 const MAX_BYTES: usize = MAX_COMMAND_BYTES - 4096;
 
 impl Engine {
@@ -37,7 +37,7 @@ impl Engine {
             }
             let owner = handle.asked_by.as_ref().map(|asked| asked.owner.clone());
             let own = self.query_of_owner(&state, handle, owner, &database, &create.text)?;
-            // It is read as if it were there, so that a circle shows.
+            // Resolve the view as if it already existed, to detect cycles.
             select_all(view.clone(), &|name| {
                 if *name == view { Ok(Some(own.clone())) } else { self.query_of_view(&state, handle, name) }
             })?
@@ -84,7 +84,7 @@ impl Engine {
     }
 }
 
-/// The columns of a view whose query gives these, under the names that CREATE VIEW lists.
+/// The columns of a view whose query has this schema, under the names that CREATE VIEW lists.
 fn columns_of(schema: &Schema, names: Option<&[String]>) -> Result<Vec<ViewColumn>> {
     let given = schema.fields().len();
     if let Some(names) = names.filter(|names| names.len() != given) {
@@ -100,7 +100,7 @@ fn columns_of(schema: &Schema, names: Option<&[String]>) -> Result<Vec<ViewColum
             columns.push(ViewColumn { name: name.to_lowercase(), source: Some(own), ty });
             continue;
         }
-        // So the worker names the second column of a name.
+        // The worker adds this suffix to the second column with the same name.
         let first = own.strip_suffix(":1").unwrap_or(&own);
         if columns.iter().any(|column| column.name.eq_ignore_ascii_case(first)) {
             return Err(Error::invalid(format!("the query returns two columns named '{first}'"))

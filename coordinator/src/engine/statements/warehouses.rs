@@ -1,6 +1,6 @@
-//! DROP WAREHOUSE, and warehouses that a task names before their workers come.
+//! DROP WAREHOUSE, and warehouses that a task names before any worker joins them.
 //!
-//! Must never forget a group of which a worker lives: the state cannot know it.
+//! Never drops a group that has a live worker. This is checked here because the state does not know which workers are alive.
 
 use stevedore_proto::v1::WorkerStatus;
 use stevedore_state::command::Command;
@@ -14,7 +14,7 @@ use crate::engine::core::{Engine, Execution};
 use crate::engine::session::handle::StatementHandle;
 
 impl Engine {
-    /// Makes a warehouse known that a task names before its workers come.
+    /// Registers a warehouse that a task names before any worker joins it.
     pub(crate) async fn expect_workers(&self, group: &WorkerGroup) -> Result<()> {
         if require_worker_group(&*self.replica.read().await?, group).is_err() {
             self.replica.propose(Command::NoteWorkerGroup { group: group.clone() }).await?;

@@ -1,4 +1,4 @@
-//! What a COPY says, bound to the objects that it names.
+//! Binds a COPY statement to the objects that it names.
 
 use futures::{StreamExt, stream};
 use stevedore_sql::ast::{ColumnMatchMode, CopyInto, CopyOptions, CopySource, OnError};
@@ -28,11 +28,10 @@ use crate::tables::stores::SourcePlan;
 pub(crate) struct BoundCopy {
     /// `database.table`, for messages.
     pub(crate) table_name: String,
-    /// The target.
+    /// The target table.
     pub(crate) table: Table,
-    /// The statement's options, then the stage's.
+    /// The statement's options, falling back to the stage's.
     pub(crate) options: CopyOptions,
-    /// What is to be done.
     pub(crate) plan: CopyPlan,
 }
 
@@ -49,7 +48,7 @@ fn on_error_of(on_error: OnError) -> StateOnError {
 }
 
 impl Engine {
-    /// What a COPY says, bound to the objects that it names.
+    /// Binds a COPY to the objects that it names, and builds its plan.
     pub(crate) async fn bind_copy_plan(
         &self,
         handle: &StatementHandle,
@@ -107,7 +106,7 @@ impl Engine {
         };
         let evolution = evolution_plan(&table, copy, &format, &options)?;
         if evolution.is_some() {
-            // Its files may bring columns.
+            // Its files may add columns.
             let mut needs = Needs::default();
             needs.relation(Privilege::Alter, &copy.table);
             self.require(handle, &needs, &mut Entry::default()).await.map_err(|error| {
@@ -118,7 +117,7 @@ impl Engine {
         Ok(BoundCopy { table_name: format!("{database}.{}", table.name), table, options, plan })
     }
 
-    /// The columns that a COPY of these files would add to its table, with ids that nothing else of it has.
+    /// The columns that a COPY of these files would add to its table, with field ids that the table does not use.
     pub(crate) async fn new_columns(&self, bound: &BoundCopy, files: &[FileEntry]) -> Result<Vec<Column>> {
         let Some(evolution) = &bound.plan.evolution else { return Ok(Vec::new()) };
         let source = self.stores.resolve(&*self.replica.local(), &bound.plan.source)?;
@@ -144,7 +143,7 @@ impl Engine {
     }
 }
 
-/// The plan of a COPY whose names are bound, and which takes the table as it is.
+/// The plan of a bound COPY that does not change the table's schema.
 pub(crate) fn copy_plan(
     handle: &StatementHandle,
     source: SourcePlan,

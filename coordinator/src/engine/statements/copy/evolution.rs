@@ -1,4 +1,4 @@
-//! Schema evolution as statements see it: whether a COPY brings columns, and which, before it runs.
+//! Schema evolution for statements: whether a COPY adds columns, and which ones, before it runs.
 
 use stevedore_sql::ast::{CopyInto, CopyOptions, CopySource};
 use stevedore_state::catalog::Table;
@@ -8,10 +8,10 @@ use stevedore_types::{Error, Result};
 use crate::jobs::planner::plan::EvolutionPlan;
 use crate::tables::committer::options::takes_new_columns;
 
-/// How the columns are found that a COPY brings; `None`: it takes the table as it is.
+/// How a COPY finds the columns to add; `None` if it does not change the table's schema.
 ///
 /// # Errors
-/// Invalid input for SCHEMA_EVOLUTION in a statement that brings none, or finds them otherwise.
+/// Invalid input for SCHEMA_EVOLUTION in a statement that adds no columns, or finds them without sampling.
 pub(crate) fn evolution_plan(
     table: &Table,
     copy: &CopyInto,

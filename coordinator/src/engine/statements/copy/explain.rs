@@ -1,10 +1,9 @@
-//! EXPLAIN COPY INTO: what a COPY would do and what is wrong with it, without doing it.
+//! EXPLAIN COPY INTO: what a COPY would do and what is wrong with it, without running it.
 //!
-//! Comes in: the parsed COPY with the problems of its options. Goes out: one table of rows, in sections:
-//! every problem that can be found at once; the statement's facts; the files by what would become of
-//! them; the columns one by one; the files by name. Files are listed and looked up in the ledger, the
-//! first ones are looked into by a worker. Must never claim, record or write anything. What is wrong with
-//! the statement is a row, never an error.
+//! Takes the parsed COPY and the problems with its options. Returns one table, in sections: all problems that can be found up
+//! front, the statement's properties, the files by status, the columns, and the files by name. Files are listed and looked up
+//! in the ledger, and a worker inspects the first few. Never claims, records or writes anything. A problem with the statement
+//! is reported as a row, never as an error.
 
 use std::collections::BTreeMap;
 
@@ -38,13 +37,13 @@ use crate::jobs::planner::slots;
 use crate::jobs::planner::splitting::can_split;
 use crate::tables::stores::{LocationPlan, SourcePlan};
 
-/// Files that are listed at most.
+/// The maximum number of files listed.
 const MAX_LISTED: usize = 1_000_000;
-/// Files of a status that are shown by name.
+/// The maximum number of files shown by name for each status.
 const MAX_DISPLAYED: usize = 100;
-/// Files that are looked into.
+/// The number of files inspected.
 const SAMPLED_FILES: usize = 8;
-/// Files that are looked into for columns that the table lacks.
+/// The maximum number of files inspected for columns that the table lacks.
 const MAX_EVOLUTION_FILES: usize = 10_000;
 
 /// The statuses of files, in the order in which they are shown.
@@ -58,7 +57,7 @@ const STATUSES: &[(&str, &str)] = &[
     ("rejected", "an earlier COPY rejected every row, and nothing has changed since: skipped"),
 ];
 
-/// The rows of the answer.
+/// The rows of the result.
 #[derive(Debug, Default)]
 struct Report {
     problems: Vec<Vec<Value>>,
@@ -70,7 +69,7 @@ struct Report {
 impl Report {
     fn problem(&mut self, name: &str, error: &Error) {
         let row = vec!["problem".into(), name.into(), "error".into(), Value::Null, error.to_string().into()];
-        // Two ways may lead to the same finding.
+        // Two checks may find the same problem.
         if !self.problems.contains(&row) {
             self.problems.push(row);
         }
@@ -95,10 +94,10 @@ impl Report {
     }
 }
 
-/// A file that is shown: its name, its size, and what there is to say of it.
+/// A displayed file: its name, its size and a remark.
 type ListedFileRow = (String, u64, Option<String>);
 
-/// What a listing holds, by what would become of it.
+/// The files of a listing, grouped by what the COPY would do with them.
 #[derive(Debug, Default)]
 struct ListingSummary {
     counts: BTreeMap<&'static str, (u64, u64)>,
@@ -140,7 +139,7 @@ impl Engine {
         if let Some((source, _)) = &planned {
             report.fact("location", None, Some(place_text(source)));
         }
-        // Of a stage that is not there nobody knows it.
+        // The format of a missing stage is unknown.
         let is_said = planned.is_some() || copy.file_format.is_some();
         if let Some(format) = format.as_ref().filter(|_| is_said) {
             report.fact("file format", None, Some(format.kind.to_string()));
@@ -213,7 +212,7 @@ impl Engine {
                 found.packed.push(PackFile { file: FileIndex(taken), size: file.version.size, splittable });
                 taken += 1;
             }
-            // Where nothing is new, what was loaded before still says what the columns are.
+            // If no file is new, previously loaded files still show what the columns are.
             let was_loaded = matches!(outcome, ClaimOutcome::AlreadyLoaded | ClaimOutcome::Changed);
             if found.first.len() < looked_into && (is_new || (taken == 0 && was_loaded)) {
                 found.first.push(file);
@@ -296,7 +295,7 @@ impl Engine {
         if files.is_empty() {
             return;
         }
-        // A transform is compiled and tried on a row: its types depend on the files.
+        // A transform is compiled and tried on a row, because its types depend on the files.
         let question = match &copy.source {
             CopySource::Transform(_) => CopyQuestion::Rows(Some(1)),
             CopySource::Location(_) => CopyQuestion::Columns,
@@ -349,7 +348,7 @@ impl Engine {
     }
 }
 
-/// The target's columns; each that does not exist is a problem.
+/// The target columns. Each one that does not exist is reported as a problem.
 fn checked_columns<'a>(report: &mut Report, schema: &'a TableSchema, copy: &CopyInto) -> Vec<&'a Column> {
     let columns = match &copy.columns {
         None => schema.columns.iter().collect(),
@@ -382,7 +381,7 @@ fn checked_columns<'a>(report: &mut Report, schema: &'a TableSchema, copy: &Copy
             report
                 .problem("transform", &Error::not_supported_yet("parameters in the transform of COPY INTO"));
         }
-        // The parser has compared it with the columns that are named.
+        // If there is a column list, the parser has already checked the count against it.
         if let Some(count) = transform.expression_count().filter(|count| *count != columns.len())
             && copy.columns.is_none()
         {
@@ -396,7 +395,7 @@ fn checked_columns<'a>(report: &mut Report, schema: &'a TableSchema, copy: &Copy
     columns
 }
 
-/// An expression of a transform for people to read: never as it is rendered for workers.
+/// A transform expression in human-readable form, never as it is rendered for workers.
 fn expression(item: &TransformItem) -> String {
     let cast = item.cast.as_ref().map(|ty| format!("::{ty}")).unwrap_or_default();
     match (&item.source, &item.alias) {

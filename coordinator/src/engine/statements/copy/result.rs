@@ -1,4 +1,4 @@
-//! What a COPY INTO a table answers: a row for each file that was loaded or failed, read from its job's record.
+//! The result of COPY INTO a table: one row per loaded or failed file, read from the job's record.
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
@@ -17,8 +17,7 @@ use crate::jobs::planner::plan::JobPlan;
 const PAGE: usize = 1_000;
 
 impl Engine {
-    /// A row for each file, by name; of more files than a listing is sorted up to, in the order of the listing, handed
-    /// on as they are read.
+    /// Returns one row per file, sorted by name. Above the sort limit for listings, rows are streamed in listing order instead.
     pub(crate) async fn copy_result(&self, job: &Job) -> Result<Execution> {
         let spec = jobs::job_spec(&*self.replica.local(), job.id)?
             .ok_or_else(|| Error::not_found(format!("job {} is no longer in the job history", job.id)))?;
@@ -51,11 +50,11 @@ impl Engine {
     }
 }
 
-/// Which files of a COPY its answer tells, and how.
+/// Which files the result of a COPY reports, and how.
 #[derive(Clone, Copy)]
 struct ReportedFiles {
     failed_only: bool,
-    /// Errors that were tolerated are not told.
+    /// Whether to omit errors that were tolerated.
     tolerated: bool,
 }
 
@@ -77,7 +76,7 @@ impl ReportedFiles {
     }
 }
 
-/// What became of the files of an ended job, in claiming order.
+/// The outcomes of the files of an ended job, in claim order.
 fn pages_of_files(replica: Replica, job: Job) -> BoxStream<'static, Result<Vec<FileStatus>>> {
     let page = move |(after, seen): (Option<FileIndex>, u32)| {
         let page = jobs::file_statuses(&*replica.local(), &job, after, PAGE).and_then(|page| {

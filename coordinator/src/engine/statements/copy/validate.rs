@@ -1,8 +1,7 @@
-//! COPY INTO … VALIDATION_MODE: what a COPY would do, without doing it.
+//! COPY INTO … VALIDATION_MODE: what a COPY would do, without running it.
 //!
-//! Comes in: a bound COPY. Goes out: a worker's answer, relayed. The files are those that the COPY would
-//! take now, by the ledger, or for RETURN_ALL_ERRORS all that hold something. Must never claim, record or
-//! write anything: no job is made.
+//! Takes a bound COPY and relays a worker's result. Reads the files that the COPY would load now according to the ledger, or
+//! all non-empty files for RETURN_ALL_ERRORS. Never claims, records or writes anything, and creates no job.
 
 use arrow::datatypes::SchemaRef;
 use stevedore_proto::v1;
@@ -28,7 +27,7 @@ fn question_of(mode: ValidationMode) -> CopyQuestion {
 }
 
 impl Engine {
-    /// The columns that validating will give.
+    /// The columns that validation will return.
     pub(crate) async fn validation_schema(
         &self,
         handle: &StatementHandle,
@@ -36,7 +35,7 @@ impl Engine {
     ) -> Result<SchemaRef> {
         let bound = self.bind_copy_plan(handle, copy).await?;
         let mode = copy.validation.unwrap_or(ValidationMode::ReturnErrors);
-        // Rows have the columns that the COPY would bring as well.
+        // The rows also include the columns that the COPY would add.
         let columns = match mode {
             ValidationMode::ReturnRows(_) if bound.plan.evolution.is_some() => {
                 self.new_columns(&bound, &self.validated_files(&bound, false).await?).await?
@@ -55,7 +54,7 @@ impl Engine {
         self.relay(handle, &self.check_of(&bound, &files, &columns, question_of(mode)).await?).await
     }
 
-    /// A question about files of a COPY that brings some columns.
+    /// Builds the worker query that checks `files` for a COPY that adds `columns`.
     pub(crate) async fn check_of(
         &self,
         bound: &BoundCopy,
@@ -80,7 +79,7 @@ impl Engine {
             let taken = u32::try_from(files.len()).unwrap_or(u32::MAX);
             match screening.screen(&file, taken).await?.outcome {
                 ClaimOutcome::Claimed(_) => {}
-                // Whatever else is listed would not be taken either.
+                // No later file in the listing would be loaded either.
                 ClaimOutcome::OverMaxFiles => break,
                 _ => continue,
             }

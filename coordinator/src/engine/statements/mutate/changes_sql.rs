@@ -1,4 +1,4 @@
-//! The query of a DELETE, UPDATE or MERGE INTO: a row for each change.
+//! The query of a DELETE, UPDATE or MERGE INTO, which returns one row per change.
 
 use stevedore_sql::ast::{Assignment, Change, MergeAction, MergeClause, Mutation, ObjectRef};
 use stevedore_types::row_action::RowAction;
@@ -7,22 +7,22 @@ use stevedore_types::{Error, Result};
 
 use crate::engine::names::target_columns;
 
-/// A name as workers match it.
+/// Quotes a name in the form that workers match.
 fn quoted(name: &str) -> String {
     format!("\"{}\"", name.to_lowercase().replace('"', "\"\""))
 }
 
-/// A value of a column; `None` is its default.
+/// The expression for a column's value; `None` means its default.
 fn given<'a>(column: &'a Column, value: Option<&'a str>) -> &'a str {
     value.or(column.default.as_deref()).unwrap_or("NULL")
 }
 
-/// The same in the column's type, as values of several clauses need it to be one column.
+/// The value cast to the column's type, so that the values of several clauses can form one column.
 fn value_of(column: &Column, value: Option<&str>) -> String {
     format!("__cast({}, '{}')", given(column, value), column.ty.to_string().replace('\'', "''"))
 }
 
-/// The values that assignments give, by column.
+/// The assigned values, by column.
 fn assigned<'a>(
     schema: &'a TableSchema,
     set: &'a [Assignment],
@@ -33,7 +33,7 @@ fn assigned<'a>(
     Ok(columns.into_iter().zip(set.iter().map(|assignment| assignment.value.as_deref())).collect())
 }
 
-/// Which rows of a source a MERGE looks at. Other statements have no others.
+/// Which source rows a MERGE considers. Other statements always use all rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SourceRows {
     All,
@@ -43,11 +43,11 @@ pub(crate) enum SourceRows {
     Unmatched,
 }
 
-/// The query with a row for each change.
+/// Builds the query that returns one row per change.
 pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: SourceRows) -> Result<String> {
     let alias = &mutation.alias;
     let row = format!("{alias}.\"__target_file\", {alias}.\"__target_row\"");
-    // Which row the new one was before.
+    // The lineage of the row that the new row replaces.
     let lineage =
         ["origin", "origin_row", "added"].map(|name| format!("{alias}.\"__target_{name}\"")).join(", ");
     let tail = |from: &str, filter: &Option<String>| match filter {
@@ -61,7 +61,7 @@ pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: Sourc
         Change::Update { from, filter, set } => {
             let set = assigned(schema, set, &mutation.table)?;
             let new = |column: &Column| match set.iter().find(|(known, _)| known.id == column.id) {
-                // Who writes it casts it, and knows which column does not fit.
+                // The writer casts the value, and can report which column it does not fit.
                 Some((_, value)) => given(column, *value).to_owned(),
                 None => format!("{alias}.{}", quoted(&column.name)),
             };
@@ -85,7 +85,7 @@ pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: Sourc
             let new = values(schema, &mut |column| {
                 merge.by_clause(clauses, "NULL", &mut |action| merge.value(action, column))
             })?;
-            // Rows of the source that match nothing are wanted only where they are inserted.
+            // Unmatched source rows are needed only if they are inserted.
             let (join, filter) = match rows {
                 SourceRows::All if mutation.inserts() => ("LEFT", String::new()),
                 SourceRows::All | SourceRows::Matched => ("INNER", String::new()),
@@ -99,7 +99,7 @@ pub(crate) fn changes_sql(mutation: &Mutation, schema: &TableSchema, rows: Sourc
     })
 }
 
-/// The columns of the new row, each under a name of its own.
+/// The columns of the new row, each with its own alias.
 fn values(schema: &TableSchema, value: &mut dyn FnMut(&Column) -> Result<String>) -> Result<String> {
     let columns = schema
         .columns
@@ -109,7 +109,7 @@ fn values(schema: &TableSchema, value: &mut dyn FnMut(&Column) -> Result<String>
     Ok(columns.collect::<Result<Vec<_>>>()?.join(", "))
 }
 
-/// What the clauses of a MERGE are rendered with.
+/// The context for rendering the clauses of a MERGE.
 struct Merge<'a> {
     alias: &'a str,
     source_alias: &'a str,
@@ -118,7 +118,7 @@ struct Merge<'a> {
 }
 
 impl Merge<'_> {
-    /// What the first clause that holds for a row gives.
+    /// The value from the first clause that applies to a row.
     fn by_clause(
         &self,
         clauses: &[MergeClause],
@@ -135,7 +135,7 @@ impl Merge<'_> {
         Ok(format!("{text} ELSE {otherwise} END"))
     }
 
-    /// A column of the row that an action makes.
+    /// The value of a column in the row that an action produces.
     fn value(&self, action: &MergeAction, column: &Column) -> Result<String> {
         let same = || format!("{}.{}", self.source_alias, quoted(&column.name));
         Ok(match action {

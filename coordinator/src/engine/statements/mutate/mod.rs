@@ -1,10 +1,11 @@
 //! DELETE, UPDATE and MERGE INTO.
 //!
-//! Comes in: the pieces of the statement's query. Goes out: a job whose query has a row for each change: which
-//! row of the target, what happens to it, and the row that takes its place. Workers run it over their share of
-//! the target's files, and write the files that hold such rows again without them. Such statements have a table in turn;
-//! where a commit still finds one of these files changed, by a transaction or a client of another coordinator, it fails the
-//! job, and the statement is run again on the rows as they are by then.
+//! Takes the parts of the statement's query, and creates a job whose query returns one row per change: the target row, the
+//! action, and the replacement row. Workers run the query over their share of the target's files, and rewrite the files that
+//! contain such rows without them.
+//!
+//! These statements take a per-table lock. If the commit still finds that one of the files was changed, by a transaction or by
+//! a client of another coordinator, the job fails and the statement is rerun on the current rows.
 
 mod changes_sql;
 
@@ -36,7 +37,7 @@ use crate::jobs::planner::spec::number_target;
 use crate::tables::locks;
 use crate::tables::locks::TableLock;
 
-/// How often somebody who waits for a table looks what for.
+/// How often a statement that waits for a table checks what it is waiting for.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 fn kind_of(change: &Change) -> JobKind {
@@ -47,14 +48,14 @@ fn kind_of(change: &Change) -> JobKind {
     }
 }
 
-/// A column that a MERGE expects in its source, where the source lacks it. That of the target does not do.
+/// Improves the error for a column that a MERGE expects in its source and that only the target has.
 fn not_in_source(error: Error, change: &Change, schema: &TableSchema) -> Error {
     let Change::Merge { clauses, .. } = change else { return error };
     let missing = match (error.kind(), error.subject()) {
         (ErrorKind::NotFound, Some(name)) => name.to_lowercase(),
         _ => return error,
     };
-    // The target has it: it can only be the source that was asked.
+    // If the target has the column, the failed lookup must have been in the source.
     if !schema.columns.iter().any(|column| column.name.to_lowercase() == missing) {
         return error;
     }
@@ -84,8 +85,9 @@ struct Changes {
 }
 
 impl Engine {
-    /// Waits until no other statement changes rows of a table, so that each finds them as the one before has left them;
-    /// the turn lasts until the answer is dropped. Statements of transactions have versions of their own to change.
+    /// Waits until no other statement is changing the table's rows, so that each sees the result of the previous one. The lock
+    /// is held until the returned value is dropped. Statements in transactions need no lock, since they change their own
+    /// versions.
     async fn turn(&self, handle: &StatementHandle, table: &ObjectRef) -> Result<Option<TableLock>> {
         if handle.transaction_id().is_some() {
             return Ok(None);
@@ -93,7 +95,7 @@ impl Engine {
         let table = self.require_table(&*self.replica.read().await?, handle, table)?.id;
         let context = self.context();
         let turn = locks::to_change_rows(&context, table).await;
-        // Jobs without a turn: submitted ones, and those whose coordinator or leader is gone.
+        // Wait for jobs that hold no lock: submitted ones, and those whose coordinator or leader is gone.
         while let Some(job) = locks::row_change(&context, table).await? {
             let _ = timeout(POLL_INTERVAL, self.replica.wait_for_job(job)).await;
         }
@@ -101,7 +103,7 @@ impl Engine {
     }
 
     pub(crate) async fn mutate(&self, handle: &StatementHandle, mutation: &Mutation) -> Result<Execution> {
-        // A statement that is asked for again finds its job.
+        // A retried statement finds its existing job.
         let _turn = match self.job_exists(handle).await? {
             true => None,
             false => self.turn(handle, &mutation.table).await?,
@@ -114,7 +116,7 @@ impl Engine {
                 self.create_job(id, spec).await?;
             }
             match self.job_result(id).await {
-                // Of two who consume a stream one is told so, and may try again.
+                // If two statements consume the same stream, the loser gets an error and may try again.
                 Err(error) if error.is_lost_race() && run + 1 < MAX_RUNS && !self.has_lost_stream(id)? => {
                     tracing::info!(job = %id, %error, "retrying the statement on the current rows");
                     run += 1;
@@ -129,7 +131,7 @@ impl Engine {
         Ok(Execution::rows(mutation_columns(mutation), &[counts])?.with_affected(rows_changed(&job)))
     }
 
-    /// Whether somebody else consumed what a run was to consume.
+    /// Whether another statement consumed the changes that this run was to consume.
     fn has_lost_stream(&self, run: JobId) -> Result<bool> {
         let view = self.replica.local();
         let spec = jobs::job_spec(&*view, run)?;
@@ -139,13 +141,13 @@ impl Engine {
         })
     }
 
-    /// The query with a row for each change of the target's rows as they are.
+    /// Builds the query that returns one row per change to the target's current rows.
     async fn changes(&self, handle: &StatementHandle, mutation: &Mutation) -> Result<Changes> {
         let view = self.replica.read().await?;
         let (database, _) = self.qualify(handle, &mutation.table);
         let table = self.require_table(&*view, handle, &mutation.table)?;
         let relations = self.plan_relations_of(handle, &mutation.relations).await?;
-        // The rows, the columns and the snapshot are those of one version of the table.
+        // The rows, the columns and the snapshot all come from the same version of the table.
         let location = relations.iter().find_map(|relation| match relation {
             RelationPlan { name, target: RelationTarget::Table { metadata_location, .. } }
                 if *name == mutation.target =>
@@ -174,7 +176,7 @@ impl Engine {
         Ok((QuerySpec { sql, ..spec }, Self::pins_of(&relations)))
     }
 
-    /// The columns of EXPLAIN DELETE and its like.
+    /// The columns of EXPLAIN DELETE, UPDATE and MERGE INTO.
     pub(crate) async fn describe_changes(
         &self,
         handle: &StatementHandle,
@@ -188,8 +190,8 @@ impl Engine {
         Ok(Description { kind, schema, parameters, pins, is_job: false, notes })
     }
 
-    /// EXPLAIN DELETE and its like: the plan of the query that finds the changes, as a worker would run it. Nothing
-    /// of it is run.
+    /// EXPLAIN DELETE, UPDATE and MERGE INTO: the plan of the query that finds the changes, as a worker would run it. Nothing
+    /// is executed.
     pub(crate) async fn explain_changes(
         &self,
         handle: &StatementHandle,
@@ -201,7 +203,7 @@ impl Engine {
         self.relay(handle, &spec).await
     }
 
-    /// The specification of a run, whose job this is.
+    /// Builds the specification of the job for one run.
     pub(crate) async fn bind_mutation(
         &self,
         handle: &StatementHandle,
@@ -211,15 +213,16 @@ impl Engine {
         check_parameters(handle, mutation.parameters)?;
         let Changes { table, database, relations, metadata, schema, sql, spec } =
             self.changes(handle, mutation).await?;
-        // What is wrong with the statement is told before there is a job.
+        // Report errors in the statement before a job is created.
         let described = self.workers.describe(&handle.group()?, &spec).await;
         described.map_err(|error| not_in_source(error, &mutation.change, &schema))?;
-        // Files are listed anew for each slice, and chance is another for each: only one may look then.
+        // Each slice would list files again and get different random values, so such statements use a single slice.
         let listed = relations.iter().any(|relation| {
             matches!(relation.target, RelationTarget::Stage { .. } | RelationTarget::Schema { .. })
         });
         let parts = if listed || !mutation.repeatable { 1 } else { self.parts_of(&metadata, None) };
-        // Of a share alone nobody knows which rows of the source match nothing: a slice of its own looks at all.
+        // A slice with only a share of the target cannot tell which source rows match nothing, so a separate slice reads all of
+        // it.
         let apart = parts > 1 && mutation.inserts();
         let rows = |rows: SourceRows| changes_sql(mutation, &schema, rows);
         let (sql, insertions) = match apart {
