@@ -1,4 +1,4 @@
-//! The coordinator's data folder: creates it, and keeps its contents from other accounts and from stages.
+//! Creates the coordinator's data directory, and protects its contents from other accounts and from stages.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,11 +8,11 @@ use stevedore_storage::{Warehouse, protect_local_path};
 use stevedore_types::storage_type::StorageType;
 use stevedore_types::{Error, Result};
 
-/// What the coordinator and a worker beside it keep there.
+/// The files that the coordinator and a co-located worker store there.
 const OWN_FILES: [&str; 8] =
     ["raft", "audit", "sealing.key", "sealing.new", "unused-files", "backup.partial", "worker", "warehouse"];
 
-/// Creates the folder, and hides the server's files in it from `fs://`.
+/// Creates the directory, and hides the server's files in it from `fs://`.
 pub(crate) fn prepare(folder: &Path) -> Result<()> {
     std::fs::create_dir_all(folder)
         .map_err(|e| Error::from(e).context(format!("data directory '{}'", folder.display())))?;
@@ -28,7 +28,7 @@ pub(crate) fn protect_warehouse(warehouse: &Warehouse) {
     }
 }
 
-/// Makes the Raft folder, which has the password hashes, accessible to its owner only. Some volumes have fixed modes.
+/// Makes the Raft directory, which contains the password hashes, accessible only to its owner. Some volumes have fixed modes.
 pub(crate) fn restrict_state(folder: &Path) {
     let raft = folder.join("raft");
     if let Err(error) = std::fs::set_permissions(&raft, Permissions::from_mode(0o700)) {

@@ -1,4 +1,4 @@
-//! Work that only the leader does: begun with each term of this node's, ended with it.
+//! Runs leader-only work, which starts and stops with each of this node's terms as leader.
 
 use std::future::Future;
 
@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::supervisor::propagate_panic;
 
-/// Calls `lead` whenever the node begins to lead with all that was committed before, and cancels its token when
-/// the term or the process ends; `lead` then has to end. If `lead` panics, so does this function.
+/// Calls `lead` whenever the node has become leader and has applied all earlier commits. Cancels its token when the term or
+/// the process ends, after which `lead` must return. If `lead` panics, so does this function.
 pub async fn while_leading<F>(
     mut status: watch::Receiver<Status>,
     shutdown: CancellationToken,

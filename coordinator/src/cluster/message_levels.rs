@@ -1,8 +1,8 @@
-//! The feature level that a worker must know to do what a message asks.
+//! The feature level that a worker must support to execute a message.
 //!
-//! What an older worker would pass over or take for something else is named here; everything is taken apart by name, so
-//! that a new field does not compile before somebody has said of which level it is. What older workers refuse by
-//! themselves (a function that they do not have) needs no level.
+//! This module lists everything that an older worker would ignore or misinterpret. Every message is destructured in full,
+//! so that a new field does not compile until it is assigned a level. Features that older workers reject on their own (such
+//! as an unknown function) need no level.
 
 use stevedore_proto::v1::relation::Relation as Target;
 use stevedore_proto::v1::slice_spec::Source;
@@ -33,7 +33,7 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         helpers: _,
         helper_tokens: _,
         portion_bytes: _,
-        // Older workers tell all in the words of level 0, which are understood at every level.
+        // Older workers report everything in level 0 terms, which every level understands.
         feature_level: _,
         source,
     } = spec;
@@ -65,7 +65,7 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
     of_source.max(scan_optimizations::level(settings.get(scan_optimizations::SETTING)))
 }
 
-/// Of a query, or of what is asked in its place.
+/// The level of a query, or of a request that is sent as one.
 pub fn of_query(spec: &QuerySpec) -> u32 {
     let QuerySpec {
         sql: _,
@@ -76,7 +76,7 @@ pub fn of_query(spec: &QuerySpec) -> u32 {
         check,
         portion,
         started_on_ms: _,
-        // Older workers tell none.
+        // Older workers just report no progress.
         tell_progress: _,
     } = spec;
     let of_check = |check: &CopyCheck| {
@@ -106,7 +106,7 @@ fn of_copy(copy: &CopySource) -> u32 {
         disable_variant_check: _,
         evolves: _,
         lossless,
-        // Older workers leave such a file out, as they always have.
+        // Older workers skip such a file, as they always have.
         takes_all: _,
     } = copy;
     u32::from(*lossless).max(highest(scan.iter().map(of_scan)))
@@ -132,7 +132,7 @@ fn of_relation(relation: &Relation) -> u32 {
 
 fn of_scan(scan: &StageScan) -> u32 {
     let StageScan { storage, file_format, files, case_sensitive: _, folders_from } = scan;
-    // An empty one is to be found out, which only newer workers do.
+    // An empty format must be detected, which only newer workers can do.
     let format = serde_json::from_str(file_format).map_or(1, |format: FileFormat| format.level());
     let has_columns = |file: &FileTask| {
         let from = folders_from.and_then(|from| usize::try_from(from).ok());

@@ -1,6 +1,6 @@
-//! The metrics of this node that nobody's work sets in passing: where it stands in the log, its disk, its queries.
+//! Node metrics that are sampled periodically: the log position, disk space and queries.
 //!
-//! What counts events is there from the start, as zero, so that its first increase is seen.
+//! Counters are initialized to zero at startup, so that their first increment is visible.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::cluster::node_stats::NodeStats;
 use crate::cluster::replica::Replica;
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Counters without labels; those with some have a place of their own.
+/// Counters without labels. Those with labels are initialized separately.
 const COUNTERS: [&str; 11] = [
     "stevedore_backup_failures_total",
     "stevedore_commit_conflicts_total",
@@ -30,7 +30,7 @@ const COUNTERS: [&str; 11] = [
     "stevedore_unused_files_deleted_total",
 ];
 
-/// Sets them until shutdown.
+/// Updates the metrics until shutdown.
 pub async fn keep(replica: Replica, vitals: NodeStats, data_dir: PathBuf, shutdown: CancellationToken) {
     let _disk = AbortOnDropHandle::new(tokio::spawn(vitals.disk.clone().watch(data_dir)));
     let warehouse = vitals.warehouse.clone();

@@ -1,5 +1,5 @@
-//! What a coordinator knows of itself beside the replicated state, and tells the others when they ask: the queries that it
-//! has on workers, its disk, the warehouse and the scheduled backups.
+//! A coordinator's local status, which is not replicated and which it reports to the others on request: its queries on
+//! workers, its disk, the warehouse and the scheduled backups.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -14,14 +14,14 @@ use stevedore_types::worker_group::WorkerGroup;
 
 use crate::tables::warehouse_health::WarehouseHealth;
 
-/// A query that found no worker is wanted for so long after it: whoever starts workers looks now and then only.
+/// A query that found no worker counts as demand for this long, because whatever starts workers polls only occasionally.
 const MISSED_FOR: Duration = Duration::from_secs(120);
-/// Between two looks at the disk.
+/// How often the disk is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// Of a large disk, less than this is little, bytes.
+/// A disk is nearly full below this many free bytes, or below a tenth of its size if that is less.
 const LITTLE: u64 = 10 << 30;
 
-/// All of it. A clone is another handle to the same.
+/// Clones share the same data.
 #[derive(Debug, Clone)]
 pub struct NodeStats {
     pub queries: Arc<Queries>,
@@ -72,7 +72,7 @@ struct Demand {
 #[derive(Debug, Default)]
 pub struct Queries(Mutex<BTreeMap<WorkerGroup, Demand>>);
 
-/// A query that is under way as long as this lives.
+/// Counts a query as running until it is dropped.
 #[derive(Debug)]
 pub struct QueryGuard {
     queries: Arc<Queries>,
@@ -88,23 +88,23 @@ impl Drop for QueryGuard {
 }
 
 impl Queries {
-    /// Counts a query from now on, also while it waits for a worker.
+    /// Starts counting a query, including the time that it waits for a worker.
     pub fn begin(self: &Arc<Self>, group: &WorkerGroup) -> QueryGuard {
         self.0.lock().entry(group.clone()).or_default().under_way += 1;
         QueryGuard { queries: self.clone(), group: group.clone() }
     }
 
-    /// Notes that a query failed because its group has no worker.
+    /// Records that a query failed because its group has no worker.
     pub fn miss(&self, group: &WorkerGroup) {
         self.0.lock().entry(group.clone()).or_default().missed = Some(Instant::now());
     }
 
-    /// As [`Queries::wanted`], for a message.
+    /// Like [`Queries::wanted`], but keyed by group name, for use in messages.
     pub fn by_name(&self) -> HashMap<String, u32> {
         self.wanted().into_iter().map(|(group, wanted)| (group.to_string(), wanted)).collect()
     }
 
-    /// The workers' slots that they would take, by group.
+    /// The number of worker slots that the queries need, by group.
     pub fn wanted(&self) -> BTreeMap<WorkerGroup, u32> {
         let wanted = |demand: &Demand| {
             let is_missed = demand.missed.is_some_and(|missed| missed.elapsed() < MISSED_FOR);
@@ -114,12 +114,10 @@ impl Queries {
     }
 }
 
-/// What a disk has, bytes.
+/// Disk space, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
-    /// What can still be written.
     pub free: u64,
-    /// All of it.
     pub size: u64,
 }
 
@@ -129,17 +127,17 @@ impl Space {
     }
 }
 
-/// The disk of the data folder, as it was last found.
+/// The last measured space on the disk of the data directory.
 #[derive(Debug, Default)]
 pub struct Disk(Mutex<Option<Space>>);
 
 impl Disk {
-    /// What the last look found.
+    /// The latest measurement.
     pub fn space(&self) -> Option<Space> {
         *self.0.lock()
     }
 
-    /// What an operator should do something about; empty: nothing.
+    /// The problem that needs an operator; empty if there is none.
     pub fn trouble(&self) -> String {
         match self.space().filter(|space| space.is_scarce()) {
             Some(space) => format!("the disk of the data directory is nearly full, {} MiB are left", space.free >> 20),
@@ -147,12 +145,12 @@ impl Disk {
         }
     }
 
-    /// Looks again and again, until it is dropped. A full disk ends the process: that is said long before.
+    /// Polls the disk until the future is dropped. A full disk terminates the process, so this warns well in advance.
     pub async fn watch(self: Arc<Self>, folder: PathBuf) {
         let mut was_scarce = false;
         loop {
             let path = folder.clone();
-            // A disk that does not answer must be in nobody's way.
+            // A hanging disk must not block other tasks.
             let found = tokio::task::spawn_blocking(move || look(&path)).await.ok().flatten();
             *self.0.lock() = found;
             let is_scarce = found.is_some_and(Space::is_scarce);

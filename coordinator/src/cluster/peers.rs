@@ -1,8 +1,7 @@
-//! The other coordinators over gRPC: Raft messages out, snapshots out, proposals forwarded.
+//! The gRPC client for the other coordinators: sends Raft messages and snapshots, and forwards proposals.
 //!
-//! Owns: one connection and one bounded queue a peer. Raft messages may be lost (a full queue drops
-//! them, Raft sends again); a proposal's answer is known or said to be unknown. Never blocks the Raft
-//! thread.
+//! Owns one connection and one bounded queue per peer. Raft messages may be lost: a full queue drops them, and Raft resends
+//! them. A proposal's outcome is either known or reported as unknown. Never blocks the Raft thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -31,18 +30,18 @@ const QUEUE: usize = 4096;
 const SNAPSHOT_CHUNK: usize = 256 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Whoever is asked asks the leader, who looks for another coordinator of the same name.
+/// Allows for the receiver to forward the request to the leader, which checks for another coordinator with the same name.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
-/// It reads files for that.
+/// The peer has to read files to respond.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
 
-/// What running attempts say of themselves: sums since they began.
+/// The progress that running attempts report, as totals since they began.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Progress {
-    /// Files done.
+    /// Files completed.
     pub files: u64,
     /// Rows written.
     pub rows: u64,
@@ -50,7 +49,7 @@ pub struct Progress {
     pub bytes: u64,
     /// Rows rejected.
     pub errors: u64,
-    /// Of those that run a query over files: how much each has scanned, from 0 to 1.
+    /// For attempts that run a query over files: the fraction that each has scanned, from 0 to 1.
     pub scanned: Option<f64>,
 }
 
@@ -61,27 +60,27 @@ struct Link {
     queue: mpsc::Sender<Bytes>,
 }
 
-/// The links to all peers but this node. Peers come, go and move while the node runs.
+/// The links to all other coordinators. Peers can join, leave and change their address while the node runs.
 #[derive(Debug)]
 pub struct Peers {
     cluster_id: String,
     me: Peer,
-    /// Of these the addresses are as this node was told at its start, whatever else is heard.
+    /// Peers configured at startup. Their addresses are never overridden by what is learned later.
     fixed: Vec<Peer>,
     dialer: Dialer,
     links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
-    /// Peers as the state had them when it was last looked at.
+    /// The peers as last read from the state.
     followed: Mutex<BTreeMap<NodeId, Peer>>,
-    /// Those that no longer take part.
+    /// Coordinators that are no longer members.
     removed: RwLock<BTreeSet<NodeId>>,
     node: Arc<OnceLock<RaftHandle>>,
 }
 
 impl Peers {
-    /// Links to `fixed` (this node among them is left out). Connections are made by `dialer` when first needed.
+    /// Creates links to the peers in `fixed`, except this node. `dialer` connects on first use.
     ///
     /// # Errors
-    /// Invalid input that names the address.
+    /// Invalid input for a bad address, which the error names.
     pub fn new(cluster_id: &str, me: Peer, fixed: &[Peer], dialer: Dialer) -> Result<Arc<Self>> {
         let peers = Self {
             cluster_id: cluster_id.to_owned(),
@@ -99,7 +98,7 @@ impl Peers {
         Ok(Arc::new(peers))
     }
 
-    /// Makes a link, or changes one where the peer has moved.
+    /// Creates a link, or updates it if the peer's address has changed.
     fn link(&self, peer: Peer) -> Result<()> {
         if peer.id == self.me.id {
             return Ok(());
@@ -131,14 +130,14 @@ impl Peers {
         Ok(())
     }
 
-    /// Tells the links which node to report to.
+    /// Sets the Raft node that the links report to.
     pub fn attach(&self, handle: RaftHandle) {
-        // Attached once, by whoever started the node.
+        // Attached once, by the code that started the node.
         let _ = self.node.set(handle);
     }
 
-    /// Takes over who takes part, as the replicated state and the group have it: one that is being removed is needed
-    /// until the group has let it go.
+    /// Updates the links from the replicated state and the Raft group. A member that is being removed keeps its link until
+    /// it has left the group.
     pub fn follow(&self, members: &[Member], group: &Membership) {
         let (removed, present): (Vec<&Member>, Vec<&Member>) =
             members.iter().partition(|member| member.removed_on_ms.is_some() && !group.has(member.id.0));
@@ -150,7 +149,7 @@ impl Peers {
                 peer.cluster_address.clone_from(&fixed.cluster_address);
                 peer.client_address.clone_from(&fixed.client_address);
             }
-            // What did not change there may be older than what was heard since.
+            // An unchanged record may be older than an address that the peer has advertised since.
             if self.followed.lock().insert(peer.id, peer.clone()).as_ref() == Some(&peer) {
                 continue;
             }
@@ -160,9 +159,9 @@ impl Peers {
         }
     }
 
-    /// Takes over where a peer says that it answers now.
+    /// Records the address that a peer now advertises.
     pub fn heard(&self, from: NodeId, address: &str) {
-        // Asked with each Raft message: nearly always it is known.
+        // This runs for every Raft message, and the address is nearly always known already.
         let is_known = |link: &Arc<Link>| link.peer.cluster_address == address;
         if address.is_empty()
             || self.links.read().get(&from).is_some_and(is_known)
@@ -178,12 +177,12 @@ impl Peers {
         }
     }
 
-    /// Whether a coordinator no longer takes part.
+    /// Whether a coordinator is no longer a member.
     pub fn is_removed(&self, id: NodeId) -> bool {
         self.removed.read().contains(&id)
     }
 
-    /// How other processes of the cluster are reached.
+    /// Connects to other processes of the cluster.
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
     }
@@ -193,13 +192,13 @@ impl Peers {
         &self.me
     }
 
-    /// All coordinators that are known, this node first.
+    /// All known coordinators, this node first.
     pub fn all(&self) -> Vec<Peer> {
         let links = self.links.read();
         std::iter::once(&self.me).chain(links.values().map(|link| &link.peer)).cloned().collect()
     }
 
-    /// A coordinator, this node too.
+    /// Looks up a coordinator, which may be this node.
     pub fn peer(&self, id: NodeId) -> Option<Peer> {
         if id == self.me.id {
             return Some(self.me.clone());
@@ -220,13 +219,13 @@ impl Peers {
         self.links.read().is_empty()
     }
 
-    /// How many coordinators are more than half of the group.
+    /// The number of coordinators that make up a majority of the group.
     pub fn majority(&self) -> usize {
         let coordinators = self.links.read().len() + 1;
         coordinators / 2 + 1
     }
 
-    /// What this node says of itself.
+    /// The Hello request that identifies this node.
     pub fn greeting(&self) -> v1::HelloRequest {
         v1::HelloRequest {
             cluster_id: self.cluster_id.clone(),
@@ -236,7 +235,7 @@ impl Peers {
         }
     }
 
-    /// Asks at addresses who answers there, and so finds peers that have all moved.
+    /// Sends Hello to these addresses, which finds the peers even if all of them have moved.
     pub async fn look_for(&self, addresses: &[String]) {
         let asked = addresses.iter().map(|address| async move {
             let answer = hello_to(&self.dialer, address, self.greeting()).await.ok()?;
@@ -249,10 +248,10 @@ impl Peers {
         }
     }
 
-    /// Has the leader take in a coordinator.
+    /// Asks the leader to admit a coordinator.
     ///
     /// # Errors
-    /// Its refusal; unavailable, when it does not answer.
+    /// The leader's rejection; unavailable if it does not respond.
     pub async fn join(&self, leader: NodeId, request: v1::JoinRequest) -> Result<v1::JoinResponse> {
         let answer = tokio::time::timeout(PROPOSE_TIMEOUT, self.client(leader)?.join(request)).await;
         let answer =
@@ -260,7 +259,7 @@ impl Peers {
         Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
     }
 
-    /// Who the others say they are, as far as they answer soon.
+    /// Sends Hello to the other coordinators, and returns the responses that arrive in time.
     pub async fn hello(&self) -> BTreeMap<NodeId, v1::HelloResponse> {
         let ids: Vec<NodeId> = self.links.read().keys().copied().collect();
         let asked = ids.into_iter().map(|peer| async move {
@@ -272,24 +271,24 @@ impl Peers {
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// The ids of the sealing keys that each of the others needs, as far as they answer soon. Coordinators of older
-    /// versions do not say.
+    /// The ids of the sealing keys that each other coordinator needs, from those that respond in time. Older versions do not
+    /// report them.
     pub async fn needed_sealing_keys(&self) -> Vec<Vec<String>> {
         let answers = self.hello().await.into_values();
         answers.map(|answer| answer.needed_sealing_keys).filter(|keys| !keys.is_empty()).collect()
     }
 
-    /// Has another coordinator propose a command.
+    /// Forwards a proposal to another coordinator.
     ///
     /// # Errors
-    /// Unavailable, when it certainly did not; outcome unknown, when it may have.
+    /// Unavailable if the command was certainly not proposed; outcome unknown if it may have been.
     pub async fn propose(&self, to: NodeId, command: Bytes) -> Result<Bytes> {
         let mut client = self.client(to)?;
         let request = v1::ProposeRequest { cluster_id: self.cluster_id.clone(), command: command.into() };
         let answer = match tokio::time::timeout(PROPOSE_TIMEOUT, client.propose(request)).await {
             Ok(Ok(answer)) => answer.into_inner(),
             Ok(Err(status)) => {
-                // A broken connection may have broken after the command was received.
+                // The connection may have broken after the command was received.
                 return Err(Error::outcome_unknown(format!(
                     "forwarding to coordinator {to}: {}",
                     error_of_status(&status)
@@ -307,10 +306,10 @@ impl Peers {
         }
     }
 
-    /// What the workers of another coordinator say of a job.
+    /// The progress of a job, as reported by the workers of another coordinator.
     ///
     /// # Errors
-    /// Unavailable, when it does not answer soon.
+    /// Unavailable if it does not respond in time.
     pub async fn job_progress(&self, of: NodeId, job: JobId) -> Result<Progress> {
         let mut client = self.client(of)?;
         let request = v1::JobProgressRequest { cluster_id: self.cluster_id.clone(), job_id: job.to_string() };
@@ -326,17 +325,17 @@ impl Peers {
     /// The workers that have a session with another coordinator.
     ///
     /// # Errors
-    /// Unavailable, when it does not answer.
+    /// Unavailable if it does not respond.
     pub async fn workers_of(&self, leader: NodeId) -> Result<Vec<v1::WorkerStatus>> {
         let request = v1::ListWorkersRequest { cluster_id: self.cluster_id.clone() };
         let answer = self.client(leader)?.list_workers(request).await;
         Ok(answer.map_err(|status| error_of_status(&status))?.into_inner().workers)
     }
 
-    /// Waits for a turn at a table, which lasts until the answer is dropped.
+    /// Waits for a table's lock, which is held until the result is dropped.
     ///
     /// # Errors
-    /// Unavailable; unsupported, by a leader of an older version.
+    /// Unavailable; unsupported if the leader runs an older version.
     pub async fn take_turn(
         &self,
         leader: NodeId,
@@ -354,10 +353,10 @@ impl Peers {
         Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
     }
 
-    /// The newest records of another coordinator's audit log: those of a user, or all.
+    /// The newest records of another coordinator's audit log, for one user or for all.
     ///
     /// # Errors
-    /// Unavailable, when it does not answer soon; unsupported, by one of an older version.
+    /// Unavailable if it does not respond in time; unsupported if it runs an older version.
     pub async fn audit_records(
         &self,
         of: NodeId,
@@ -420,7 +419,7 @@ impl Peers {
     }
 }
 
-/// A connection that is made when it is first needed.
+/// Creates a channel that connects on first use.
 fn channel_to(dialer: &Dialer, address: &str) -> Result<Channel> {
     let endpoint = dialer
         .endpoint(address)?
@@ -436,10 +435,10 @@ fn client_over(channel: Channel) -> RaftServiceClient<Channel> {
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// Asks who answers at an address, soon.
+/// Sends Hello to an address, with a short timeout.
 ///
 /// # Errors
-/// Unavailable; that it is another cluster.
+/// Unavailable; the coordinator there belongs to another cluster.
 pub async fn hello_to(
     dialer: &Dialer,
     address: &str,
@@ -451,10 +450,10 @@ pub async fn hello_to(
     Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
 }
 
-/// Asks the coordinator at an address to be taken into its cluster.
+/// Sends a join request to the coordinator at an address.
 ///
 /// # Errors
-/// Its refusal; unavailable.
+/// Its rejection; unavailable.
 pub async fn ask_to_join(
     dialer: &Dialer,
     address: &str,
@@ -466,7 +465,7 @@ pub async fn ask_to_join(
     Ok(answer.map_err(|status| error_of_status(&status))?.into_inner())
 }
 
-/// Sends what is queued for one peer over one streaming call, again and again.
+/// Sends one peer's queued messages over a streaming call, and starts a new call whenever one ends.
 async fn pump(
     to: NodeId,
     channel: Channel,
@@ -474,7 +473,7 @@ async fn pump(
     mut envelope: v1::RaftEnvelope,
     node: Arc<OnceLock<RaftHandle>>,
 ) {
-    // The first message of a call waits here while the connection is made.
+    // The first message of a call waits here while the connection is established.
     while let Some(first) = outgoing.recv().await {
         // The node is attached before it can have anything to send.
         let Some(handle) = node.get() else { continue };
@@ -499,7 +498,7 @@ async fn pump(
                             break;
                         }
                     }
-                    // A slow peer loses messages; Raft sends them again.
+                    // Messages to a slow peer are dropped; Raft resends them.
                     let _ = relay.try_send(v1::RaftEnvelope { messages, ..envelope.clone() });
                 }
             }
@@ -513,12 +512,11 @@ async fn pump(
     }
 }
 
-/// [`Peers`] as the Raft node sees them.
+/// Adapts [`Peers`] to the Raft node's transport.
 #[derive(Debug, Clone)]
 pub struct PeerTransport {
-    /// The links.
     pub peers: Arc<Peers>,
-    /// Where snapshots are sent from: the Raft thread has no runtime of its own.
+    /// Sends snapshots, because the Raft thread has no runtime of its own.
     pub runtime: tokio::runtime::Handle,
 }
 
@@ -535,7 +533,7 @@ impl Transport for PeerTransport {
 
     fn send_snapshot(&self, to: NodeId, message: Bytes, file: PathBuf) {
         let peers = self.peers.clone();
-        // Opened at once: the file may be removed after a newer one is made.
+        // Open it immediately: the file may be deleted once a newer snapshot exists.
         let opened = std::fs::File::open(&file);
         self.runtime.spawn(async move {
             let delivered = match opened {

@@ -16,7 +16,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 pub(crate) enum Proposal {
     /// The change is in the state.
     Applied(CommandResult),
-    /// The change is not in the state and never will be: it was refused, lost a race, or did not reach the log.
+    /// The change is not in the state and never will be: it was rejected, lost a race, or did not reach the log.
     NotApplied(Result<CommandResult>),
     /// The change may be in the state, now or later.
     Unknown(Result<CommandResult>),
@@ -48,7 +48,7 @@ impl Proposal {
         ))
     }
 
-    /// The result, with a refusal as an error.
+    /// Returns the result, and turns a rejection into an error.
     pub(crate) fn into_result(self) -> Result<CommandResult> {
         match self {
             Self::Applied(result) => Ok(result),

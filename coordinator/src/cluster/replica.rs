@@ -1,9 +1,8 @@
-//! The replicated state as the rest of the coordinator uses it: typed proposals from any node, reads that
-//! are linearizable or local, events.
+//! The coordinator's interface to the replicated state: typed proposals from any node, linearizable or local reads, and events.
 //!
-//! Owns: the retry of a proposal until its outcome is known. A proposal goes to the leader, wherever it
-//! is, always under the same (proposer, sequence), so that trying again can never apply it twice. Fails
-//! with `unavailable` when it certainly did not happen and with `outcome unknown` when it may have.
+//! A proposal is retried until its outcome is known. It is sent to the current leader, always under the same (proposer,
+//! sequence), so a retry can never apply it twice. It fails with `unavailable` if it was certainly not applied, and with
+//! `outcome unknown` if it may have been.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -31,13 +30,12 @@ use super::proposal::{TypedResult, unexpected};
 use crate::cluster::peers::Peers;
 use crate::cluster::proposal::Proposal;
 
-/// How long a proposal is tried.
+/// How long a proposal is retried.
 const PROPOSE_FOR: Duration = Duration::from_secs(30);
-/// The state is looked at this often while a job runs, whatever events say.
+/// While a job runs, the state is polled at this interval regardless of events.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a job that was created may take to show in this node's state.
+/// How long a new job may take to appear in this node's state.
 const CATCH_UP_FOR: Duration = Duration::from_secs(30);
-/// Between two tries.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// How long a statement waits for its checkpoint. It succeeds either way, since it has been applied.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,13 +53,13 @@ struct Inner {
     sequence: AtomicU64,
     clock: Arc<dyn Clock>,
     events: broadcast::Sender<Event>,
-    /// The feature level that the state had when it was last asked for: it never falls.
+    /// The feature level when it was last read from the state. It never decreases.
     level: AtomicU32,
     checkpoint_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<()>>>,
 }
 
 impl Replica {
-    /// Over a running node.
+    /// Wraps a running Raft node.
     pub fn new(handle: RaftHandle, peers: Arc<Peers>, clock: Arc<dyn Clock>) -> Self {
         let (events, _) = broadcast::channel(4096);
         let inner = Inner {
@@ -84,18 +82,18 @@ impl Replica {
         let events = self.inner.events.clone();
         tokio::spawn(async move {
             while let Some(event) = applied.next().await {
-                // `ReadStateAgain` needs no relay: whoever listens looks at the state now and then as well.
+                // `ReadStateAgain` is not relayed, because listeners also poll the state.
                 if let RaftEvent::Applied { event, .. } = event
                     && let Ok(event) = serde_json::from_slice::<Event>(&event)
                 {
-                    // Nobody listening is fine: the state is the truth.
+                    // It is fine if there is no listener: the state is the source of truth.
                     let _ = events.send(event);
                 }
             }
         });
     }
 
-    /// The feature level of the state: what is above it is neither proposed nor asked of workers.
+    /// The feature level of the state. Features above it are neither proposed nor requested from workers.
     pub fn level(&self) -> Result<u32> {
         let known = self.inner.level.load(Ordering::Relaxed);
         if known >= KNOWN_LEVEL {
@@ -106,10 +104,10 @@ impl Replica {
         Ok(level)
     }
 
-    /// Checks that something that a user asks for can be done already.
+    /// Checks that the cluster's feature level allows what a user requests.
     ///
     /// # Errors
-    /// Unsupported, while a coordinator does not know the level.
+    /// Unsupported while some coordinator does not support the level.
     pub fn require_level(&self, level: u32, what: &str) -> Result<()> {
         let current = self.level()?;
         if level <= current {
@@ -123,11 +121,11 @@ impl Replica {
         .retryable(true))
     }
 
-    /// Proposes a command and waits for what it answered; a refusal is an error. What the cluster's feature level cannot
-    /// say yet is left out ([`Command::at_level`]).
+    /// Proposes a command and waits for its result. A rejection is returned as an error. Parts of the command that the
+    /// cluster's feature level cannot express yet are omitted ([`Command::at_level`]).
     ///
     /// # Errors
-    /// The refusal; unavailable; outcome unknown; internal, for a command above the cluster's feature level.
+    /// The rejection; unavailable; outcome unknown; internal for a command above the cluster's feature level.
     pub async fn propose(&self, command: Command) -> Result<CommandResult> {
         self.submit(command).await.into_result()
     }
@@ -162,7 +160,7 @@ impl Replica {
         T::of(self.propose(command).await?).map_err(|other| unexpected(name, &other))
     }
 
-    /// Proposes under a key of the caller's, so that whoever proposes it again gets the same answer.
+    /// Proposes under the caller's idempotency key, so that a repeated proposal returns the same result.
     ///
     /// # Errors
     /// As [`Replica::propose`].
@@ -195,7 +193,7 @@ impl Replica {
         receiver
     }
 
-    /// Has a checkpoint written, and waits a while for it.
+    /// Requests a checkpoint, and waits a limited time for it.
     pub(crate) async fn wait_for_checkpoint(&self) {
         let (request, written) = oneshot::channel();
         if self.inner.checkpoint_requests.get().is_some_and(|requests| requests.send(request).is_ok()) {
@@ -227,38 +225,38 @@ impl Replica {
         }
     }
 
-    /// Proposes on this node only: for other coordinators, which forward to the leader.
+    /// Proposes on this node without forwarding. Serves proposals that other coordinators forward to the leader.
     ///
     /// # Errors
-    /// Unavailable, when this node does not lead.
+    /// Unavailable if this node is not the leader.
     pub async fn propose_locally(&self, bytes: Bytes) -> Result<(Bytes, u64)> {
         let applied = self.inner.handle.propose(bytes).await.map_err(propose_error)?;
         Ok((applied.result, applied.index))
     }
 
-    /// The state as of now or later: waits for a ReadIndex round.
+    /// A linearizable read: waits for a ReadIndex round.
     ///
     /// # Errors
-    /// Unavailable, when no leader answers in time.
+    /// Unavailable if no leader responds in time.
     pub async fn read(&self) -> Result<Arc<dyn ReadView>> {
         self.inner.handle.read_index().await?;
         Ok(self.inner.handle.view())
     }
 
-    /// The state as applied here, which may be behind.
+    /// The state as applied on this node, which may be stale.
     pub fn local(&self) -> Arc<dyn ReadView> {
         self.inner.handle.view()
     }
 
-    /// What happens, from now on. A lagging receiver must read the state.
+    /// Subscribes to future events. A lagging receiver must read the state.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.inner.events.subscribe()
     }
 
-    /// Waits until the job ended, or its rows are in the table, or in its transaction's version of it.
+    /// Waits until the job has ended, or its rows are in the table or in its transaction's version of the table.
     ///
     /// # Errors
-    /// Unavailable, if the job does not show in this node's state.
+    /// Unavailable if the job does not appear in this node's state.
     pub async fn wait_for_job(&self, id: JobId) -> Result<Job> {
         let mut events = self.events();
         let created = Instant::now();
@@ -292,12 +290,11 @@ impl Replica {
         }
     }
 
-    /// Role, leader, term, indexes.
+    /// The Raft role, leader, term and indexes.
     pub fn status(&self) -> watch::Receiver<stevedore_raft::Status> {
         self.inner.handle.status()
     }
 
-    /// Whether this node leads.
     pub fn is_leader(&self) -> bool {
         self.inner.handle.status().borrow().role == Role::Leader
     }
@@ -312,7 +309,7 @@ impl Replica {
         &self.inner.peers
     }
 
-    /// This node.
+    /// This node's id.
     pub fn id(&self) -> NodeId {
         self.inner.handle.id()
     }
@@ -322,7 +319,7 @@ impl Replica {
         &self.inner.handle
     }
 
-    /// The clock that stamps commands.
+    /// The time of the clock that timestamps commands.
     pub fn now_ms(&self) -> i64 {
         self.inner.clock.now_ms()
     }

@@ -1,4 +1,4 @@
-//! The state machine of the group: envelopes in, `stevedore_state::apply`, results and events out.
+//! The Raft state machine: passes envelopes to `stevedore_state::apply`, and returns results and events.
 
 use bytes::Bytes;
 use stevedore_raft::{Applied, StateMachine};

@@ -1,5 +1,5 @@
-//! Passes the panics of background tasks on to the task that owns them, and so up to `Coordinator::wait`, which ends the
-//! process. A leader that has lost a background task would otherwise look healthy and do nothing.
+//! Propagates the panics of background tasks to the task that owns them, and from there to `Coordinator::wait`, which ends
+//! the process. A leader that has lost a background task would otherwise look healthy and do nothing.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 
@@ -32,7 +32,7 @@ impl Supervisor {
         }))
     }
 
-    /// Runs `work` to its end, and panics as soon as a spawned task does.
+    /// Runs `work` to completion, and panics as soon as a spawned task does.
     pub(crate) async fn watch(&self, work: impl Future<Output = ()>) {
         tokio::select! {
             () = work => {}

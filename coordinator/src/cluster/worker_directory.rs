@@ -1,10 +1,10 @@
-//! Which workers there are, from any coordinator, and their Flight services for queries.
+//! Lists the workers from any coordinator, and sends queries to their Flight services.
 //!
-//! Workers have a session with the leader only; another coordinator asks the leader for them and keeps
-//! the answer for a moment. Queries go to the workers of a group in turn; one that cannot be reached is passed over, one
-//! in trouble (a full disk) is asked after the others, and one that has fallen silent last. Where a worker falls silent
-//! before the first row has come, the next one is asked as well, and the first answer counts; later its silence ends the
-//! query. A worker of an older version is not asked what it would misread.
+//! Workers have a session only with the leader. Other coordinators get the list from the leader and cache it briefly.
+//! Queries go to the workers of a group round-robin. An unreachable worker is skipped, a degraded one (such as one with a
+//! full disk) is tried after the healthy ones, and a silent one is tried last. If a worker goes silent before the first row
+//! arrives, the query is also sent to the next worker and the first response wins. After the first row, silence fails the
+//! query. An older worker never receives a request that it would misinterpret.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,15 +46,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const FRESH_FOR: Duration = Duration::from_millis(500);
 /// How long a query waits for a first worker to appear.
 const WAIT_FOR_WORKERS: Duration = Duration::from_secs(10);
-/// A worker that was last heard so long before another one has fallen silent: it has left out a heartbeat.
+/// A worker whose last heartbeat is this much older than another worker's has missed a heartbeat, and counts as silent.
 const SILENT_FOR_MS: i64 = 2_000;
-/// While an answer is waited for, whether its worker has fallen silent is looked at this often.
+/// How often to check whether a worker has gone silent, while waiting for its response.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A connection over which something is waited for is tested this often, and given up without an answer.
+/// A connection with pending requests is pinged at this interval, and closed if there is no response.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes that all results of one worker may have on their way; each has 2 MiB at most. With HTTP/2's usual 5 MiB, three
-/// clients that pause would hold up every other query.
+/// Bytes in flight across all results of one worker; each result has at most 2 MiB. With HTTP/2's usual 5 MiB, three
+/// paused clients would block every other query.
 const CONNECTION_WINDOW: u32 = 1 << 30;
 
 pub struct WorkerDirectory {
@@ -71,8 +71,8 @@ pub struct WorkerDirectory {
 type WorkerClient = FlightServiceClient<InterceptedService<Channel, BearerToken>>;
 
 impl WorkerDirectory {
-    /// Over this node's sessions, for when it leads, and its peers, for when it does not; the tokens open the
-    /// workers' Flight services. What it asks of workers counts among `queries`.
+    /// Uses this node's sessions while it is the leader, and its peers otherwise. The tokens give access to the workers' Flight
+    /// services. Requests to workers are counted in `queries`.
     pub fn new(
         replica: Replica,
         peers: Arc<Peers>,
@@ -92,20 +92,20 @@ impl WorkerDirectory {
         })
     }
 
-    /// How many workers a group has, and how many slices they run at a time.
+    /// Returns the number of workers in a group, and how many slices they can run concurrently.
     ///
     /// # Errors
-    /// Unavailable, when the leader cannot be asked.
+    /// Unavailable if the leader cannot be reached.
     pub async fn size(&self, group: &WorkerGroup) -> Result<(usize, u32)> {
         let mut listed = self.listed().await?;
         listed.retain(|worker| is_of(worker, group));
         Ok((listed.len(), listed.iter().map(|worker| worker.slots).sum()))
     }
 
-    /// The workers as the leader lists them.
+    /// The leader's list of workers.
     ///
     /// # Errors
-    /// Unavailable, when the leader cannot be asked.
+    /// Unavailable if the leader cannot be reached.
     pub async fn listed(&self) -> Result<Vec<v1::WorkerStatus>> {
         if self.replica.is_leader() {
             return Ok(self.sessions.statuses());
@@ -116,7 +116,7 @@ impl WorkerDirectory {
             return Ok(known.clone());
         }
         let leader = self.replica.leader().ok_or_else(|| Error::unavailable("the cluster has no leader"))?;
-        // Where there is TLS, no coordinator is of a version without it.
+        // If TLS is enabled, no coordinator can be of a version that predates TLS support.
         let workers = match self.replica.level()? {
             0 if !self.peers.dialer().has_tls() => self.workers_by_client_port(leader).await,
             _ => self.peers.workers_of(leader).await,
@@ -126,7 +126,7 @@ impl WorkerDirectory {
         Ok(workers)
     }
 
-    /// Asks a leader that may be of an older version, where there can be no accounts.
+    /// Queries a leader that may run an older version. Such a cluster cannot have accounts.
     async fn workers_by_client_port(&self, leader: NodeId) -> Result<Vec<v1::WorkerStatus>> {
         let address = self.peers.peer(leader).map(|peer| peer.client_address.clone()).ok_or_else(|| {
             Error::unavailable(format!("the leader {leader} is not in this node's configuration"))
@@ -136,16 +136,16 @@ impl WorkerDirectory {
         Ok(status.map_err(|status| error_of_status(&status))?.into_inner().workers)
     }
 
-    /// Sends rows to a worker. Answers once it has taken them to their end.
+    /// Sends rows to a worker. Returns once the worker has received all of them.
     ///
     /// # Errors
-    /// Why it did not take them; unavailable where it cannot be reached.
+    /// The worker's reason for rejecting them; unavailable if it cannot be reached.
     pub async fn put(
         &self,
         worker: &WorkerId,
         messages: impl Stream<Item = FlightData> + Send + 'static,
     ) -> Result<()> {
-        // What was heard a moment ago may be of its last process, whose token opens nothing any more.
+        // The cached entry may describe the worker's previous process, whose token is no longer valid.
         *self.known.lock() = None;
         let listed = self.listed().await?;
         let listed = listed.iter().find(|listed| listed.worker_id == worker.0);
@@ -189,11 +189,11 @@ impl WorkerDirectory {
             .max_encoding_message_size(MAX_MESSAGE_BYTES))
     }
 
-    /// Ends once a worker has fallen silent.
+    /// Returns once a worker has gone silent.
     async fn silence(&self, worker: &str) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            // Of one that left the list its connection tells more.
+            // For a worker that has left the list, the connection is a better indicator.
             let listed = self.listed().await.unwrap_or_default();
             let newest = newest(&listed);
             if listed.iter().any(|listed| listed.worker_id == worker && is_silent(listed, newest)) {
@@ -202,8 +202,8 @@ impl WorkerDirectory {
         }
     }
 
-    /// Asks the workers of a group in turn until one answers. The call gets the worker's name, and must change nothing:
-    /// several may carry it out.
+    /// Tries the workers of a group in order until one responds. `call` receives the worker's name. It must have no side
+    /// effects, because several workers may execute it.
     async fn with_worker<T, F, Fut>(&self, group: &WorkerGroup, spec: &v1::QuerySpec, call: F) -> Result<T>
     where
         F: Fn(WorkerClient, String) -> Fut,
@@ -260,18 +260,15 @@ impl WorkerDirectory {
         }
     }
 
-    /// The columns of a query, planned by a worker of the group but not run.
+    /// Returns the columns of a query, which a worker of the group plans but does not run.
     ///
     /// # Errors
-    /// What is wrong with the query; unavailable without a worker.
+    /// Errors in the query; unavailable if there is no worker.
     pub async fn describe(&self, group: &WorkerGroup, spec: &v1::QuerySpec) -> Result<SchemaRef> {
         Ok(self.describe_with_parameters(group, spec).await?.0)
     }
 
-    /// As [`WorkerDirectory::describe`], and the types of the query's parameters.
-    ///
-    /// # Errors
-    /// As there.
+    /// Like [`WorkerDirectory::describe`], but also returns the types of the query's parameters.
     pub async fn describe_with_parameters(
         &self,
         group: &WorkerGroup,
@@ -285,7 +282,7 @@ impl WorkerDirectory {
                 let info = client.get_flight_info(descriptor).await;
                 let info = info.map_err(|status| of_worker(error_of_status(&status), &worker))?.into_inner();
                 let wrong = |e: ArrowError| Error::internal(format!("a worker returned an invalid schema: {e}"));
-                // Workers of other versions say nothing of parameters.
+                // Workers of other versions do not report parameters.
                 let parameters = match info.app_metadata.is_empty() {
                     true => Schema::empty(),
                     false => Schema::try_from(IpcMessage(info.app_metadata.clone())).map_err(wrong)?,
@@ -300,7 +297,7 @@ impl WorkerDirectory {
     /// Runs a query on a worker of the group.
     ///
     /// # Errors
-    /// What is wrong with the query; unavailable without a worker. Later failures are items of the stream.
+    /// Errors in the query; unavailable if there is no worker. Later failures are items of the stream.
     pub async fn run(
         &self,
         group: &WorkerGroup,
@@ -309,7 +306,7 @@ impl WorkerDirectory {
         self.run_noting(group, spec, &Arc::default()).await
     }
 
-    /// The same, and notes what the worker tells of the query's progress.
+    /// Like [`WorkerDirectory::run`], but also records the progress that the worker reports.
     pub(crate) async fn run_noting(
         &self,
         group: &WorkerGroup,
@@ -334,7 +331,7 @@ impl WorkerDirectory {
                     });
                     let data = data.map_err(|status| FlightError::Tonic(Box::new(status)));
                     let mut stream = FlightRecordBatchStream::new_from_flight_data(data);
-                    // The schema comes first; a plan that fails does so here.
+                    // The schema comes first, so planning errors surface here.
                     let first = stream.next().await.transpose().map_err(&failure)?;
                     let schema = stream
                         .schema()
@@ -345,7 +342,7 @@ impl WorkerDirectory {
                 }
             })
             .await?;
-        // Until its rows are read, or nobody wants them.
+        // The query counts as running until its stream is fully read or dropped.
         let batches = batches.inspect(move |_| {
             let _ = &under_way;
         });
@@ -353,14 +350,14 @@ impl WorkerDirectory {
     }
 }
 
-/// Whether another worker may answer: this one is away, or has begun anew since it was listed.
+/// Whether to try another worker: this one is unreachable, or has restarted since it was listed.
 fn is_passed_over(error: &Error) -> bool {
     error.kind() == ErrorKind::Unavailable
         || error.kind() == ErrorKind::PermissionDenied && error.is_retryable()
 }
 
-/// The workers in the order in which they are asked: from the `first` on, then those in trouble, then those that are
-/// stopping or silent.
+/// The order in which workers are tried: healthy ones starting at `first`, then degraded ones, then those that are stopping
+/// or silent.
 fn in_turn(workers: &[v1::WorkerStatus], first: usize) -> Vec<&v1::WorkerStatus> {
     let newest = newest(workers);
     let (silent, heard): (Vec<_>, Vec<_>) =
@@ -372,7 +369,7 @@ fn in_turn(workers: &[v1::WorkerStatus], first: usize) -> Vec<&v1::WorkerStatus>
     order.into_iter().chain(troubled).chain(silent).collect()
 }
 
-/// When the last of the workers was heard.
+/// The time of the most recent heartbeat from any of the workers.
 fn newest(workers: &[v1::WorkerStatus]) -> i64 {
     workers.iter().map(|worker| worker.last_heartbeat_ms).max().unwrap_or_default()
 }
@@ -381,8 +378,8 @@ fn is_silent(worker: &v1::WorkerStatus, newest: i64) -> bool {
     !worker.connected || newest.saturating_sub(worker.last_heartbeat_ms) > SILENT_FOR_MS
 }
 
-/// An error of a question that changes nothing: a broken connection leaves nothing unknown, and what is exhausted here
-/// another worker may have.
+/// Adapts the error of a read-only request. A broken connection leaves no outcome in doubt, and another worker may have the
+/// resource that is exhausted on this one.
 fn of_worker(error: Error, worker: &str) -> Error {
     match error.kind() {
         ErrorKind::ResourceExhausted => error.context(format!("worker '{worker}'")),
@@ -393,7 +390,7 @@ fn of_worker(error: Error, worker: &str) -> Error {
     }
 }
 
-/// The group of a worker as it is listed.
+/// The group of a listed worker.
 pub fn group_of(worker: &v1::WorkerStatus) -> WorkerGroup {
     // The leader checked the name when the worker registered.
     WorkerGroup::of_message(&worker.group).unwrap_or_default()
@@ -403,7 +400,7 @@ fn is_of(worker: &v1::WorkerStatus, group: &WorkerGroup) -> bool {
     group_of(worker) == *group
 }
 
-/// What is said where nobody of a group is there.
+/// The error for a group that has no connected worker.
 pub fn no_worker(group: &WorkerGroup) -> Error {
     if group.is_default() {
         return Error::unavailable("no worker of warehouse 'default' is connected").hint(

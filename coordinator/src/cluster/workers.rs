@@ -1,9 +1,8 @@
 //! The workers that have a session with this coordinator, and what each runs.
 //!
-//! Owns: the registry of sessions, the slices each worker holds, when each was last heard. Comes in:
-//! registrations, heartbeats, ends of sessions. Goes out: views for whoever decides which slice runs where, messages to
-//! workers, leases that ran out. It is memory only: a new leader starts with none and learns them as
-//! workers register and say what they run.
+//! Owns the session registry, the slices that each worker holds, and the time of its last heartbeat. Takes registrations,
+//! heartbeats and session ends. Provides views for the scheduler, sends messages to workers, and reports expired leases.
+//! The registry is in memory only: a new leader starts with none, and rebuilds it as workers register and report what they run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,53 +17,50 @@ use tokio::sync::mpsc;
 /// The workers that a load is planned for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WorkerCapacity {
-    /// How many.
     pub workers: u32,
-    /// Slices that they run at a time.
+    /// How many slices they can run concurrently.
     pub slots: u32,
 }
 
-/// A worker as those see it who give out work.
+/// A worker as the scheduler sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerView {
-    /// Who.
     pub id: WorkerId,
     pub group: WorkerGroup,
-    /// The highest feature level that it knows.
+    /// The highest feature level that it supports.
     pub level: u32,
-    /// Slices it runs at a time.
+    /// How many slices it can run concurrently.
     pub slots: u32,
-    /// Slices it runs now, without the small ones.
+    /// Slices that it is running, excluding small ones.
     pub running: u32,
     /// Slices of small jobs that it holds.
     pub small: u32,
-    /// It has said that others should get the work first.
+    /// It has reported a problem, so other workers are preferred.
     pub is_troubled: bool,
 }
 
-/// What a worker said of itself.
+/// What a worker reported when it registered.
 #[derive(Debug, Clone)]
 pub struct WorkerInfo {
     pub id: WorkerId,
-    /// The process.
+    /// Identifies the process.
     pub incarnation: String,
-    /// Where its Flight service answers.
     pub flight_address: String,
     pub cores: u32,
-    /// Slices at a time.
+    /// How many slices it can run concurrently.
     pub slots: u32,
-    /// The version of its program.
+    /// Its Stevedore version.
     pub version: String,
     pub group: WorkerGroup,
     /// Bytes that its slices share.
     pub memory_budget: u64,
-    /// The highest feature level that it knows.
+    /// The highest feature level that it supports.
     pub level: u32,
-    /// What opens its Flight service.
+    /// The token for its Flight service.
     pub flight_token: Secret<String>,
-    /// Whether that opens no other one.
+    /// Whether the token is valid for this worker only.
     pub has_own_token: bool,
-    /// The sealing key that it is derived from.
+    /// The sealing key that the token is derived from.
     pub token_key: String,
 }
 
@@ -74,28 +70,28 @@ struct Worker {
     session: u64,
     outbox: mpsc::Sender<v1::CoordinatorMessage>,
     running: BTreeMap<AttemptKey, UnixMillis>,
-    /// Slices that are being leased for it: its slots are taken before the state has agreed.
+    /// Slices that are being leased to it. Their slots are reserved before the state confirms the lease.
     promised: BTreeSet<SliceKey>,
-    /// It has said in this session what it runs.
+    /// Whether it has reported its running attempts in this session.
     has_reported: bool,
     last_heard_ms: UnixMillis,
     condition: WorkerHealth,
 }
 
-/// How a worker is, as its last heartbeat said.
+/// A worker's health, from its last heartbeat.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WorkerHealth {
     /// Bytes of its budget that are in use.
     pub memory_used: u64,
-    /// Bytes that it can write for what its memory does not hold; `None`: it does not say.
+    /// Bytes of disk available for spilling; `None` if not reported.
     pub disk_free: Option<u64>,
-    /// Bytes of memory that its machine or container has left; `None`: it does not say.
+    /// Bytes of free memory on its machine or container; `None` if not reported.
     pub memory_free: Option<u64>,
-    /// Why others should get the work first; empty: nothing.
+    /// Why other workers should be preferred; empty if it is healthy.
     pub trouble: String,
-    /// For how long its oldest query has been reading tables.
+    /// How long its oldest query has been reading tables.
     pub oldest_read_ms: u64,
-    /// It finishes what it runs, and takes no more.
+    /// It is finishing its current work, and accepts no more.
     pub is_stopping: bool,
 }
 
@@ -108,15 +104,14 @@ pub struct Workers {
 #[derive(Debug, Default)]
 struct Inner {
     workers: BTreeMap<WorkerId, Worker>,
-    /// Who has failed at which slices of live jobs.
+    /// The workers on which each slice of a live job has failed.
     failures: BTreeMap<SliceKey, BTreeSet<WorkerId>>,
     last_session: u64,
 }
 
 impl Workers {
-    /// Registers a session; a worker that was registered is replaced (its old session is dead or will
-    /// be refused). Answers the session's number, and the attempts that the worker's last process held:
-    /// they died with it.
+    /// Registers a session, replacing any earlier registration of the worker (its old session is dead or will be rejected).
+    /// Returns the session number, and the attempts that died with the worker's previous process.
     pub fn register(
         &self,
         info: WorkerInfo,
@@ -145,7 +140,7 @@ impl Workers {
         (session, lost)
     }
 
-    /// Notes a sign of life. False: the session gets no work any more and must end, so that the worker registers again.
+    /// Records a heartbeat. Returns false if the session gets no more work and must end, so that the worker registers again.
     #[must_use]
     pub fn heard(&self, info: &WorkerInfo, session: u64, now_ms: UnixMillis) -> bool {
         match self.inner.lock().workers.get_mut(&info.id) {
@@ -153,13 +148,14 @@ impl Workers {
                 worker.last_heard_ms = now_ms;
                 true
             }
-            // Of two processes with one id the older waits until the newer is gone; else they would displace each other in turn.
+            // If two processes share an id, the older one waits until the newer one is gone. Otherwise they would keep
+            // displacing each other.
             Some(worker) => worker.info.incarnation != info.incarnation,
             None => false,
         }
     }
 
-    /// Forgets a worker that was stopping and has ended its session: what it still held may run elsewhere at once.
+    /// Removes a stopping worker that has ended its session. Slices that it still held may run elsewhere immediately.
     pub fn left(&self, id: &WorkerId, session: u64) {
         let mut inner = self.inner.lock();
         if inner
@@ -171,7 +167,7 @@ impl Workers {
         }
     }
 
-    /// Closes a session, so that its worker registers again at once. It keeps its slices meanwhile.
+    /// Closes a session, so that its worker registers again immediately. The worker keeps its slices in the meantime.
     pub(crate) fn disconnect(&self, id: &WorkerId, session: u64) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {
             // The stream to the worker ends when its last sender is dropped.
@@ -179,7 +175,7 @@ impl Workers {
         }
     }
 
-    /// Notes how a worker is.
+    /// Records a worker's health.
     pub fn found(&self, id: &WorkerId, session: u64, condition: WorkerHealth) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id).filter(|w| w.session == session) {
             if worker.condition.trouble.is_empty() && !condition.trouble.is_empty() {
@@ -189,8 +185,8 @@ impl Workers {
         }
     }
 
-    /// Notes what the worker runs, as it says itself. Answers the attempts that it should run for longer
-    /// than `patience_ms` and does not name: it lost them.
+    /// Records the attempts that a worker reports as running. Returns those that it has lost: they were assigned more than
+    /// `patience_ms` ago, and are missing from the report.
     pub fn reconcile(
         &self,
         id: &WorkerId,
@@ -203,8 +199,8 @@ impl Workers {
         let Some(worker) = inner.workers.get_mut(id).filter(|w| w.session == session) else {
             return Vec::new();
         };
-        // Only at first can it run what this leader has not assigned. A later heartbeat may have been overtaken by the
-        // report that ended an attempt.
+        // Only the first report can contain attempts that this leader did not assign. A later heartbeat may have been overtaken
+        // by the report that ended an attempt.
         if !std::mem::replace(&mut worker.has_reported, true) {
             for attempt in running {
                 worker.running.entry(*attempt).or_insert(now_ms);
@@ -222,22 +218,22 @@ impl Workers {
         lost
     }
 
-    /// Takes a slot for a slice that is about to be leased, until it is assigned or [`Workers::withdraw`]n:
-    /// whoever decides meanwhile sees it taken.
+    /// Reserves a slot for a slice that is about to be leased, until it is assigned or [`Workers::withdraw`] is called.
+    /// Scheduling passes in the meantime see the slot as taken.
     pub fn promise(&self, id: &WorkerId, slice: SliceKey) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id) {
             worker.promised.insert(slice);
         }
     }
 
-    /// Gives back the slot of a slice that was not leased after all.
+    /// Releases the slot of a slice that was not leased after all.
     pub fn withdraw(&self, id: &WorkerId, slice: SliceKey) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id) {
             worker.promised.remove(&slice);
         }
     }
 
-    /// Notes an assignment.
+    /// Records an assignment.
     pub fn assigned(&self, id: &WorkerId, attempt: AttemptKey, now_ms: UnixMillis) {
         if let Some(worker) = self.inner.lock().workers.get_mut(id) {
             worker.promised.remove(&attempt.slice);
@@ -245,19 +241,19 @@ impl Workers {
         }
     }
 
-    /// The process behind a worker's session, as long as it is of this group: a worker may come back in another one.
+    /// The incarnation of a worker's process, if the worker is still in this group. A worker may reconnect in another group.
     pub fn incarnation(&self, id: &WorkerId, group: &WorkerGroup) -> Option<String> {
         let inner = self.inner.lock();
         let worker = inner.workers.get(id).filter(|worker| worker.info.group == *group)?;
         Some(worker.info.incarnation.clone())
     }
 
-    /// The highest feature level that a worker knows.
+    /// The highest feature level that a worker supports.
     pub fn level(&self, id: &WorkerId) -> u32 {
         self.inner.lock().workers.get(id).map_or(0, |worker| worker.info.level)
     }
 
-    /// How many there are of a group, and what they run at a time.
+    /// The number of workers and slots in a group.
     pub fn fleet(&self, group: &WorkerGroup) -> WorkerCapacity {
         let inner = self.inner.lock();
         let of_group = inner
@@ -270,14 +266,14 @@ impl Workers {
         })
     }
 
-    /// The groups of which a worker is connected.
+    /// The groups that have a connected worker.
     pub fn groups(&self) -> BTreeSet<WorkerGroup> {
         let inner = self.inner.lock();
         let connected = inner.workers.values().filter(|worker| !worker.outbox.is_closed());
         connected.map(|worker| worker.info.group.clone()).collect()
     }
 
-    /// The Flight addresses of all of a worker's group that know a feature level, but its own, with their tokens.
+    /// The Flight addresses and tokens of the other workers in this worker's group that support a feature level.
     pub fn others(&self, id: &WorkerId, level: u32) -> Vec<(String, Secret<String>)> {
         let inner = self.inner.lock();
         let Some(holder) = inner.workers.get(id).map(|worker| &worker.info) else { return Vec::new() };
@@ -285,7 +281,7 @@ impl Workers {
             let can_help = worker.info.group == holder.group
                 && worker.info.level >= level
                 && !worker.condition.is_stopping
-                // An older worker shows its own token to all.
+                // An older worker presents its own token to every other worker.
                 && (holder.level > 0 || !worker.info.has_own_token);
             *other != id && can_help && !worker.outbox.is_closed()
         });
@@ -301,14 +297,14 @@ impl Workers {
         all.filter(|attempt| attempt.slice.job == job).copied().collect()
     }
 
-    /// Notes that an attempt ended, on whatever worker.
+    /// Records that an attempt has ended, on any worker.
     pub fn ended(&self, attempt: AttemptKey) {
         for worker in self.inner.lock().workers.values_mut() {
             worker.running.remove(&attempt);
         }
     }
 
-    /// Notes that an attempt failed; answers on which worker.
+    /// Records that an attempt has failed. Returns the worker that ran it.
     pub fn failed(&self, attempt: AttemptKey) -> Option<WorkerId> {
         let mut inner = self.inner.lock();
         let holder = inner
@@ -319,7 +315,7 @@ impl Workers {
         Some(holder)
     }
 
-    /// Who has failed at which slices of a job.
+    /// The workers on which each slice of a job has failed.
     pub fn failures_of(&self, job: JobId) -> BTreeMap<SliceIndex, BTreeSet<WorkerId>> {
         let inner = self.inner.lock();
         let of_job = inner.failures.iter().filter(|(slice, _)| slice.job == job);
@@ -336,8 +332,8 @@ impl Workers {
         self.inner.lock().workers.values().any(|worker| worker.running.contains_key(&attempt))
     }
 
-    /// Whether the process that leased a slice is known to run it no more: it has said what it runs, or another one has
-    /// taken its place.
+    /// Whether the process that leased a slice is known to have stopped running it: its report omits the attempt, or another
+    /// process has replaced it.
     pub fn has_dropped(&self, attempt: AttemptKey, id: &WorkerId, incarnation: &str) -> bool {
         let inner = self.inner.lock();
         inner.workers.get(id).is_some_and(|worker| {
@@ -346,7 +342,7 @@ impl Workers {
         })
     }
 
-    /// Drops workers that were not heard for `lease_ms`; answers the attempts they held.
+    /// Removes workers that have sent no heartbeat for `lease_ms`. Returns the attempts that they held.
     pub fn expire(&self, now_ms: UnixMillis, lease_ms: i64) -> Vec<AttemptKey> {
         let mut inner = self.inner.lock();
         let dead: Vec<WorkerId> = inner
@@ -370,21 +366,21 @@ impl Workers {
         lost
     }
 
-    /// Forgets everyone: leadership was lost.
+    /// Removes all workers, after leadership is lost.
     pub fn clear(&self) {
         let mut inner = self.inner.lock();
         inner.workers.clear();
         inner.failures.clear();
     }
 
-    /// Sends to a worker. False: it has no session, or its outbox is full or closed.
+    /// Sends a message to a worker. Returns false if it has no session, or its outbox is full or closed.
     pub fn send(&self, id: &WorkerId, message: v1::coordinator_message::Message) -> bool {
         let outbox = self.inner.lock().workers.get(id).map(|worker| worker.outbox.clone());
         outbox
             .is_some_and(|outbox| outbox.try_send(v1::CoordinatorMessage { message: Some(message) }).is_ok())
     }
 
-    /// Sends to whoever holds the attempt.
+    /// Sends a message to the worker that holds the attempt.
     pub fn send_to_holder(&self, attempt: AttemptKey, message: v1::coordinator_message::Message) -> bool {
         let holder = {
             let inner = self.inner.lock();
@@ -393,7 +389,7 @@ impl Workers {
         holder.is_some_and(|id| self.send(&id, message))
     }
 
-    /// For the decision.
+    /// The scheduler's view of the workers.
     pub fn views(&self, is_small: impl Fn(JobId) -> bool) -> Vec<WorkerView> {
         let count = |worker: &Worker, small: bool| {
             let held = worker.running.keys().map(|attempt| &attempt.slice).chain(&worker.promised);
@@ -416,7 +412,7 @@ impl Workers {
             .collect()
     }
 
-    /// For operators: everyone, with the number of slices each runs and when it was last heard.
+    /// Lists all workers for operators, each with its number of running slices and its last heartbeat.
     pub fn statuses(&self) -> Vec<v1::WorkerStatus> {
         let status = |worker: &Worker| v1::WorkerStatus {
             worker_id: worker.info.id.to_string(),
@@ -512,7 +508,7 @@ mod tests {
         workers.reconcile(&id, session, &BTreeSet::from([attempt(1)]), 0, 10);
         assert!(dropped(0, "x"));
         assert!(!dropped(1, "x"));
-        // A heartbeat that its report has overtaken does not take the slot again.
+        // A heartbeat that was overtaken by the attempt's report does not take the slot again.
         workers.ended(attempt(1));
         workers.reconcile(&id, session, &BTreeSet::from([attempt(1)]), 0, 10);
         assert!(!workers.holds(attempt(1)));

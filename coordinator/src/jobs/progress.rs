@@ -1,7 +1,7 @@
-//! What running slices say of their progress: live numbers beside what the state has accepted.
+//! The live progress of running slices, which supplements the totals that the state has accepted.
 //!
-//! Memory of the leader only, lost without harm; sums per job over its running attempts. Other coordinators
-//! ask the leader for it. JobService and `system.jobs` both show the totals that are computed here.
+//! It is held only in the leader's memory, and losing it is harmless. It is summed per job over the running attempts. Other
+//! coordinators request it from the leader. JobService and `system.jobs` both show the totals that are computed here.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use stevedore_types::ids::{AttemptKey, JobId};
 use crate::cluster::peers::Progress;
 use crate::cluster::replica::Replica;
 
-/// Each load is a series of its own in the metrics, so only the oldest of those that take long have one.
+/// Each load is a separate metric series, so only the oldest long-running loads get one.
 const MEASURED_LOADS: usize = 20;
 const LONG_MS: i64 = 5_000;
 const ROUNDS_A_PAGE: u32 = 600;
@@ -31,12 +31,12 @@ pub struct ProgressBoard {
 }
 
 impl ProgressBoard {
-    /// Notes what an attempt says.
+    /// Records the progress that an attempt reports.
     pub fn note(&self, attempt: AttemptKey, progress: Progress) {
         self.attempts.lock().insert(attempt, progress);
     }
 
-    /// Forgets an attempt: it ended, and what it did is in the state.
+    /// Removes an attempt that has ended. Its results are now in the state.
     pub fn forget(&self, attempt: AttemptKey) {
         self.attempts.lock().remove(&attempt);
     }
@@ -57,7 +57,7 @@ impl ProgressBoard {
     }
 }
 
-/// The progress of jobs as any coordinator can tell it.
+/// Provides the progress of jobs on any coordinator.
 #[derive(Clone)]
 pub struct LiveProgress {
     board: Arc<ProgressBoard>,
@@ -65,12 +65,12 @@ pub struct LiveProgress {
 }
 
 impl LiveProgress {
-    /// Over this node's board, which has something to say while the node leads.
+    /// `board` has data only while this node is the leader.
     pub fn new(board: Arc<ProgressBoard>, replica: Replica) -> Self {
         Self { board, replica }
     }
 
-    /// The sums over a job's running attempts; zeros where no leader answers soon.
+    /// The sums over a job's running attempts; zeros if no leader responds in time.
     pub async fn of_job(&self, job: JobId) -> Progress {
         match self.replica.leader() {
             Some(leader) if leader != self.replica.id() => {
@@ -110,7 +110,7 @@ impl LiveProgress {
     }
 }
 
-/// Tells Prometheus how far long loads are, as long as this node leads. Never ends.
+/// Exports the progress of long-running loads to Prometheus while this node is the leader. Never returns.
 pub(crate) async fn measure(live: LiveProgress, page: Metrics) {
     let mut rounds = tokio::time::interval(Duration::from_secs(1));
     rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -122,7 +122,7 @@ pub(crate) async fn measure(live: LiveProgress, page: Metrics) {
                 metrics::gauge!("stevedore_load_progress_ratio", "job_id" => job.id.to_string()).set(ratio);
             }
         }
-        // Only this drops the series of ended loads, and nobody may be scraping.
+        // Only rendering drops the series of ended loads, and there may be no scraper to trigger it.
         page();
     }
 }
@@ -140,21 +140,22 @@ fn long_loads(replica: &Replica) -> Result<Vec<Job>> {
     Ok(loads)
 }
 
-/// A job that only adds rows goes from Running into its table: while it waits for that, it is committing to whoever asks.
+/// The phase to show to users. An append-only job commits directly from Running, so it is shown as committing while it
+/// waits for its commit.
 pub(crate) fn display_phase(view: &dyn ReadView, job: &Job) -> Result<JobPhase> {
     let is_done = job.phase == JobPhase::Running && job.all_accepted();
     let waits = is_done && jobs::job_columns(view, job.id)?.is_none();
     Ok(if waits { JobPhase::Committing } else { job.phase })
 }
 
-/// How far and how fast a job is. What cannot be known is `None`.
+/// A job's progress and speed. Unknown values are `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pace {
-    /// Of the input bytes.
+    /// The percentage of input bytes.
     pub(crate) percent: Option<u64>,
     pub(crate) rows_per_second: Option<u64>,
     pub(crate) bytes_per_second: Option<u64>,
-    /// Until the input is read, at the average rate so far; rounded up.
+    /// The time until the input is fully read, at the average rate so far; rounded up.
     pub(crate) seconds_left: Option<u64>,
 }
 

@@ -1,8 +1,7 @@
-//! When a schedule ticks: intervals on their grid, cron expressions in their time zone.
+//! Computes when a schedule ticks: intervals on a fixed grid, and cron expressions in their time zone.
 //!
-//! Times are given, none is read. Where clocks are put forward, a tick within the hour that does not exist comes
-//! at its end; where they are put back, a tick at a fixed time within the hour that comes twice is the first of
-//! the two.
+//! Times are passed in; this module never reads a clock. When clocks go forward, a tick in the skipped hour fires at the end
+//! of that hour. When they go back, a tick at a fixed time in the repeated hour fires at its first occurrence.
 
 use chrono::{DateTime, TimeZone, Utc};
 use chrono_tz::Tz;
@@ -12,10 +11,10 @@ use stevedore_state::tasks::Schedule;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
-/// Ticks that are counted one by one; of more it is only said that there were so many.
+/// Due ticks are counted up to this limit.
 const MAX_COUNTED: u32 = 1_000;
 const FIELDS: &str = "second, minute, hour, day of the month, month, day of the week";
-/// What each field may hold, beside `*`, lists, ranges and steps.
+/// The values allowed in each field, besides `*`, lists, ranges and steps.
 const ALLOWED: [(&str, &str); 7] = [
     ("second", "0 to 59"),
     ("minute", "0 to 59"),
@@ -29,12 +28,12 @@ const ALLOWED: [(&str, &str); 7] = [
     ("year", "a year such as 2026"),
 ];
 
-/// A schedule that can be computed with.
+/// A parsed schedule.
 #[derive(Debug)]
 pub enum Ticks {
-    /// Each so many milliseconds.
+    /// The interval in milliseconds.
     Interval(i64),
-    /// By an expression.
+    /// A cron expression and its time zone.
     Cron(Box<Cron>, Tz),
 }
 
@@ -42,17 +41,17 @@ pub enum Ticks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Due {
     pub last_ms: UnixMillis,
-    /// How many, up to a limit.
+    /// The number of due ticks, capped at a limit.
     pub count: u32,
-    /// The one after them; none: there is none any more.
+    /// The tick after them; `None` if there are no more.
     pub next_ms: Option<UnixMillis>,
 }
 
 impl Ticks {
-    /// Reads a schedule.
+    /// Parses a schedule.
     ///
     /// # Errors
-    /// Invalid input that names what is wrong with the expression or the time zone.
+    /// Invalid input that describes the problem with the expression or the time zone.
     pub fn of(schedule: &Schedule) -> Result<Self> {
         let (expression, timezone) = match schedule {
             Schedule::Interval { ms } => {
@@ -80,10 +79,10 @@ impl Ticks {
         Ok(Self::Cron(Box::new(cron), zone))
     }
 
-    /// The first tick of a schedule that is started now.
+    /// The first tick of a schedule that starts now.
     ///
     /// # Errors
-    /// Invalid input, for an expression that never comes.
+    /// Invalid input if the expression never matches.
     pub fn first(&self, now_ms: UnixMillis) -> Result<UnixMillis> {
         match self {
             Self::Interval(ms) => Ok(now_ms.saturating_add(*ms)),
@@ -94,7 +93,7 @@ impl Ticks {
         }
     }
 
-    /// What is due now, of a schedule whose next tick has come.
+    /// The ticks that are due now, for a schedule whose next tick has been reached.
     pub fn due(&self, first_ms: UnixMillis, now_ms: UnixMillis) -> Due {
         match self {
             Self::Interval(ms) => {
@@ -129,7 +128,7 @@ fn parser() -> CronParser {
     CronParser::builder().seconds(Seconds::Required).year(Year::Optional).build()
 }
 
-/// What is wrong with an expression that has its fields: each is looked at by itself.
+/// Finds the invalid field in an expression with the right number of fields, by checking each one separately.
 fn wrong_field(expression: &str) -> Error {
     let fields = expression.split_whitespace().zip(ALLOWED).enumerate();
     for (at, (field, (name, allowed))) in fields {
@@ -148,7 +147,7 @@ fn wrong_field(expression: &str) -> Error {
         .hint(format!("its fields are {FIELDS}"))
 }
 
-/// A time of whole seconds, in a zone: ticks have no fractions.
+/// Converts to a time in `zone`, in whole seconds, because ticks have no fractions.
 fn in_zone(zone: Tz, ms: UnixMillis) -> Option<DateTime<Tz>> {
     let time = Utc.timestamp_opt(ms.div_euclid(1_000), 0).single()?;
     Some(time.with_timezone(&zone))

@@ -41,7 +41,7 @@ pub(crate) async fn watch_jobs(context: Context) {
     }
 }
 
-/// Aborts the job if its time is over. Returns its timeout once that is known; the plans of short jobs are never read.
+/// Aborts the job if it has timed out. Returns its timeout once that is known; the plans of short jobs are never read.
 async fn check_job(
     context: &Context,
     id: JobId,

@@ -1,8 +1,9 @@
-//! The tokens that open workers' Flight services: another one for each process of a worker, and the same from every
-//! coordinator, which derives it from the sealing key.
+//! Tokens for the workers' Flight services. Each worker process has its own token. Every coordinator derives the same token
+//! for it from the sealing key.
 //!
-//! A worker is told its own as it registers, and those of others only with the slices that they help it with. A token
-//! ends with its process, or with the sealing key: workers then register again. Must never be logged.
+//! A worker receives its own token when it registers. It receives other workers' tokens only with the slices that those
+//! workers help it with. A token expires with its process, or when the sealing key changes, after which workers register
+//! again. Tokens must never be logged.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +13,6 @@ use stevedore_types::secret::Secret;
 
 use crate::security::key_ring::KeyRing;
 
-/// See the module.
 #[derive(Clone)]
 pub struct FlightTokens(Arc<KeyRing>);
 
@@ -23,23 +23,22 @@ impl fmt::Debug for FlightTokens {
 }
 
 impl FlightTokens {
-    /// Derived from these keys.
     pub fn new(keys: Arc<KeyRing>) -> Self {
         Self(keys)
     }
 
-    /// The key that tokens are derived from now.
+    /// The id of the key that tokens are currently derived from.
     pub fn key_id(&self) -> String {
         self.0.sealing().id().to_owned()
     }
 
-    /// Waits until that is another one than `key_id`.
+    /// Waits until tokens are derived from a key other than `key_id`.
     pub async fn end_of(&self, key_id: &str) {
         self.0.changed_from(key_id).await;
     }
 
-    /// What opens the Flight service of a worker's process that registered under a key. `incarnation` is empty for workers
-    /// that registered while the cluster had members of version 0.1: they all have one.
+    /// The Flight token of a worker process that registered under a key. `incarnation` is empty for workers that registered
+    /// while the cluster had members of version 0.1; these all share one token.
     pub fn of(&self, worker: &WorkerId, incarnation: &str, key_id: &str) -> Secret<String> {
         let key = self.0.get(key_id).unwrap_or_else(|| self.0.sealing());
         match incarnation {

@@ -1,7 +1,7 @@
-//! The sealing keys that this coordinator has: one of them seals, all of them open.
+//! This coordinator's sealing keys. One of them, the active key, encrypts; all of them decrypt.
 //!
-//! Comes in: the keys that it was given, the newest first, and which of them the cluster uses, as the replicated state
-//! says. Whoever holds the ring sees each change at once. Must never tell more of a key than its id.
+//! Takes the configured keys, newest first, and the keys that the cluster uses according to the replicated state. Every
+//! holder of the ring sees changes immediately. Never reveals anything about a key except its id.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use stevedore_types::secret::{Sealed, SealingKey, Secret};
 use stevedore_types::{Error, Result};
 use tokio::sync::watch;
 
-/// What to do about a missing key.
+/// The hint for a missing key.
 pub const MISSING_KEY: &str = "give the coordinator that key too: --sealing-key, STEVEDORE_SEALING_KEY and sealing_key in its \
      configuration file accept several keys, newest first; 'stevedore seal status' shows which are needed";
 
 #[derive(Debug, Clone)]
 struct Keys {
     held: Vec<SealingKey>,
-    /// Ids of the keys that the cluster uses, first the one that seals.
+    /// The ids of the keys that the cluster uses, the active key first.
     used: Vec<String>,
     sealing: SealingKey,
 }
@@ -26,7 +26,7 @@ impl Keys {
         self.held.iter().find(|key| key.id() == id)
     }
 
-    /// While the cluster's key is not known, or is lost, the oldest one seals: others are most likely to have it too.
+    /// While the cluster's key is unknown or lost, the oldest key is active, because the others are most likely to have it too.
     fn choose(&mut self) {
         let used = self.used.first().and_then(|id| self.get(id));
         if let Some(key) = used.or_else(|| self.held.last()) {
@@ -35,15 +35,14 @@ impl Keys {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct KeyRing(watch::Sender<Keys>);
 
 impl KeyRing {
-    /// Of these keys, the newest first.
+    /// `held` lists the keys, newest first.
     ///
     /// # Errors
-    /// Invalid input, if there is none.
+    /// Invalid input if there is no key.
     pub fn new(held: Vec<SealingKey>) -> Result<Arc<Self>> {
         let sealing = held.last().ok_or_else(|| Error::invalid("there is no sealing key"))?.clone();
         Ok(Arc::new(Self(watch::Sender::new(Keys { held, used: Vec::new(), sealing }))))
@@ -58,7 +57,7 @@ impl KeyRing {
         });
     }
 
-    /// Takes over which keys the cluster uses, first the one that seals.
+    /// Sets the keys that the cluster uses, the active key first.
     pub fn take_over(&self, used: Vec<String>) {
         self.0.send_if_modified(|keys| {
             let is_new = keys.used != used;
@@ -70,33 +69,32 @@ impl KeyRing {
         });
     }
 
-    /// The key that seals.
+    /// The active key.
     pub fn sealing(&self) -> SealingKey {
         self.0.borrow().sealing.clone()
     }
 
-    /// Waits until another key than this one seals.
+    /// Waits until a key other than `key_id` is active.
     pub async fn changed_from(&self, key_id: &str) {
-        // Ends with an error only without a sender, which is this one.
+        // This fails only if the sender is dropped, and `self` is the sender.
         let _ = self.0.subscribe().wait_for(|keys| keys.sealing.id() != key_id).await;
     }
 
-    /// A key by its id.
     pub fn get(&self, id: &str) -> Option<SealingKey> {
         self.0.borrow().get(id).cloned()
     }
 
-    /// All keys, the newest first.
+    /// All keys, newest first.
     pub fn all(&self) -> Vec<SealingKey> {
         self.0.borrow().held.clone()
     }
 
-    /// The ids of all keys, the newest first.
+    /// The ids of all keys, newest first.
     pub fn ids(&self) -> Vec<String> {
         self.0.borrow().held.iter().map(|key| key.id().to_owned()).collect()
     }
 
-    /// The ids of those that the cluster's secrets need, first the one that seals.
+    /// The ids of the keys that the cluster's secrets need, the active key first.
     pub fn needed(&self) -> Vec<String> {
         let keys = self.0.borrow();
         let sealing = keys.sealing.id();
@@ -104,18 +102,18 @@ impl KeyRing {
         std::iter::once(sealing.to_owned()).chain(older.cloned()).collect()
     }
 
-    /// Seals `value` for `owner`.
+    /// Encrypts `value` for `owner`.
     ///
     /// # Errors
-    /// Internal, if the cipher fails.
+    /// Internal if the cipher fails.
     pub fn seal(&self, owner: &str, value: &Secret<String>) -> Result<Sealed> {
         self.sealing().seal(owner, value)
     }
 
-    /// Opens what was sealed for the same owner, with any of the keys.
+    /// Decrypts a value that was encrypted for the same owner, with any of the keys.
     ///
     /// # Errors
-    /// Permission denied, naming the key that is missing; internal, if it is damaged.
+    /// Permission denied, naming the missing key; internal if the value is corrupt.
     pub fn open(&self, owner: &str, sealed: &Sealed) -> Result<Secret<String>> {
         self.get(&sealed.key_id).unwrap_or_else(|| self.sealing()).open(owner, sealed)
     }
@@ -147,7 +145,7 @@ mod tests {
             assert_eq!(ring.open("o", sealed).unwrap(), secret);
         }
 
-        // One that nobody here has is asked for of nobody.
+        // A key that this coordinator lacks is not required of the others.
         ring.take_over(ids(&[&new, &key()]));
         assert_eq!(ring.needed(), ids(&[&new]));
         let without = KeyRing::new(vec![new]).unwrap();

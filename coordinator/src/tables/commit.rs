@@ -110,7 +110,7 @@ impl<'a> CommitRunner<'a> {
     /// Commits an operation, planning it again after each conflict.
     ///
     /// # Errors
-    /// Those of planning; a refusal by the catalog; outcome unknown.
+    /// Planning errors; a rejection by the catalog; outcome unknown.
     pub(crate) async fn run(&mut self, operation: &mut dyn Operation) -> Result<Finished> {
         let Context { replica, committer, .. } = self.context;
         let catalog = &ReplicatedCatalog { replica, committer };

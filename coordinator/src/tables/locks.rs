@@ -1,7 +1,8 @@
-//! Turns at a table, given out by the leader in the order in which any coordinator asked for them.
+//! Table locks, which the leader grants in the order of the requests from all coordinators.
 //!
-//! A turn keeps a statement from losing races; it protects nothing, since the state checks each commit anyway. So a
-//! holder that takes too long loses its turn, and where the leader cannot be asked, this coordinator's queue serves.
+//! A lock only keeps a statement from losing races. It is not needed for correctness, since the state checks every commit
+//! anyway. So a holder that takes too long loses its lock, and if the leader cannot be reached, this coordinator's own queue
+//! is used instead.
 
 use std::time::Duration;
 
@@ -14,29 +15,29 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::cluster::worker_directory::group_of;
 use crate::context::Context;
 
-/// How long a holder keeps others waiting, unless its job changes rows meanwhile.
+/// How long a holder may keep others waiting, unless its job is changing rows.
 pub(crate) const HOLD_TIME: Duration = Duration::from_secs(5);
 const MAX_HOLD_TIME: Duration = Duration::from_secs(60);
 
-/// Lasts until it is dropped.
+/// Held until it is dropped.
 #[must_use]
 pub(crate) struct TableLock {
     _held: Box<dyn Send + Sync>,
 }
 
-/// The turn to commit, for a statement that has lost so many races already: it may take longer each time.
+/// Acquires the commit lock for a statement that has already lost `lost` races. Each loss lets it hold the lock longer.
 pub(crate) async fn to_commit(context: &Context, table: TableId, lost: u32) -> TableLock {
     take(context, table, TurnPurpose::Commit, HOLD_TIME * (lost + 1)).await
 }
 
-/// The lock to commit, for the leader's own jobs. It has no time limit.
+/// Acquires the commit lock for the leader's own jobs. It has no time limit.
 pub(crate) async fn for_leader(context: &Context, table: TableId) -> TableLock {
     let queue = context.queues.of(table);
     let guard = queue.turn.clone().lock_owned().await;
     TableLock { _held: Box::new((queue, guard)) }
 }
 
-/// The turn to read rows and replace their files. Loads commit meanwhile.
+/// Acquires the lock for reading rows and replacing their files. Loads can still commit in the meantime.
 pub(crate) async fn to_change_rows(context: &Context, table: TableId) -> TableLock {
     take(context, table, TurnPurpose::ChangeRows, HOLD_TIME).await
 }
@@ -52,7 +53,7 @@ async fn take(context: &Context, table: TableId, purpose: TurnPurpose, hold: Dur
     take_here(context, table, purpose, hold).await
 }
 
-/// A turn in this coordinator's own queue.
+/// Acquires a lock in this coordinator's own queue.
 pub(crate) async fn take_here(
     context: &Context,
     table: TableId,
@@ -75,7 +76,7 @@ pub(crate) async fn take_here(
     TableLock { _held: Box::new(AbortOnDropHandle::new(holding)) }
 }
 
-/// A job outside of transactions that changes rows of a table, and has workers to do it.
+/// Finds a job outside any transaction that is changing the table's rows, and that has workers to run on.
 pub(crate) async fn row_change(context: &Context, table: TableId) -> Result<Option<JobId>> {
     let view = context.replica.read().await?;
     let mut changes = Vec::new();

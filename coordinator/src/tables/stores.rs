@@ -1,8 +1,8 @@
-//! The stores that statements and jobs reach: the warehouse, stages, URIs with credentials.
+//! Access to the stores that statements and jobs use: the warehouse, stages, and URIs with credentials.
 //!
-//! Owns: the sealing and opening of secrets, the resolution of a planned source to a store, a prefix and
-//! an identity. A source is resolved each time it is used, so that a changed connection takes effect.
-//! Secrets leave this room only inside a store or a message to a worker.
+//! Encrypts and decrypts secrets, and resolves a planned source to a store, a prefix and an identity. A source is resolved
+//! each time it is used, so that changes to a connection take effect. Secrets leave this module only inside a store or a
+//! message to a worker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,20 +38,20 @@ use crate::security::key_ring::KeyRing;
 pub struct SourcePlan {
     /// The location: a URI, or the stage's for internal stages.
     pub place: LocationPlan,
-    /// The path after `@stage/` (or nothing for a URI): a folder with its slash, or a raw prefix.
+    /// The path after `@stage/` (empty for a URI): a directory with its trailing slash, or a raw prefix.
     pub path: String,
     /// FILES, relative to the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
-    /// Which folders `name=value` of the files' paths are columns; none: none.
+    /// Which `name=value` directories in the files' paths become columns. With `None`, none do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder_columns: Option<HivePartitionRoot>,
 }
 
 impl SourcePlan {
-    /// The ids of the keys that its own secrets are sealed with.
+    /// The ids of the keys that encrypt its inline secrets.
     pub fn sealing_keys(&self) -> impl Iterator<Item = String> {
         let secrets = match &self.place {
             LocationPlan::Inline { secrets, .. } => Some(secrets),
@@ -64,51 +64,47 @@ impl SourcePlan {
     }
 }
 
-/// Where the folders of a path begin that are columns.
+/// Where in a path the directories that become columns begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HivePartitionRoot {
     /// At the top of the bucket: the location is a URI.
     BelowBucket,
-    /// Behind the URL of the stage.
+    /// After the stage's URL.
     BelowStage,
 }
 
-/// How a place is reached, resolved again each time it is used.
+/// How to reach a location. It is resolved again each time it is used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LocationPlan {
     /// An internal stage.
     Internal(StageId),
-    /// The own stage of the user of this name.
+    /// The personal stage of the user with this name.
     User(String),
-    /// The same, of a user whose name others had before.
+    /// The personal stage of a user whose name previously belonged to another user.
     LaterUser {
-        /// The name.
         user: String,
         /// [`accounts::User::stage`].
         stage: u64,
     },
-    /// A URI, by a connection as it stands when it is used.
+    /// A URI with a named connection, which is looked up at the time of use.
     Connection {
-        /// The URI.
         url: String,
         connection: String,
     },
-    /// A URI with keys of its own.
+    /// A URI with inline connection options.
     Inline {
-        /// The URI.
         url: String,
-        /// What the secrets are sealed for.
+        /// The owner for which the secrets are encrypted.
         owner: String,
-        /// Keys that are not secret.
+        /// The options that are not secret.
         params: BTreeMap<String, String>,
-        /// Keys that are.
         secrets: BTreeMap<String, Sealed>,
     },
 }
 
-/// The warehouse of a configuration.
+/// Opens the configured warehouse.
 ///
 /// # Errors
 /// Invalid input; storage.
@@ -134,7 +130,7 @@ pub fn warehouse(config: &CoordinatorConfig) -> Result<Warehouse> {
     Warehouse::open(&root, params, secrets).map_err(|e| e.context("opening the warehouse"))
 }
 
-/// What is needed to reach stores.
+/// Everything that is needed to access stores.
 #[derive(Debug)]
 pub struct Stores {
     warehouse: Warehouse,
@@ -148,27 +144,27 @@ pub struct Stores {
 pub struct ResolvedSource {
     /// The store, at the top of its bucket (or of the internal stage).
     pub store: Store,
-    /// How it was built.
+    /// The spec that the store was built from.
     pub spec: StorageSpec,
     /// The raw prefix of the files.
     pub prefix: String,
     /// What names are relative to.
     base: Location,
-    /// For the ledger.
+    /// Identifies the store in the ledger.
     pub identity: StoreIdentity,
     /// The identities of its ENDPOINT_ALIASES.
     aliases: Vec<StoreIdentity>,
-    /// Bytes of a path before the folders that are columns; none: no folder is.
+    /// The byte offset in a path at which the directories that become columns begin; `None` if there are none.
     pub folders_from: Option<u32>,
     files: Option<Vec<String>>,
     pattern: Option<String>,
 }
 
 impl ResolvedSource {
-    /// The one file that the location names, for statements about a single file.
+    /// The file that the location names, for statements about a single file.
     ///
     /// # Errors
-    /// Invalid input, if it names a folder.
+    /// Invalid input if it names a directory.
     pub fn file(&self) -> Result<&str> {
         if self.prefix.is_empty() || self.prefix.ends_with('/') {
             return Err(Error::invalid("the location is a directory, but a file is required")
@@ -182,18 +178,18 @@ impl ResolvedSource {
         self.base.relative_name(path)
     }
 
-    /// All files, as the store lists them.
+    /// Lists all files, in the store's order.
     ///
     /// # Errors
-    /// Invalid input for a PATTERN that is none; the stream's items fail with what the store says.
+    /// Invalid input for an invalid PATTERN. Storage errors are items of the stream.
     pub fn list(&self) -> Result<BoxStream<'static, Result<FileEntry>>> {
         Ok(self.store.list(&self.prefix, self.list_options()?).fuse().boxed())
     }
 
-    /// The files that hold data, as the store lists them.
+    /// Lists the data files, in the store's order.
     ///
     /// # Errors
-    /// Invalid input for a PATTERN that is none.
+    /// Invalid input for an invalid PATTERN.
     pub fn data_files(&self) -> Result<DataFiles> {
         Ok(self.store.list_data(&self.prefix, self.list_options()?))
     }
@@ -203,7 +199,7 @@ impl ResolvedSource {
         Ok(ListOptions { files: self.files.clone(), pattern })
     }
 
-    /// What a user should know of the files that a listing has given so far.
+    /// Notes for the user about the files listed so far.
     pub fn notes(&self, files: &DataFiles) -> Vec<String> {
         files.notes(|path| self.name_of(path).to_owned())
     }
@@ -222,7 +218,7 @@ impl ResolvedSource {
         } else {
             ""
         };
-        // The query of a URL may be a signature.
+        // A URL's query string may be a signature.
         let path = if storage_type.is_http() { self.prefix.split('?').next() } else { None };
         let root = if self.is_internal() { String::new() } else { self.store.root().to_string() };
         format!("no file matches '{root}{}'{hint}", path.unwrap_or(&self.prefix))
@@ -244,7 +240,7 @@ impl ResolvedSource {
         &self.aliases
     }
 
-    /// The endpoint of an identity that has none.
+    /// The endpoint of an identity that does not specify one.
     pub(crate) fn default_endpoint(&self) -> &'static str {
         match self.store.root().storage_type() {
             StorageType::Gcs => "https://storage.googleapis.com",
@@ -259,7 +255,7 @@ impl ResolvedSource {
     }
 }
 
-/// A spec as a message to a worker.
+/// Converts a spec to a worker message.
 pub fn access_of(spec: &StorageSpec) -> v1::StorageAccess {
     v1::StorageAccess {
         root: spec.root.to_string(),
@@ -277,7 +273,7 @@ pub fn access_of(spec: &StorageSpec) -> v1::StorageAccess {
 }
 
 impl Stores {
-    /// Over the warehouse, with what the operator allows stages to reach.
+    /// `policy` is what the operator allows stages to access.
     pub fn new(warehouse: Warehouse, sealing: Arc<KeyRing>, policy: StoragePolicy) -> Arc<Self> {
         Arc::new(Self { warehouse, sealing, policy, cache: StoreCache::default() })
     }
@@ -286,7 +282,7 @@ impl Stores {
         &self.warehouse
     }
 
-    /// Seals secrets for their owner.
+    /// Encrypts secrets for their owner.
     pub fn seal_all(
         &self,
         owner: &str,
@@ -298,20 +294,20 @@ impl Stores {
             .collect()
     }
 
-    /// Seals one secret for its owner.
+    /// Encrypts one secret for its owner.
     pub fn seal(&self, owner: &str, secret: &Secret<String>) -> Result<Sealed> {
         self.sealing.seal(owner, secret)
     }
 
-    /// Opens what [`Stores::seal`] made for the same owner.
+    /// Decrypts what [`Stores::seal`] encrypted for the same owner.
     ///
     /// # Errors
-    /// Permission denied, for another key; internal, if it is damaged.
+    /// Permission denied if it needs another key; internal if it is corrupt.
     pub fn open(&self, owner: &str, sealed: &Sealed) -> Result<Secret<String>> {
         self.sealing.open(owner, sealed)
     }
 
-    /// Whether stores without keys are reached with the identity of the machine.
+    /// Whether stores without credentials are accessed with the machine's identity.
     pub fn allows_ambient_credentials(&self) -> bool {
         self.policy.allow_ambient_credentials
     }
@@ -332,10 +328,10 @@ impl Stores {
             .collect()
     }
 
-    /// A connection that exists and is of this type.
+    /// Looks up a connection, and checks its type.
     ///
     /// # Errors
-    /// Not found; invalid input for another type.
+    /// Not found; invalid input if it has another type.
     pub fn require_connection(
         &self,
         view: &dyn ReadView,
@@ -352,7 +348,7 @@ impl Stores {
         Ok(connection)
     }
 
-    /// The plan of a location in a statement of a user, and the stage if it names one.
+    /// Plans a location in a user's statement. Also returns the stage, if the location names one.
     ///
     /// # Errors
     /// Not found; invalid input for a bad URL or path.
@@ -394,7 +390,7 @@ impl Stores {
         match connection {
             Some(ConnectionRef::Named { name, storage_type }) => {
                 self.require_connection(view, name, *storage_type)?;
-                // A connection to a web server has no options, so a signed URL loses nothing without it.
+                // A connection to a web server has no options, so a signed URL can be planned without the connection.
                 if secrets.is_empty() {
                     return Ok(LocationPlan::Connection { url, connection: name.clone() });
                 }
@@ -409,10 +405,10 @@ impl Stores {
         Ok(LocationPlan::Inline { url, params, secrets: self.seal_all(&owner, &secrets)?, owner })
     }
 
-    /// Refuses a stage that could never be read.
+    /// Rejects a stage that could never be read.
     ///
     /// # Errors
-    /// What building its store says.
+    /// Errors from building its store.
     pub fn check_source(
         &self,
         view: &dyn ReadView,
@@ -431,7 +427,7 @@ impl Stores {
     /// The store, prefix and identity of a planned source.
     ///
     /// # Errors
-    /// Not found, when the connection is gone; denied by the policy; invalid paths.
+    /// Not found if the connection was dropped; denied by the policy; invalid paths.
     pub fn resolve(&self, view: &dyn ReadView, plan: &SourcePlan) -> Result<ResolvedSource> {
         let (url, mut params, mut secrets) = match &plan.place {
             LocationPlan::Internal(stage) => return self.resolve_internal(stage, plan),
@@ -448,7 +444,7 @@ impl Stores {
                 (url, params.clone(), self.open_all(owner, secrets)?)
             }
         };
-        // A stage of an earlier version has its signature in its URL.
+        // A stage that an earlier version created has its signature in its URL.
         let (url, signatures) = extract_signatures(view, url)?;
         secrets.extend(signatures);
         let base = Location::parse(&url)?;
@@ -480,7 +476,7 @@ impl Stores {
         })
     }
 
-    /// A source in the cluster's own storage, in the folder of this name among the internal stages'.
+    /// Resolves a source in the cluster's own storage, in the internal stage directory with this name.
     fn resolve_internal(&self, folder: impl std::fmt::Display, plan: &SourcePlan) -> Result<ResolvedSource> {
         let spec = self.warehouse.stage_spec(&folder)?;
         let base = spec.root.clone();
@@ -489,11 +485,11 @@ impl Stores {
         Ok(ResolvedSource {
             store: self.cache.get(&spec)?,
             prefix,
-            // Paths are relative to the stage already.
+            // Paths are already relative to the stage.
             base: Location::parse("fs:///")?,
             identity: internal_identity(folder),
             aliases: Vec::new(),
-            // Paths begin in the stage.
+            // Paths begin at the stage's root.
             folders_from: plan.folder_columns.map(|_| 0),
             spec,
             files: plan.files.clone(),
@@ -504,15 +500,15 @@ impl Stores {
     /// Deletes the files of an internal stage.
     ///
     /// # Errors
-    /// What the store says.
+    /// Storage.
     pub async fn delete_internal_stage(&self, stage: StageId) -> Result<()> {
         self.delete_internal(&stage.to_string()).await
     }
 
-    /// Deletes the files of a user's own stage.
+    /// Deletes the files of a user's personal stage.
     ///
     /// # Errors
-    /// What the store says.
+    /// Storage.
     pub async fn delete_user_stage(&self, user: &accounts::User) -> Result<()> {
         self.delete_internal(&user_folder(&user.name, user.stage)).await
     }
@@ -528,14 +524,15 @@ impl Stores {
     }
 }
 
-/// The URL to store, and the secrets that were taken out of it; none while the cluster may have members that do not know them.
+/// Returns the URL to store, and the secrets extracted from it. Nothing is extracted while the cluster may have members
+/// that do not support this.
 pub(crate) fn extract_signatures(view: &dyn ReadView, url: &str) -> Result<(String, Signatures)> {
     let (public, signatures) = signatures::extract(url);
     let is_sealed = !signatures.is_empty() && feature_level(view)? >= signatures::LEVEL;
     Ok(if is_sealed { (public, signatures) } else { (url.to_owned(), Signatures::new()) })
 }
 
-/// The folder of a user's own stage. Stages have numbers, so the names never meet.
+/// The directory of a user's personal stage. Other stages are numbered, so the names never collide.
 fn user_folder(user: &str, stage: Option<u64>) -> String {
     let name = hex::encode(user);
     match stage {

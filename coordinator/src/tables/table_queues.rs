@@ -1,6 +1,6 @@
-//! Who waits to commit to which table, and whose turn it is.
+//! Per-table commit queues and locks.
 //!
-//! Owns: a queue for each table of jobs that only add rows, and the turn, which one commit has at a time.
+//! Each table has a queue of append-only jobs, and a lock that one commit holds at a time.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,27 +14,27 @@ use tokio::sync::oneshot;
 
 use crate::tables::committer::Append;
 
-/// Jobs that commit together at most.
+/// The maximum number of jobs that commit together.
 const MAX_GROUP_SIZE: usize = 128;
-/// A version costs the same for one job as for a hundred. After a group, the next one gathers for so many times as long
-/// as the commit took, within a limit that no client minds.
+/// A version costs the same for one job as for a hundred. After a group commit, the next group waits for more jobs for this
+/// multiple of the commit's duration, up to a limit that clients do not notice.
 const GATHER_TIMES: u32 = 2;
 const MAX_GATHER_TIME: Duration = Duration::from_millis(50);
-/// Tables whose queues are kept although nobody waits.
+/// The maximum number of tables whose idle queues are kept.
 const MAX_IDLE: usize = 1024;
 
-/// Who waits to commit, by table.
+/// The commit queues, by table.
 #[derive(Default)]
 pub struct TableQueues(Mutex<HashMap<TableId, Arc<TableQueue>>>);
 
-/// Who waits to commit to a table.
+/// The jobs and statements that are waiting to commit to a table.
 #[derive(Default)]
 pub(crate) struct TableQueue {
-    /// Had by one at a time, in the order in which they asked.
+    /// The commit lock, granted in request order.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
-    /// The same for statements that change rows, from before they read them.
+    /// The lock for statements that change rows, which they take before reading them.
     pub(crate) row_turn: Arc<tokio::sync::Mutex<()>>,
-    /// Until when the next group may wait for jobs that are on their way.
+    /// The time until which the next group may wait for more jobs.
     gathers_until: Mutex<Option<Instant>>,
     appends: Mutex<Vec<QueuedAppend>>,
 }
@@ -44,7 +44,7 @@ pub(crate) struct QueuedAppend {
     pub(crate) job: JobId,
     pub(crate) spec: JobSpec,
     pub(crate) append: Append,
-    /// Told once the job has ended, or why it cannot commit.
+    /// Notified once the job has ended, or with the reason why it cannot commit.
     pub(crate) done: oneshot::Sender<Result<()>>,
 }
 
@@ -63,7 +63,7 @@ impl TableQueue {
         self.appends.lock().push(waiting);
     }
 
-    /// Notes a commit of so many jobs.
+    /// Records a commit of `jobs` jobs.
     pub(crate) fn committed(&self, jobs: usize, began: Instant, now: Instant) {
         *self.gathers_until.lock() =
             (jobs > 1).then(|| now + ((now - began) * GATHER_TIMES).min(MAX_GATHER_TIME));
@@ -75,9 +75,11 @@ impl TableQueue {
             && self.appends.lock().len() < live.min(MAX_GROUP_SIZE) * 3 / 4
     }
 
-    /// The next ones that can commit together: of those that consume the same stream only one can. Left out are those
-    /// that nobody waits for any more: when a term of leadership ends, its commits are given up wherever they are, and the
-    /// next term adds the same jobs anew.
+    /// The next jobs that can commit together. Of the jobs that consume the same stream, only one is included. Jobs that no
+    /// longer
+    /// have a waiter are skipped: when a leader's term ends, its commits are abandoned at any point, and the next term queues
+    /// the
+    /// same jobs again.
     pub(crate) fn next_group(&self) -> Vec<QueuedAppend> {
         let mut consumed = BTreeSet::new();
         let mut group = Vec::new();

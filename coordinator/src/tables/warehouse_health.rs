@@ -1,4 +1,4 @@
-//! Whether this coordinator can use the warehouse, found by small probe requests.
+//! Checks with small probe requests whether this coordinator can use the warehouse.
 
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ impl WarehouseHealth {
             || self.state.lock().recovered_at.is_some_and(|at| at.elapsed() < AFTERMATH)
     }
 
-    /// Probes periodically, until it is dropped.
+    /// Probes periodically, until the future is dropped.
     pub(crate) async fn watch(&self) {
         loop {
             let mut last = self.last_probe.lock().await;

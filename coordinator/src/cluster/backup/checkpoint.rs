@@ -1,7 +1,7 @@
 //! Checkpoints: the current version of every table and the offset of every stream, at one index of the log.
 //!
 //! Only the replicated state knows which metadata files were committed and how far streams were consumed, so coordinators
-//! copy that to the warehouse whenever it changes. Each cluster writes to a folder named after its founder, because log
+//! copy that to the warehouse whenever it changes. Each cluster writes to a directory named after its founder, because log
 //! indexes of a lost cluster and of its restored successor cannot be compared.
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ use uuid::Uuid;
 use crate::tables::committer::sweep;
 use crate::tables::maintenance::descriptions::Description;
 
-/// How far another coordinator's clock may be ahead of the leader's, which dates table versions.
+/// How far another coordinator's clock may be ahead of the leader's clock, which timestamps table versions.
 pub(crate) const CLOCK_SKEW_MS: i64 = 5_000;
 const SUFFIX: &str = ".json.zst";
 
@@ -33,7 +33,7 @@ pub(crate) struct Checkpoint {
     pub(crate) taken_on_ms: UnixMillis,
     /// Jobs that could still commit.
     pub(crate) live_jobs: BTreeSet<JobId>,
-    /// Without dropped tables.
+    /// Excludes dropped tables.
     pub(crate) tables: Vec<TableState>,
     pub(crate) streams: Vec<StreamState>,
 }
@@ -54,7 +54,7 @@ pub(crate) struct StreamState {
 }
 
 impl Checkpoint {
-    /// Reads every table and stream, which blocks.
+    /// Reads every table and stream. Blocks.
     pub(crate) fn of(view: &dyn ReadView, taken_on_ms: UnixMillis) -> Result<Self> {
         let (mut tables, mut streams) = (Vec::new(), Vec::new());
         for database in catalog::databases(view)? {

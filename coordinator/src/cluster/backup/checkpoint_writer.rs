@@ -107,11 +107,11 @@ impl Writer {
         }
     }
 
-    /// Whether the event calls for a checkpoint.
+    /// Returns whether the event requires a checkpoint.
     fn note(&mut self, event: std::result::Result<Event, RecvError>) -> bool {
         match event {
             Ok(Event::TableChanged { .. } | Event::CatalogChanged) => true,
-            // The job may have left a metadata file, which must be known as failed.
+            // The job may have left a metadata file behind, and a restore must know that it was not committed.
             Ok(Event::JobChanged { phase: JobPhase::Aborted | JobPhase::Cancelled, .. })
             | Err(RecvError::Lagged(_)) => {
                 self.written = None;
@@ -121,7 +121,7 @@ impl Writer {
         }
     }
 
-    /// Whether the warehouse is current afterwards.
+    /// Returns whether the warehouse's checkpoint is current afterwards.
     async fn try_write(&mut self) -> bool {
         pause_point("checkpoint").await;
         let result = self.write().await;

@@ -1,4 +1,4 @@
-//! The file of a backup: a line that says what it is, one of JSON about it, then the state, compressed and sealed.
+//! The backup file format: a magic line, a JSON header line, then the state, compressed and encrypted.
 
 use std::io::{BufRead, Read, Write};
 
@@ -10,21 +10,19 @@ use stevedore_types::secret::SealingKey;
 use stevedore_types::{Error, Result};
 
 const MAGIC: &str = "stevedore backup 1\n";
-/// No header comes near.
+/// In bytes; far larger than any real header.
 const MAX_HEADER: u64 = 64 << 10;
 
-/// What a backup says of itself in the clear.
+/// The unencrypted metadata of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// The cluster that it is of.
     pub cluster_id: String,
-    /// When it was made.
     pub created_on_ms: UnixMillis,
-    /// The log entry that the state is as of.
+    /// The index of the last log entry that the state includes.
     pub applied: u64,
-    /// The version of the program that made it.
+    /// The Stevedore version that created the backup.
     pub version: String,
-    /// The key that it is sealed with.
+    /// The sealing key that encrypts the backup.
     pub key_id: String,
 }
 
@@ -40,7 +38,7 @@ pub fn write(view: &StateView, header: &Header, key: &SealingKey, out: impl Writ
     Ok(())
 }
 
-/// Reads what a backup says of itself. Afterwards the input stands behind it.
+/// Reads the header of a backup, and leaves the input positioned just after it.
 ///
 /// # Errors
 /// Bad data.
@@ -57,7 +55,7 @@ pub fn read_header(input: &mut impl BufRead) -> Result<(Header, Vec<u8>)> {
     Ok((header, head))
 }
 
-/// The state in a backup, for [`stevedore_raft::seed::Seed::plant`]; `head` are the bytes before it.
+/// Returns a reader of the backup's state, for [`stevedore_raft::seed::Seed::plant`]. `head` holds the bytes that precede it.
 ///
 /// # Errors
 /// Bad data.

@@ -1,4 +1,4 @@
-//! Where backups lie in the warehouse, what their names say, and which of them go.
+//! The location, naming and retention of backups in the warehouse.
 
 use chrono::{DateTime, NaiveDateTime};
 use futures::TryStreamExt;
@@ -11,19 +11,18 @@ use crate::config::BackupSchedule;
 
 const FOLDER: &str = "_stevedore/backups";
 const SUFFIX: &str = ".backup";
-/// Names sort by it.
+/// With this format, names sort chronologically.
 const TIME: &str = "%Y-%m-%dT%H-%M-%S%.3fZ";
 
 /// A backup in the warehouse.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backup {
-    /// Its path in the warehouse.
+    /// Relative to the warehouse.
     pub path: String,
-    /// Bytes.
+    /// In bytes.
     pub size: u64,
-    /// When it was made.
     pub created_on_ms: UnixMillis,
-    /// The log entry that its state is as of.
+    /// The index of the last log entry that the state includes.
     pub applied: u64,
 }
 
@@ -41,18 +40,18 @@ impl Backup {
     }
 }
 
-/// The name of a backup.
+/// The file name of a backup.
 pub fn name(header: &Header) -> String {
     let time = DateTime::from_timestamp_millis(header.created_on_ms).unwrap_or_default();
     format!("{}_{}{SUFFIX}", time.format(TIME), header.applied)
 }
 
-/// Where a backup of a name is in the warehouse.
+/// The path in the warehouse of the backup with this name.
 pub fn path_of(name: &str) -> String {
     format!("{FOLDER}/{name}")
 }
 
-/// The backups of a warehouse, the newest first. Files of other names are nobody's.
+/// Lists the backups in a warehouse, newest first. Files with other names are ignored.
 pub async fn list(warehouse: &Store) -> Result<Vec<Backup>> {
     let files = warehouse.list(&format!("{FOLDER}/"), ListOptions::default());
     let backups = files.try_filter_map(|file| async move { Ok(Backup::of(file.path, file.version.size)) });
@@ -61,7 +60,7 @@ pub async fn list(warehouse: &Store) -> Result<Vec<Backup>> {
     Ok(backups)
 }
 
-/// The backups that are kept no longer, of a list with the newest first.
+/// Returns the backups that are past retention. `backups` must be sorted newest first.
 pub fn outdated<'a>(schedule: &BackupSchedule, backups: &'a [Backup], now_ms: UnixMillis) -> Vec<&'a Backup> {
     let is_over = |(place, backup): &(usize, &Backup)| {
         *place > 0 && (*place >= schedule.keep || backup.created_on_ms < now_ms - schedule.keep_ms)

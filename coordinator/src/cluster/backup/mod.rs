@@ -1,9 +1,9 @@
-//! Backups of the replicated state: the catalog, the ledger, jobs, tasks, streams and sealed secrets.
+//! Backups of the replicated state: the catalog, the ledger, jobs, tasks, streams and encrypted secrets.
 //!
-//! Each is of one applied index, taken while the cluster works, and sealed with the cluster's key. The rows of the tables
-//! are not in it: they lie in the warehouse, which also says what has happened since a backup (`checkpoint`,
-//! `committer::load_record`). `restore` puts both together. Backups in the warehouse are made on demand and by the leader,
-//! and kept by number and age.
+//! A backup is taken at one applied index while the cluster is running, and is encrypted with the cluster's sealing key. It
+//! does not contain table rows. Those are stored in the warehouse, which also records what has happened since the backup
+//! (`checkpoint`, `committer::load_record`). `restore` combines the two. Backups in the warehouse are created on demand and
+//! on the leader's schedule, and are retained by count and age.
 
 pub(crate) mod checkpoint;
 pub(crate) mod checkpoint_writer;
@@ -28,39 +28,38 @@ use self::folder::Backup;
 use crate::cluster::replica::Replica;
 use crate::security::key_ring::KeyRing;
 
-/// Bytes that are sent at a time.
+/// The chunk size in which a backup is sent.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Makes backups.
+/// Creates and lists backups.
 #[derive(Clone)]
 pub struct Backups {
     replica: Replica,
     warehouse: Store,
     keys: Arc<KeyRing>,
     cluster_id: String,
-    /// On the coordinator's own disk.
+    /// A directory on the coordinator's own disk.
     scratch: PathBuf,
 }
 
-/// A backup that is made and has no place yet.
+/// A backup that has been created but not stored anywhere yet.
 #[derive(Debug)]
 pub struct UnsavedBackup {
-    /// What it says of itself.
     pub header: Header,
-    /// Bytes.
+    /// In bytes.
     pub size: u64,
     file: File,
 }
 
 impl UnsavedBackup {
-    /// Its bytes.
+    /// Streams the backup's content in chunks.
     pub fn pieces(self) -> impl Stream<Item = Result<Bytes>> {
         ReaderStream::with_capacity(tokio::fs::File::from_std(self.file), PIECE_BYTES).map_err(Error::from)
     }
 }
 
 impl Backups {
-    /// Of a replica's state; `scratch` is a folder on this coordinator's disk.
+    /// `scratch` is a directory on this coordinator's disk.
     pub fn new(
         replica: Replica,
         warehouse: Store,
@@ -71,18 +70,18 @@ impl Backups {
         Self { replica, warehouse, keys, cluster_id, scratch }
     }
 
-    /// Those in the warehouse, the newest first.
+    /// Lists the backups in the warehouse, newest first.
     pub async fn list(&self) -> Result<Vec<Backup>> {
         folder::list(&self.warehouse).await
     }
 
-    /// A backup of the state as it is now. It is written to this coordinator's disk first, since the state stays in
-    /// memory as it was for as long as it is read.
+    /// Creates a backup of the current state. It is written to this coordinator's disk first, because a view pins its
+    /// version of the state in memory for as long as it is being read.
     ///
     /// # Errors
-    /// Unsupported, while a coordinator of an older version may lead; unavailable; storage.
+    /// Unsupported while a coordinator of an older version may become leader; unavailable; storage.
     pub async fn make(&self) -> Result<UnsavedBackup> {
-        // An older one would leave no word of what it loads.
+        // An older leader would not record which files it loads.
         self.replica.require_level(1, "a backup")?;
         self.replica.handle().read_index().await?;
         let view = self.replica.handle().state_view();
@@ -97,7 +96,7 @@ impl Backups {
         let path = self.scratch.join(format!("backup-{}", Uuid::new_v4().simple()));
         let write = move || {
             let file = File::options().read(true).write(true).create_new(true).open(&path)?;
-            // It goes with whoever has it open.
+            // Unlinked now, so that the file disappears when it is closed.
             std::fs::remove_file(&path)?;
             file::write(&view, &header, &key, BufWriter::with_capacity(PIECE_BYTES, &file))?;
             let size = (&file).stream_position()?;
@@ -109,7 +108,7 @@ impl Backups {
             .map_err(|e: Error| e.context("creating a backup"))
     }
 
-    /// Makes a backup in the warehouse.
+    /// Creates a backup in the warehouse.
     ///
     /// # Errors
     /// As [`Backups::make`].
@@ -134,7 +133,6 @@ impl Backups {
         Ok(Backup { path, size, created_on_ms: header.created_on_ms, applied: header.applied })
     }
 
-    /// Where a backup of the warehouse is.
     pub fn uri(&self, backup: &Backup) -> String {
         self.warehouse.uri(&backup.path)
     }

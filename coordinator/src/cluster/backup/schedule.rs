@@ -1,4 +1,4 @@
-//! The backups that the leader makes by itself.
+//! Scheduled backups, which the leader creates automatically.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use crate::cluster::node_stats::BackupStatus;
 use crate::cluster::pause_point::pause_point;
 use crate::config::BackupSchedule;
 
-/// How often it is looked whether one is due.
+/// How often to check whether a backup is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// After a failure.
+/// The delay after a failure.
 const TRY_AGAIN_AFTER_MS: i64 = 60_000;
-/// A backup's header lies within its first bytes.
+/// A backup's header fits in this many bytes at the start of the file.
 const HEAD_BYTES: u64 = 64 << 10;
 
-/// Makes backups whenever this node leads, until shutdown.
+/// Creates backups whenever this node is the leader, until shutdown.
 pub async fn keep(backups: Backups, schedule: BackupSchedule, shutdown: CancellationToken) {
     keep_and_report(backups, schedule, Arc::default(), shutdown).await;
 }
 
-/// [`keep`] that also updates `status`.
+/// Like [`keep`], but also updates `status`.
 pub(crate) async fn keep_and_report(
     backups: Backups,
     schedule: BackupSchedule,
@@ -58,7 +58,7 @@ async fn lead(backups: &Backups, schedule: BackupSchedule, status: &Mutex<Backup
             keys = needed;
             due_ms = 0;
         }
-        // Until all coordinators are of this version, none can be made.
+        // Backups cannot be created at feature level 0, where some coordinators may be too old.
         if now_ms < due_ms || backups.replica.level().unwrap_or_default() == 0 {
             continue;
         }
@@ -78,7 +78,7 @@ async fn lead(backups: &Backups, schedule: BackupSchedule, status: &Mutex<Backup
     }
 }
 
-/// Makes a backup if one is due, and deletes those that are kept no longer; returns the newest.
+/// Creates a backup if one is due, and deletes those past retention. Returns the newest.
 async fn round(backups: &Backups, schedule: BackupSchedule, now_ms: UnixMillis) -> Result<Backup> {
     let mut known = backups.list().await?;
     let is_due = match known.first() {
@@ -96,7 +96,7 @@ async fn round(backups: &Backups, schedule: BackupSchedule, now_ms: UnixMillis) 
     known.into_iter().next().ok_or_else(|| Error::internal("the backup that was just created is missing"))
 }
 
-/// Whether a backup is sealed with a key that the cluster no longer needs, and that its operator may so throw away.
+/// Whether a backup is encrypted with a key that the cluster no longer needs, and that the operator may therefore discard.
 async fn is_of_retired_key(warehouse: &Store, backup: &Backup, needed: &[String]) -> Result<bool> {
     let file = warehouse.open_current(&backup.path).await?;
     let head = file.read_range(0..file.size().min(HEAD_BYTES)).await?;
@@ -115,7 +115,7 @@ mod tests {
         warehouse.put("b", format!("stevedore backup 1\n{header}\nsealed").into()).await.unwrap();
         let backup = Backup { path: "b".to_owned(), size: 0, created_on_ms: 0, applied: 1 };
         let keys = ["new", "old"].map(str::to_owned);
-        // While secrets lie under the old key, a new backup would need it too.
+        // While secrets are still encrypted with the old key, a new backup would need it too.
         assert!(!is_of_retired_key(&warehouse, &backup, &keys).await.unwrap());
         assert!(is_of_retired_key(&warehouse, &backup, &keys[..1]).await.unwrap());
     }

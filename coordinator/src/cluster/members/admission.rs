@@ -1,4 +1,4 @@
-//! Who is to take part: coordinators that join, are removed, and are allowed again.
+//! Membership requests: admitting a coordinator, removing one, and allowing a removed one to join again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,16 +16,16 @@ use crate::cluster::peers::hello_to;
 use crate::cluster::replica::Replica;
 use crate::security::key_ring::{KeyRing, MISSING_KEY};
 
-/// The feature level that knows coordinators by name.
+/// The feature level from which coordinators are identified by name.
 const LEVEL: u32 = 1;
-/// How long a removal is waited for.
+/// How long to wait for a removal to complete.
 const REMOVED_WITHIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Takes in a coordinator, with the leader's help.
+/// Admits a coordinator, through the leader.
 ///
 /// # Errors
-/// What keeps it out; unavailable, while there is no leader.
+/// The reason for rejecting it; unavailable while there is no leader.
 pub async fn admit(
     replica: &Replica,
     sealing: &KeyRing,
@@ -86,7 +86,7 @@ pub async fn admit(
     Ok(v1::JoinResponse { node_id: id, members: members.collect() })
 }
 
-/// Whether the very coordinator is there that has the name.
+/// Whether the coordinator that holds the name still responds, with the same incarnation.
 async fn still_answers(replica: &Replica, holder: &Member) -> bool {
     if holder.id == replica.id() {
         return true;
@@ -96,10 +96,10 @@ async fn still_answers(replica: &Replica, holder: &Member) -> bool {
     answer.is_ok_and(|answer| answer.incarnation == holder.description.incarnation)
 }
 
-/// Takes a coordinator out, by its name or its id, and waits until it no longer takes part.
+/// Removes a coordinator by name or id, and waits until it has left the group.
 ///
 /// # Errors
-/// Not found; conflict, where too few of the others answer or another one is being removed.
+/// Not found; conflict if too few of the others respond, or if another one is being removed.
 pub async fn remove(replica: &Replica, who: &str) -> Result<()> {
     replica.require_level(LEVEL, "removing a coordinator")?;
     let view = replica.read().await?;
@@ -124,7 +124,7 @@ pub async fn remove(replica: &Replica, who: &str) -> Result<()> {
     })
 }
 
-/// Whether the group has let a coordinator go. Itself it hears that from others only.
+/// Whether a coordinator has left the Raft group. The removed coordinator itself can only learn this from the others.
 async fn is_gone(replica: &Replica, id: NodeId) -> bool {
     if id == replica.id() {
         return replica.peers().hello().await.values().any(|answer| answer.removed);
@@ -143,7 +143,7 @@ fn find<'a>(known: &'a [Member], who: &str) -> Result<&'a Member> {
     })
 }
 
-/// Whether the group goes on without a member.
+/// Checks that the group can continue without a member.
 fn check_removal(
     known: &[Member],
     group: &Membership,
@@ -174,7 +174,7 @@ fn check_removal(
     .hint("start the other coordinators first, or replace a lost one with a new one"))
 }
 
-/// Lets a coordinator of this name join again. Answers whether it had been removed.
+/// Allows a coordinator with this name to join again. Returns whether it had been removed.
 pub async fn allow(replica: &Replica, name: &str) -> Result<bool> {
     replica.require_level(LEVEL, "adding a coordinator")?;
     let command = Command::Member(MemberCommand::Allow { name: name.to_owned() });
@@ -206,11 +206,11 @@ mod tests {
     #[test]
     fn a_removal_leaves_a_majority_that_answers() {
         check(&[], &[1, 2, 3], &[1, 2, 3], 3).unwrap();
-        // The lost one goes.
+        // The lost coordinator can be removed.
         check(&[], &[1, 2, 3], &[1, 2], 3).unwrap();
         let told = check(&[], &[1, 2, 3], &[1, 2], 2).unwrap_err();
         assert!(told.contains("of the 2 that would be left to vote, 1 answer"), "{told}");
-        // A learner has no vote to lose.
+        // Removing a learner does not affect the quorum.
         check(&[], &[1, 2, 3], &[1], 4).unwrap();
         check(&[], &[1, 2], &[1], 1).unwrap_err();
     }
@@ -219,7 +219,7 @@ mod tests {
     fn one_is_removed_at_a_time() {
         let told = check(&[3], &[1, 2, 3], &[1, 2, 3], 2).unwrap_err();
         assert!(told.contains("'c3' is still being removed"), "{told}");
-        // Asked again, and one that went long ago.
+        // A repeated request, and a member that was removed long ago.
         check(&[3], &[1, 2, 3], &[1, 2, 3], 3).unwrap();
         check(&[4], &[1, 2, 3], &[1, 2, 3], 3).unwrap();
     }

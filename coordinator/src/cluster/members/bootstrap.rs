@@ -1,5 +1,5 @@
-//! How a coordinator that is told nobody's id finds its place: in the cluster that it has been in, in the one that its
-//! warehouse names, or as the founder of a new one.
+//! Startup of a coordinator without configured node ids. It rejoins its previous cluster, joins the cluster that its
+//! warehouse names, or bootstraps a new one. The coordinator that bootstraps a cluster is its founder.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -18,28 +18,28 @@ use super::cluster_marker::ClusterMarker;
 use crate::cluster::peers::{ask_to_join, hello_to};
 use crate::config::{CoordinatorConfig, Joining, Peer};
 
-/// Between two rounds of questions.
+/// The delay between rounds of requests.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// Names the disk of a founder between the warehouse's word and the store's.
+/// Holds the founder's incarnation between the creation of the cluster marker and the creation of the store.
 const FOUNDING_FILE: &str = "founding";
 
-/// Where a coordinator belongs.
+/// A coordinator's identity and role at startup.
 #[derive(Debug)]
 pub struct Placement {
-    /// Its id, and where it answers.
+    /// Its id and addresses.
     pub me: Peer,
-    /// How its store is to be opened.
+    /// How to open its store.
     pub start: Start,
-    /// The name of its disk, where the store is to be made.
+    /// The id of its disk, if the store has yet to be created.
     pub incarnation: Option<String>,
-    /// The others, as far as they are known.
+    /// The other coordinators that are known.
     pub others: Vec<Peer>,
 }
 
-/// Finds the place. Ends when there is one: a cluster that exists is waited for.
+/// Determines which cluster this coordinator belongs to. If the cluster already exists, waits until it responds.
 ///
 /// # Errors
-/// What makes it impossible: another cluster's warehouse, another sealing key, a version that is too old.
+/// Permanent problems: the warehouse belongs to another cluster, the sealing key differs, or this version is too old.
 pub async fn find_placement(
     config: &CoordinatorConfig,
     joining: &Joining,
@@ -70,7 +70,7 @@ pub async fn find_placement(
     join(config, joining, dialer, sealing_keys).await
 }
 
-/// To be called once the store is there: it alone says now who this coordinator is.
+/// Call this once the store exists. From then on, only the store identifies this coordinator.
 pub fn is_founded(data_dir: &Path) -> Result<()> {
     match std::fs::remove_file(data_dir.join(FOUNDING_FILE)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
@@ -84,7 +84,7 @@ async fn stored_in(folder: PathBuf) -> Result<Option<Identity>> {
         .map_err(|e| Error::internal(format!("reading the store's identity: {e}")))?
 }
 
-/// The name of this disk, should it found a cluster: the same until it has.
+/// The incarnation to use if this coordinator bootstraps a cluster. It stays the same until bootstrapping is complete.
 fn founder(data_dir: &Path) -> Result<String> {
     let path = data_dir.join(FOUNDING_FILE);
     match std::fs::read_to_string(&path) {
@@ -101,7 +101,7 @@ fn founder(data_dir: &Path) -> Result<String> {
     Ok(name)
 }
 
-/// [`founds`], unless a coordinator responds. Waits while the warehouse is unavailable or denies access.
+/// Like [`founds`], but false if another coordinator responds. Waits while the warehouse is unavailable or denies access.
 async fn is_founder(
     config: &CoordinatorConfig,
     joining: &Joining,
@@ -109,7 +109,7 @@ async fn is_founder(
     warehouse: &Store,
 ) -> Result<bool> {
     let mut logged = String::new();
-    // Whoever answers is there, whatever the warehouse says: a cluster of an older version has no file yet.
+    // A response proves that the cluster exists, whatever the warehouse contains: older versions write no cluster marker.
     while hello(config, joining, dialer, None).await.is_empty() {
         founder(&config.data_dir)?;
         match founds(config, warehouse).await {
@@ -126,7 +126,7 @@ async fn is_founder(
     Ok(false)
 }
 
-/// Whether this coordinator is the one that founds the cluster of its warehouse.
+/// Whether this coordinator is the one that bootstraps the warehouse's cluster.
 async fn founds(config: &CoordinatorConfig, warehouse: &Store) -> Result<bool> {
     let own = ClusterMarker::new(&config.cluster_id, &founder(&config.data_dir)?);
     let said = match ClusterMarker::read(warehouse).await? {
@@ -150,7 +150,7 @@ async fn founds(config: &CoordinatorConfig, warehouse: &Store) -> Result<bool> {
     Ok(said.founder == own.founder)
 }
 
-/// Says hello at all addresses but its own, as who it was if it was anybody; who answers, and what.
+/// Sends Hello to every address but its own, with its stored identity if it has one. Returns the responses by address.
 async fn hello<'a>(
     config: &CoordinatorConfig,
     joining: &'a Joining,
@@ -171,7 +171,7 @@ async fn hello<'a>(
     futures::future::join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Keeps the store of a coordinator that was removed, in place of one that was kept before.
+/// Moves the store of a removed coordinator aside, replacing any store that was moved aside earlier.
 fn set_aside(raft: &Path, id: NodeId) -> Result<PathBuf> {
     let aside = raft.with_file_name(format!("raft-of-removed-{id}"));
     let failed = |e: std::io::Error| Error::from(e).context(format!("moving '{}' aside", raft.display()));
@@ -182,7 +182,7 @@ fn set_aside(raft: &Path, id: NodeId) -> Result<PathBuf> {
     Ok(aside)
 }
 
-/// Asks until the cluster takes this coordinator in.
+/// Retries until the cluster admits this coordinator.
 async fn join(
     config: &CoordinatorConfig,
     joining: &Joining,

@@ -1,7 +1,7 @@
-//! The warehouse says whose it is: a file that is created once and names the cluster.
+//! The cluster marker: a file in the warehouse that is created once and names the cluster that owns the warehouse.
 //!
-//! It lies outside of the coordinators' disks, so that an empty disk never founds a second cluster beside the first, and
-//! two catalogs never share a warehouse.
+//! It is stored outside the coordinators' disks, so that an empty disk never bootstraps a second cluster next to the first,
+//! and two catalogs never share a warehouse.
 
 use std::time::Duration;
 
@@ -13,23 +13,23 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::replica::Replica;
 
-/// Within the warehouse.
+/// Relative to the warehouse.
 const PATH: &str = "_stevedore/cluster.json";
-/// Between two checks, until one succeeds and while there is no leader.
+/// The delay between checks, until one succeeds and while there is no leader.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// For a file that changed while it was read.
+/// Retries for a file that changed while it was being read.
 const MAX_REREADS: usize = 5;
 const REREAD_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the file says.
+/// The content of the marker file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterMarker {
-    /// The cluster's id.
     pub cluster_id: String,
-    /// The random name of a disk of the cluster: of the coordinator that founded it, or led it when the file was made.
+    /// The incarnation (random disk id) of the coordinator that bootstrapped the cluster, or that was the leader when the file
+    /// was created.
     pub founder: String,
-    /// The disk that it named before the cluster was restored from a backup. Who knows that one is of the cluster that was
-    /// lost, and must not go on.
+    /// The founder before the cluster was restored from a backup. A coordinator that knows this founder belongs to the lost
+    /// cluster, and must stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
     /// The founders of the clusters that earlier restores replaced.
@@ -63,10 +63,10 @@ impl ClusterMarker {
             && self.replaces.iter().chain(&self.replaced_earlier).any(|lost| has_member(members, lost))
     }
 
-    /// What the warehouse says; `None`: nothing yet.
+    /// Reads the warehouse's marker. Returns `None` if there is none yet.
     ///
     /// # Errors
-    /// Bad data, if it cannot be read; what the store says.
+    /// Bad data if it cannot be parsed; storage.
     pub async fn read(store: &Store) -> Result<Option<Self>> {
         // Coordinators start together, so another one may be writing the file.
         for _ in 0..MAX_REREADS {
@@ -90,10 +90,10 @@ impl ClusterMarker {
         Ok(Some(witness))
     }
 
-    /// Creates the file. Answers whether it says this now: somebody else may have been first.
+    /// Creates the file. Returns whether it now holds this marker: another coordinator may have created it first.
     ///
     /// # Errors
-    /// What the store says.
+    /// Storage.
     pub async fn create(&self, store: &Store) -> Result<bool> {
         let failed = |error: Error| error.context(format!("creating '{}'", store.uri(PATH)));
         match store.put_new(PATH, self.bytes()?).await {
@@ -101,14 +101,14 @@ impl ClusterMarker {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(false),
             Err(error) => return Err(failed(error)),
         }
-        // A store that does not know the condition has written over another one.
+        // A store without conditional writes may have overwritten another marker, so read it back.
         Ok(Self::read(store).await?.as_ref() == Some(self))
     }
 
-    /// Writes the file, whatever it says.
+    /// Overwrites the file unconditionally.
     ///
     /// # Errors
-    /// What the store says.
+    /// Storage.
     pub async fn replace(&self, store: &Store) -> Result<()> {
         store.put(PATH, self.bytes()?).await
     }
@@ -119,10 +119,10 @@ impl ClusterMarker {
         Ok(bytes.into())
     }
 
-    /// Makes room for a new cluster, where that is allowed.
+    /// Deletes the marker so that a new cluster can use the warehouse, if `is_allowed`.
     ///
     /// # Errors
-    /// That the warehouse is another cluster's; what the store says.
+    /// Conflict if it is not allowed; storage.
     pub async fn give_way(&self, store: &Store, is_allowed: bool) -> Result<()> {
         if !is_allowed {
             return Err(self.refusal(store));
@@ -135,7 +135,7 @@ impl ClusterMarker {
         store.delete(PATH).await
     }
 
-    /// That the warehouse is another cluster's.
+    /// The error for a warehouse that belongs to another cluster.
     pub fn refusal(&self, store: &Store) -> Error {
         let file = store.uri(PATH);
         Error::conflict(format!(
@@ -161,11 +161,11 @@ pub async fn own_founder(replica: &Replica, warehouse: &Store) -> Result<Option<
         .map(|witness| witness.founder))
 }
 
-/// Checks the file at the start, whenever this node becomes leader, and while there is no leader. The leader creates a
-/// missing file, and logs an error if it names another cluster. Failures of the warehouse are retried.
+/// Checks the file at startup, whenever this node becomes leader, and while there is no leader. The leader creates a
+/// missing file, and logs an error if it names another cluster. Warehouse failures are retried.
 ///
 /// # Errors
-/// The cluster was lost and restored from a backup: this coordinator must end.
+/// The cluster was lost and restored from a backup, so this coordinator must exit.
 pub async fn keep(
     replica: Replica,
     warehouse: Store,
@@ -190,7 +190,7 @@ pub async fn keep(
             });
             let is_settled = has_leader && checked.is_ok();
             tokio::select! {
-                // After an error the node has ended, and shutdown follows.
+                // An error means that the node has stopped, and shutdown follows.
                 true = async { changed.await.is_ok() } => {}
                 () = async {
                     if is_settled { std::future::pending().await } else { tokio::time::sleep(RETRY_INTERVAL).await }
@@ -209,7 +209,7 @@ pub async fn keep(
 
 enum MarkerStatus {
     Valid,
-    /// By a restored cluster.
+    /// This cluster was replaced by a restored one.
     Replaced,
 }
 

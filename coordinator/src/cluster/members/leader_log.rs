@@ -1,4 +1,4 @@
-//! Logs when the cluster loses its leader, for as long as it has none, and who leads next.
+//! Logs when the cluster loses its leader, repeatedly while it has none, and when a new leader is elected.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use tokio::time::{Instant, timeout};
 
 use crate::cluster::replica::Replica;
 
-/// Between two warnings while there is no leader.
+/// The interval between warnings while there is no leader.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Runs until the node ends.
+/// Runs until the node stops.
 pub async fn run(replica: Replica) {
     let name = |id: NodeId| {
         let name = replica.peers().peer(id).map(|peer| peer.name).filter(|name| !name.is_empty());

@@ -1,7 +1,7 @@
-//! The feature level of the cluster: raised by whoever leads, once all coordinators know it.
+//! The leader raises the cluster's feature level once all coordinators support it.
 //!
-//! Comes in: what the others answer to Hello. Goes out: the command that raises the level of the state. A coordinator
-//! that does not answer may be of any version, and holds it back.
+//! It collects the others' Hello responses, and proposes the command that raises the level of the state. A coordinator
+//! that does not respond may run any version, so it blocks the change.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::leadership::while_leading;
 use crate::cluster::replica::Replica;
 
-/// Between two rounds of questions.
+/// The delay between rounds of requests.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The first ones follow sooner: coordinators of a new cluster start together.
+/// The first retries come sooner, because the coordinators of a new cluster start together.
 const FIRST_ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Raises the level whenever this node leads and it can be raised, until shutdown.
+/// Raises the level when possible, whenever this node is the leader, until shutdown.
 pub async fn keep_raised(replica: Replica, shutdown: CancellationToken) {
     let status = replica.status();
     while_leading(status, shutdown, move |term| raise(replica.clone(), term)).await;
@@ -44,7 +44,7 @@ async fn raise(replica: Replica, term: CancellationToken) {
     }
 }
 
-/// Answers whether there is nothing left to do.
+/// Returns true if there is nothing left to do.
 async fn try_to_raise(replica: &Replica) -> Result<bool> {
     let current = replica.level()?;
     if current >= KNOWN_LEVEL {
@@ -59,7 +59,7 @@ async fn try_to_raise(replica: &Replica) -> Result<bool> {
     Ok(level >= KNOWN_LEVEL)
 }
 
-/// The level that every member of the group knows.
+/// The highest level that every member of the group supports.
 async fn level_of_all(replica: &Replica) -> u32 {
     let members = replica.status().borrow().membership.clone();
     let answers = replica.peers().hello().await;

@@ -1,7 +1,7 @@
-//! The coordinators of the cluster: who takes part, where they answer, and what all of them know.
+//! Cluster membership: the coordinators, their addresses, and the feature level that all of them support.
 //!
-//! The replicated state says who is to take part ([`admission`]); the leader brings the Raft group in line with it, one
-//! step at a time ([`steward`]). A new coordinator finds its cluster by the warehouse ([`founding`]).
+//! The replicated state records the desired members ([`admission`]). The leader changes the Raft group to match, one step
+//! at a time ([`reconciler`]). A new coordinator finds its cluster through the warehouse ([`bootstrap`]).
 
 pub mod admission;
 pub mod bootstrap;
@@ -16,21 +16,20 @@ use stevedore_types::feature_level::KNOWN_LEVEL;
 use crate::cluster::replica::Replica;
 use crate::config::Peer;
 
-/// A coordinator as this one finds it.
+/// A coordinator's status, as seen from this one.
 pub struct Member {
     /// Its id, name and addresses.
     pub peer: Peer,
     /// `leader`, `voter`, `learner`, or `joining`: it does not have the log yet.
     pub role: &'static str,
-    /// The version of its program; empty where it does not say.
+    /// Its Stevedore version; empty if it does not report one.
     pub version: String,
-    /// The highest feature level that it knows.
+    /// The highest feature level that it supports.
     pub level: u32,
-    /// Whether it answers.
     pub is_reachable: bool,
 }
 
-/// All coordinators, by id. Takes as long as one that does not answer is waited for.
+/// Returns all coordinators, sorted by id. If one does not respond, this takes until the request times out.
 pub async fn members(replica: &Replica) -> Vec<Member> {
     presence::follow(replica);
     let answers = replica.peers().hello().await;

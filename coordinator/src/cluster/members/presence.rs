@@ -1,5 +1,4 @@
-//! This coordinator among the others: it says where it answers, hears where they do, and ends when it no longer takes
-//! part.
+//! Announces this coordinator's addresses, tracks those of the others, and stops the coordinator when it is no longer a member.
 
 use std::time::Duration;
 
@@ -13,14 +12,13 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::replica::Replica;
 use crate::config::Peer;
 
-/// Between two looks, unless something changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps this coordinator and the others known to each other, until shutdown. `addresses` are where others may answer
-/// that cannot be found otherwise.
+/// Keeps the coordinators' addresses up to date, until shutdown. `addresses` are tried to find peers that cannot be found
+/// otherwise.
 ///
 /// # Errors
-/// That it was removed; that another one has its name.
+/// This coordinator was removed, or another one has its name.
 pub async fn keep(replica: Replica, addresses: Vec<String>, shutdown: CancellationToken) -> Result<()> {
     let work = async {
         loop {
@@ -34,9 +32,9 @@ pub async fn keep(replica: Replica, addresses: Vec<String>, shutdown: Cancellati
     }
 }
 
-/// Takes over who takes part now.
+/// Updates the peer links from the current membership.
 pub fn follow(replica: &Replica) {
-    // Where the state cannot be read the node is ending.
+    // If the state cannot be read, the node is shutting down.
     if let Ok(known) = members::members(&*replica.local()) {
         replica.peers().follow(&known, &replica.status().borrow().membership);
     }
@@ -61,12 +59,12 @@ async fn look(replica: &Replica, addresses: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Whether a coordinator was removed, and the group has let it go.
+/// Whether a coordinator was removed and has left the Raft group.
 fn is_gone(member: &Member, group: &Membership) -> bool {
     member.removed_on_ms.is_some() && !group.has(member.id.0)
 }
 
-/// Whether a coordinator that says hello no longer takes part: it was removed, or has an id that is another disk's.
+/// Whether the sender of a Hello is no longer a member: it was removed, or its id belongs to another incarnation.
 pub fn was_removed(replica: &Replica, id: NodeId, incarnation: &str) -> Result<bool> {
     if incarnation.is_empty() {
         return Ok(false);
@@ -85,7 +83,7 @@ fn describe(replica: &Replica, me: &Peer) -> Description {
     }
 }
 
-/// Says who and where this coordinator is, where the state does not have it so.
+/// Records this coordinator's identity and addresses in the state, if they differ from what is recorded.
 async fn announce(replica: &Replica, known: Option<&Member>) -> Result<()> {
     let description = describe(replica, replica.peers().me());
     if replica.level()? == 0 || known.is_some_and(|known| known.description == description) {
@@ -104,7 +102,7 @@ async fn announce(replica: &Replica, known: Option<&Member>) -> Result<()> {
     }
 }
 
-/// That the one who asks no longer takes part.
+/// The error for a caller that is no longer a member.
 pub fn refusal(id: u64) -> Error {
     Error::denied(format!("coordinator {id} was removed from the cluster"))
 }

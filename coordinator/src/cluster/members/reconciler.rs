@@ -1,7 +1,7 @@
-//! Brings the Raft group in line with who is to take part, one step at a time. Only the leader does.
+//! Changes the Raft group to match the desired membership, one step at a time. Runs only on the leader.
 //!
-//! A new coordinator gets the log first, as a learner, and a vote once it has caught up. The group keeps an odd number of
-//! voters, of those that are there: an even one needs as many of them and survives no more losses.
+//! A new coordinator starts as a learner, and becomes a voter once it has caught up with the log. The group keeps an odd
+//! number of voters, chosen from the available members: one more voter would raise the quorum without tolerating more failures.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,24 +16,24 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::leadership::while_leading;
 use crate::cluster::replica::Replica;
 
-/// Between two looks at the group while something is left to do.
+/// Used while changes are pending.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Between two looks otherwise: an event tells of most changes.
+/// Used otherwise; most changes are signalled by an event.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// More voters make commits slower, and the group no safer.
+/// More voters would slow down commits without making the group safer.
 const MAX_VOTERS: usize = 5;
 
-/// What is to be done next.
+/// The next membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Step {
     Change(MembershipChange),
-    /// The leader itself has to go.
+    /// The leader itself is being removed.
     HandOver(NodeId),
-    /// Something is left that cannot be done yet.
+    /// A change is pending, but cannot be made yet.
     Wait,
 }
 
-/// Looks after the group whenever this node leads, until shutdown.
+/// Reconciles the group whenever this node is the leader, until shutdown.
 pub async fn keep_in_line(replica: Replica, shutdown: CancellationToken) {
     let status = replica.status();
     while_leading(status, shutdown, move |term| look_after(replica.clone(), term)).await;
@@ -52,7 +52,7 @@ async fn look_after(replica: Replica, term: CancellationToken) {
                 }
             };
             let changed = async {
-                // A receiver that lags has missed something: that is reason enough to look.
+                // A lagging receiver has missed events, which is also a reason to check the group.
                 while let Ok(event) = events.recv().await {
                     if event == Event::MembersChanged {
                         return;
@@ -68,7 +68,7 @@ async fn look_after(replica: Replica, term: CancellationToken) {
     }
 }
 
-/// Takes the next step; answers whether nothing is left to do.
+/// Takes the next step. Returns true if nothing is left to do.
 async fn take_step(replica: &Replica) -> Result<bool> {
     let known = members::members(&*replica.local())?;
     let group = replica.status().borrow().membership.clone();
@@ -94,7 +94,7 @@ async fn take_step(replica: &Replica) -> Result<bool> {
     Ok(false)
 }
 
-/// The next step towards the group that is wanted, of which some members answer.
+/// The next step towards the desired group, given the members that respond.
 fn next_step(known: &[Member], group: &Membership, me: NodeId, answering: &BTreeSet<NodeId>) -> Option<Step> {
     let is_learner = |id: &NodeId| group.learners.contains(&id.0);
     let (removed, wanted): (Vec<&Member>, Vec<&Member>) =
@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    /// The steps from a group to the one that is wanted, while all answer but some.
+    /// The steps from a group to the desired one, when all members except `silent` respond.
     fn steps(present: &[u64], removed: &[u64], voters: &[u64], silent: &[u64]) -> (Vec<Step>, Membership) {
         let member = |id: u64, is_removed: bool| Member {
             id: NodeId(id),
@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(voters(&[1, 2, 3], &[], &[1], &[]), [1, 2, 3]);
         assert_eq!(voters(&[1, 2, 3, 4, 5], &[], &[1, 2, 3], &[]), [1, 2, 3, 4, 5]);
         assert_eq!(voters(&[1, 2, 3, 4, 5, 6, 7], &[], &[1, 2, 3], &[]), [1, 2, 3, 4, 5]);
-        // One that was taken in and has not started is waited for.
+        // The reconciler waits for a member that was admitted but has not started.
         let (taken, group) = steps(&[1, 2, 3], &[], &[1], &[3]);
         assert_eq!((taken.last().unwrap(), group.voters), (&Step::Wait, vec![1]));
     }
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn the_group_shrinks_to_one() {
         assert_eq!(voters(&[1], &[2, 3, 4, 5], &[1, 2, 3, 4, 5], &[]), [1]);
-        // The leader goes last, by way of another one.
+        // The leader is removed last, after handing over to another member.
         let (taken, group) = steps(&[2, 3], &[1], &[1, 2, 3], &[]);
         assert_eq!(taken[0], Step::HandOver(NodeId(2)));
         assert_eq!(group.voters, [2, 3]);

@@ -1,4 +1,4 @@
-//! What was loaded into a table after a backup, from the records that its commits left.
+//! Recovers which files were loaded into a table after a backup, from the load records of its commits.
 
 use std::collections::HashMap;
 
@@ -19,26 +19,26 @@ use crate::tables::committer::load_record;
 use crate::tables::committer::load_record::{Line, newest, written_ms, written_ms_of_path};
 use crate::tables::committer::sweep::file_name;
 
-/// Records read at a time, over all tables.
+/// Records read concurrently, across all tables.
 const CONCURRENCY: usize = 64;
-/// Clocks of coordinators differ. What the backup has already is recorded again, to the same effect.
+/// Allows for clock skew between coordinators. Replaying a load that is already in the backup has no further effect.
 const CLOCKS_DIFFER_MS: i64 = 3_600_000;
-/// Files recorded at a time.
+/// Files recorded per batch.
 const BATCH: usize = 1_000;
 
-/// What was made up for.
+/// The result of replaying a table's load records.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Replayed {
     /// Files that were loaded after the backup.
     pub files: u64,
-    /// A record is missing: files may be loaded again that were loaded between these two times.
+    /// Set if a record is missing: files that were loaded between these two times may be loaded again.
     pub gap: Option<(UnixMillis, UnixMillis)>,
 }
 
 /// The records of a table since a backup.
 #[derive(Default)]
 pub(super) struct Records {
-    /// Location and content, the oldest first.
+    /// Location and content, oldest first.
     chain: Vec<(String, Bytes)>,
     gap: Option<(UnixMillis, UnixMillis)>,
 }
@@ -80,7 +80,7 @@ impl<'a> RecordReader<'a> {
         Ok(records)
     }
 
-    /// Lists the folder and reads in parallel, since following the chain would take one round trip for each record.
+    /// Lists the directory and reads in parallel, since following the chain would take one round trip per record.
     async fn read_since(
         &self,
         metadata: &TableMetadata,
@@ -104,7 +104,7 @@ impl<'a> RecordReader<'a> {
     }
 }
 
-/// The record before one, which the first of its lines names.
+/// The location of the previous record, which a record names in its first line.
 fn record_before(mut lines: impl Iterator<Item = Result<Line>>) -> Result<Option<String>> {
     match lines.next().transpose()? {
         Some(Line::After(before)) => Ok(Some(before)),
@@ -112,7 +112,7 @@ fn record_before(mut lines: impl Iterator<Item = Result<Line>>) -> Result<Option
     }
 }
 
-/// Brings the ledger of a table up to its newest version. Streams that its commits have moved are added to `moves`.
+/// Brings a table's ledger up to date with its newest version. Adds the stream offsets that its commits advanced to `moves`.
 ///
 /// # Errors
 /// Storage; bad data.

@@ -1,9 +1,9 @@
-//! Restoring a backup: the first coordinator of a new cluster, on an empty disk, over the same warehouse.
+//! Restores a backup as the first coordinator of a new cluster, on an empty disk and with the same warehouse.
 //!
-//! Comes in: a backup, and what the warehouse records of later changes. Goes out: a store that a coordinator starts on, and
-//! a report. Tables move to their newest committed versions, files that were loaded after the backup stay loaded, and
-//! streams keep their latest offsets. Everything else (stages, connections, tasks, users) is as in the backup. Fails, and
-//! creates no store, if rows could be lost or duplicated and the operator has not accepted that.
+//! Takes a backup and the warehouse's records of later changes. Produces a store that a coordinator can start from, and a
+//! report. Tables move to their newest committed versions, files that were loaded after the backup stay loaded, and streams
+//! keep their latest offsets. Everything else (stages, connections, tasks, users) is as in the backup. Fails without
+//! creating a store if rows could be lost or duplicated and the operator has not accepted that.
 
 mod loads;
 mod opening;
@@ -38,41 +38,40 @@ pub use crate::security::sealing::store_keys;
 use crate::tables::committer::Committer;
 use crate::tables::stores;
 
-/// Which backup is restored.
+/// The backup to restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupSource {
     /// The newest one in the warehouse.
     Newest,
-    /// One in the warehouse, by its name.
+    /// A backup in the warehouse, by name.
     Named(String),
     File(PathBuf),
 }
 
-/// What became of a table.
+/// What the restore did with a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// It has not changed since the backup.
     Unchanged,
-    /// It has.
+    /// It has changed since the backup.
     Moved,
     /// It is newer than the backup.
     Added,
-    /// It was dropped since.
+    /// It was dropped after the backup.
     Dropped,
-    /// Its files are not in the warehouse any more.
+    /// Its files are no longer in the warehouse.
     Gone,
 }
 
-/// A table, and what became of it.
+/// A table's entry in the report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoredTable {
     /// `database.table`.
     pub name: String,
-    /// What became of it.
     pub outcome: Outcome,
-    /// What was loaded since.
+    /// The loads after the backup.
     pub loads: Replayed,
-    /// Why it does not have the name that it had last.
+    /// Why the table does not have its most recent name.
     pub note: Option<String>,
 }
 
@@ -80,7 +79,7 @@ pub struct RestoredTable {
 #[derive(Debug, Clone)]
 pub struct Report {
     pub backup: Header,
-    /// All tables, by name.
+    /// All tables, sorted by name.
     pub tables: Vec<RestoredTable>,
     /// Streams that were created or consumed after the backup.
     pub streams: usize,
@@ -88,7 +87,7 @@ pub struct Report {
     pub coordinator: NodeId,
 }
 
-/// What the operator accepts where the warehouse leaves the outcome open.
+/// What the operator accepts when the warehouse does not determine the outcome.
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -98,7 +97,7 @@ pub struct Options {
     pub discards_unconfirmed: bool,
 }
 
-/// Restores a backup into the data folder of a configuration.
+/// Restores a backup into the configured data directory.
 ///
 /// # Errors
 /// As [`restore_with`].
@@ -111,11 +110,11 @@ pub async fn restore(
     Ok(restore_with(config, source, options, &Progress::default()).await?.0)
 }
 
-/// [`restore`] with more options. Also returns a warning for each uncertainty that `options` accepted.
+/// Like [`restore`], with more options. Also returns a warning for each uncertainty that `options` accepted.
 ///
 /// # Errors
-/// Already exists, if the folder has a store; conflict, if the old cluster still runs, or rows could be lost or duplicated
-/// and `options` does not accept that; bad data; storage.
+/// Already exists if the directory has a store; conflict if the old cluster is still running, or if rows could be lost or
+/// duplicated and `options` does not accept that; bad data; storage.
 pub async fn restore_with(
     config: &CoordinatorConfig,
     source: &BackupSource,
@@ -165,12 +164,12 @@ pub async fn restore_with(
     let warnings = accept(options, restored.unconfirmed, restored.gaps)?;
 
     let highest = old.iter().map(|member| member.id.0).chain(voters).max().unwrap_or_default();
-    // Ids are given out once; one that is told is the operator's.
+    // Ids are never reused. A configured id is the operator's responsibility.
     let coordinator = if config.join.is_some() { NodeId(highest + 1) } else { config.node_id };
     let first_checkpoint = Checkpoint::of(&seed.view(), now_ms)?.encode()?;
     let founder = seed.finish(&config.cluster_id, coordinator)?.incarnation;
     let take_over = async {
-        // Before the cluster file points to its folder, so that a second loss never finds that empty.
+        // Written before the cluster marker points to its directory, so that a second restore never finds the directory empty.
         warehouse.put(&checkpoint::path(&founder, 0), first_checkpoint).await?;
         ClusterMarker::succeeding(witness.as_ref(), &config.cluster_id, &founder).replace(warehouse).await
     };
@@ -201,7 +200,7 @@ async fn newest_checkpoint(
     else {
         return Ok((own, false));
     };
-    // A backup that does not know the founder was made before an earlier restore.
+    // A backup that does not know the founder was created before an earlier restore.
     let is_same_log =
         members::members(&seed.view())?.iter().any(|member| member.description.incarnation == *founder);
     if is_same_log && backup.applied > applied {

@@ -1,4 +1,4 @@
-//! The backup that is restored: found, copied to the disk, and opened with its key.
+//! Finds the backup to restore, copies it to the local disk, and decrypts it.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -18,7 +18,7 @@ use crate::cluster::backup::folder;
 use crate::config::CoordinatorConfig;
 use crate::security::sealing;
 
-/// Makes a new store of a backup, at a place.
+/// Creates a new store from a backup, at the given path.
 pub(super) async fn open(
     config: &CoordinatorConfig,
     warehouse: &Store,
@@ -65,7 +65,7 @@ async fn name_of(source: &BackupSource, warehouse: &Store) -> Result<String> {
     }
 }
 
-/// Copies a backup of the warehouse to the disk.
+/// Downloads a backup from the warehouse to the local disk.
 async fn download(store: &Store, from: &str, to: &Path) -> Result<File> {
     let copy = async {
         let file = store.open_current(from).await?;

@@ -1,13 +1,13 @@
-//! Counters that show how far a restore is.
+//! Progress counters of a restore.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// How far a restore is; can be displayed at any time while it runs.
+/// The progress of a restore. It can be displayed at any time while the restore runs.
 #[derive(Debug, Default)]
 pub struct Progress {
     pub(super) tables: Counter,
-    /// The total grows as the tables' folders are listed.
+    /// The total grows as the tables' directories are listed.
     pub(super) commits: Counter,
 }
 

@@ -19,7 +19,7 @@ use super::versions::{self, FoundVersion, Versions};
 use super::{Outcome, RestoredTable, format_time};
 use crate::tables::maintenance::descriptions::Description;
 
-/// Tables read at a time.
+/// Tables read concurrently.
 const CONCURRENCY: usize = 32;
 
 pub(super) struct Tables<'a> {
@@ -56,14 +56,14 @@ enum TableToRestore {
     New(Description),
 }
 
-/// What the warehouse has of a table.
+/// What the warehouse holds for a table.
 struct Stored {
     found: FoundVersion,
     version: TableVersion,
     records: Records,
 }
 
-/// A table of the backup, with its database, and what the warehouse says of it.
+/// A table of the backup, with its database and the warehouse's description of it.
 struct Known {
     database: String,
     table: Table,
@@ -75,12 +75,12 @@ impl Known {
         self.description.as_ref().is_some_and(|description| description.is_dropped)
     }
 
-    /// As the backup has it.
+    /// The name in the backup.
     fn old_name(&self) -> String {
         format!("{}.{}", self.database, self.table.name)
     }
 
-    /// As it was last.
+    /// The most recent name.
     fn name(&self) -> String {
         match &self.description {
             Some(now) => format!("{}.{}", now.database, now.name),
@@ -128,7 +128,7 @@ impl Tables<'_> {
         }
         let (dropped, kept): (Vec<_>, Vec<_>) =
             self.known(&mut described)?.into_iter().partition(Known::is_dropped);
-        // First, since their names may have been given to others.
+        // Drop first, since other tables may have taken these names.
         for known in dropped {
             self.seed.write(&restore::drop_table(&self.seed.view(), self.now_ms, known.table.id)?)?;
             let (name, loads) = (known.old_name(), Replayed::default());
@@ -179,8 +179,8 @@ impl Tables<'_> {
         Ok(known)
     }
 
-    /// Gives tables the names that they have got since; one may have to wait until another one has given its name up.
-    /// Answers why some keep their old ones.
+    /// Applies the renames that happened after the backup. A table may have to wait until another one has released its name.
+    /// Returns the reason for each table that keeps its old name.
     fn rename_all(&self, kept: &[Known]) -> Result<BTreeMap<TableId, String>> {
         let mut waiting: Vec<&Known> = kept.iter().filter(|known| known.name() != known.old_name()).collect();
         loop {
@@ -207,7 +207,7 @@ impl Tables<'_> {
         self.seed.write(&restore::rename_table(&self.seed.view(), self.now_ms, from, to)?)
     }
 
-    /// `None` if there is no such table in the warehouse any more.
+    /// Returns `None` if the table is no longer in the warehouse.
     async fn read(
         &self,
         target: &TableToRestore,
@@ -309,7 +309,7 @@ impl Tables<'_> {
         };
         let mut note = None;
         if catalog::table(&self.seed.view(), &new.database, &new.name)?.is_some() {
-            // Whichever of them it was, neither is lost.
+            // Keep both tables, whichever of them had the name last.
             note = Some(format!("its name was {}.{}, which another table now uses", new.database, new.name));
             new.name = format!("{}_{}", new.name, &new.uuid.simple().to_string()[..8]);
         }

@@ -23,7 +23,7 @@ use crate::tables::committer::{
 
 /// A statement without a job (ALTER, TRUNCATE) has committed or failed this long after it built its version.
 const MAX_DDL_COMMIT_MS: i64 = 300_000;
-/// Metadata files read at a time.
+/// Metadata files read concurrently.
 const CONCURRENCY: usize = 8;
 
 /// What decides whether a version was committed.
@@ -104,7 +104,7 @@ pub(super) struct Versions<'a> {
 }
 
 impl Versions<'_> {
-    /// `known` is the location that the checkpoint has. Returns `None` if the folder has no metadata at all.
+    /// `known` is the location in the checkpoint. Returns `None` if the directory has no metadata at all.
     pub(super) async fn find(
         &self,
         metadata_folder: &str,

@@ -1,9 +1,8 @@
-//! Scheduled tasks, on the leader: ticks become runs, runs are carried out, failures are told.
+//! Runs scheduled tasks on the leader: turns ticks into runs, executes the runs, and reports failures.
 //!
-//! [`task_driver`] looks at the state and acts; `run` takes one run from
-//! its condition to its end; `notify` delivers what failed to webhooks. All of it reads views and proposes. The
-//! statements of a run have ids that are made from the run's, so that a new leader which takes a run over finds
-//! what its statements have done already.
+//! [`task_driver`] polls the state and starts work. `run` executes one run, from its condition to its end. `notify` delivers
+//! failures to webhooks. All of them only read views and propose commands. The ids of a run's statements are derived from
+//! the run's id, so a new leader that takes over a run can find out what its statements have already done.
 
 mod notify;
 mod run;

@@ -1,7 +1,7 @@
-//! Failures of tasks, told to webhooks: at least once, with retries, under the egress policy.
+//! Delivers task failures to webhooks: at least once, with retries, and subject to the egress policy.
 //!
-//! A failure stays in the state until a webhook has taken it, or a day has passed. Each try has a deadline, and
-//! tries run beside everything else: a webhook that hangs holds up nobody but itself.
+//! A failure stays in the state until a webhook accepts it, or a day has passed. Each attempt has a deadline and runs
+//! concurrently with everything else, so a hanging webhook blocks nothing else.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -27,20 +27,20 @@ use crate::tables::stores::Stores;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_AHEAD: usize = 256;
 const CONCURRENCY: usize = 16;
-/// One try, from the name's resolution to the answer's head.
+/// Limits one attempt, from name resolution to the response headers.
 const DEADLINE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(300);
 const GIVE_UP_AFTER_MS: i64 = 24 * 3600 * 1000;
 
-/// What a try came to.
+/// The outcome of a delivery attempt.
 enum Outcome {
-    /// Told, or not to be told any more.
+    /// Delivered, or no longer deliverable.
     Done,
-    /// To be tried again.
+    /// The delivery is to be retried.
     Failed(Error),
 }
 
-/// Delivers failures until it is dropped.
+/// Delivers failures until the future is dropped.
 pub(super) async fn deliver(engine: Arc<Engine>, stores: Arc<Stores>) {
     let mut tries: JoinSet<(TaskRun, Outcome)> = JoinSet::new();
     let mut under_way: HashSet<TaskRun> = HashSet::new();
@@ -151,7 +151,7 @@ async fn send(
         let header = stores.open(&SecretLocation::webhook_header(&integration.name).owner(), header)?;
         request = request.header(reqwest::header::AUTHORIZATION, header.expose());
     }
-    // The library's messages name the URL, which may hold a secret.
+    // The library's errors include the URL, which may contain a secret.
     let answer = request.send().await.map_err(|error| {
         Error::unavailable(format!(
             "the webhook of '{}' cannot be reached: {}",
@@ -170,7 +170,7 @@ fn time(ms: Option<UnixMillis>) -> serde_json::Value {
         .map_or(serde_json::Value::Null, |time| time.to_rfc3339_opts(SecondsFormat::Millis, true).into())
 }
 
-/// What is told of a failed run. A message that is sent again has the same id.
+/// The notification for a failed run. A resent message has the same id.
 fn payload(run: &Run, cluster: &str) -> serde_json::Value {
     let error = run.error.as_ref();
     serde_json::json!({

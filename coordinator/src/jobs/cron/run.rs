@@ -1,8 +1,8 @@
-//! One run, from its condition to its end.
+//! Executes one run of a task, from its condition to its end.
 //!
-//! A run that another leader began is gone on with: statements that are done are passed over (but for what they
-//! changed in the session), and the one that was under way is run again under the same id, which finds what it
-//! did. What cannot be reached for a moment is tried again for a while.
+//! A run that another leader began is resumed. Completed statements are skipped, although their session changes are applied
+//! again. The interrupted statement runs again under the same id, which lets it find its earlier effects. Transient failures
+//! are retried for a limited time.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -24,19 +24,19 @@ use crate::engine::{
     Engine, SessionChange, StatementHandle, TransactionRef, WAREHOUSE, change_values, check_fits_task,
 };
 
-/// How long a run waits for what cannot be reached.
+/// How long a run retries transient failures.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
-/// How often a run looks whether a first worker has joined its warehouse.
+/// How often a run checks whether the first worker has joined its warehouse.
 const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The session of a run, as its statements have left it so far.
+/// The session of a run, including the changes that its statements have made so far.
 fn session_of(run: &Run, owner: Option<Grantee>) -> StatementHandle {
     let mut settings = run.definition.settings.clone();
     settings.insert(WAREHOUSE.to_owned(), run.definition.warehouse.to_string());
     let session = format!("task-{}", run.id.simple());
     let (user, database) = (run.owner.clone(), run.definition.database.clone());
-    // Tasks without an owner are the administrators'.
+    // Tasks without an owner belong to the administrator role.
     let owner = owner.unwrap_or_else(|| Grantee::Role(ACCOUNT_ADMIN.to_owned()));
     let who = Identity { principal: Principal::Owner(owner), ..Identity::default() };
     StatementHandle {
@@ -52,12 +52,12 @@ fn change_session(session: &mut StatementHandle, change: SessionChange) {
         SessionChange::Database(database) => session.database = database,
         SessionChange::Settings(changes) => change_values(&mut session.settings, &changes),
         SessionChange::Variables(changes) => change_values(&mut session.variables, &changes),
-        // A task has none of them to choose from.
+        // A task cannot change its role or user.
         SessionChange::Role(_) | SessionChange::SecondaryRoles(_) | SessionChange::SignedIn(_) => {}
     }
 }
 
-/// What a statement that was run before has changed in the session.
+/// The session change that an already completed statement made.
 fn past_change(sql: &str) -> Result<Option<SessionChange>> {
     Ok(match stevedore_sql::task::parse(sql)? {
         Statement::Use { database } => Some(SessionChange::Database(database)),
@@ -85,7 +85,7 @@ fn begun_transaction(run: Uuid, finished: &[String]) -> Result<Option<Transactio
     Ok(begun_by.map(|step| TransactionRef { id: TransactionId(statement_id(run, step)), named: false }))
 }
 
-/// Takes a run to its end. Never gives up before the run has one, unless it is dropped.
+/// Executes a run to its end. Never returns before the run has ended, but the future can be dropped.
 pub(super) async fn carry_out(engine: &Engine, number: TaskRun) {
     Attempt::new(engine, number).wait_for_workers().await;
     let since = Instant::now();
@@ -115,10 +115,10 @@ fn count(outcome: &'static str) {
 
 type Failed = (Error, Option<Uuid>);
 
-/// What a run does whose warehouse nobody has joined yet.
+/// What a run does while no worker has joined its warehouse yet.
 enum Waits {
     On,
-    /// The task does not want it any more.
+    /// The task no longer needs the run.
     InVain(String),
 }
 
@@ -132,8 +132,8 @@ impl<'a> Attempt<'a> {
         Self { engine, number }
     }
 
-    /// Waits while nobody has joined the warehouse of a run that has not begun. A task that is dropped meanwhile, or
-    /// given another warehouse, does not wait on.
+    /// Before a run begins, waits until a worker has joined its warehouse. Stops waiting if the task is dropped or moved to
+    /// another warehouse.
     async fn wait_for_workers(&self) {
         loop {
             match self.awaited_warehouse().await {
@@ -150,7 +150,7 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Whether the run waits for the first worker of its warehouse.
+    /// Whether the run is waiting for the first worker of its warehouse.
     async fn awaited_warehouse(&self) -> Result<Option<Waits>> {
         let view = self.engine.replica().local();
         let run = tasks::task_run(&*view, self.number)?;
@@ -173,7 +173,7 @@ impl<'a> Attempt<'a> {
     async fn propose(&self, command: TaskCommand) -> Result<(), Failed> {
         match self.engine.replica().propose(Command::Task(command)).await {
             Ok(_) => Ok(()),
-            // It has ended, or is gone: there is nothing left to do.
+            // The run has ended or was deleted, so there is nothing left to do.
             Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound) => Ok(()),
             Err(error) => Err((error, None)),
         }
@@ -191,7 +191,7 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    /// An error is one that may pass: the run goes on later.
+    /// Errors are transient: the run resumes later.
     async fn carry_out(&self) -> Result<(), Failed> {
         let without_query = |error: Error| (error, None);
         let view = self.engine.replica().read().await.map_err(without_query)?;
@@ -202,7 +202,7 @@ impl<'a> Attempt<'a> {
         if let Some(task) = tasks::task(&*view, &run.name).map_err(without_query)?
             && tasks::owner_is_replaced(&*view, &task).map_err(without_query)?
         {
-            // It must not reach the `@~` of the new user of that name.
+            // The run must not access the user stage (`@~`) of the new user with that name.
             session.user = format!("{} (dropped)", run.owner);
         }
         drop(view);
@@ -244,7 +244,7 @@ impl<'a> Attempt<'a> {
         self.end(end, query).await
     }
 
-    /// Runs the statements that are not done yet. Answers how the run ends, and its last statement.
+    /// Runs the remaining statements. Returns the run's outcome and its last statement.
     async fn run_statements(
         &self,
         run: &Run,
@@ -272,7 +272,7 @@ impl<'a> Attempt<'a> {
                 continue;
             }
             let id = statement_id(run.id, step);
-            // After BEGIN, the run's session is in a transaction; whoever takes the run over finds it there.
+            // After BEGIN, the run's session is in a transaction. A leader that takes over the run finds it through the session.
             let transaction = self.engine.transaction_of_session(&session.session).await;
             let mut transaction = transaction.map_err(|error| (error, query))?;
             // The interrupted attempt may have ended the transaction. The statement must not run outside of it.
@@ -301,7 +301,7 @@ impl<'a> Attempt<'a> {
         Ok((RunEnd::Succeeded, query))
     }
 
-    /// Runs a statement to its end; its rows are nobody's.
+    /// Runs a statement to completion, and discards its rows.
     async fn execute(&self, handle: &StatementHandle) -> Result<Option<SessionChange>> {
         check_fits_task(&stevedore_sql::task::parse(&handle.sql)?)?;
         let mut execution = self.engine.execute(handle).await?;
@@ -311,7 +311,7 @@ impl<'a> Attempt<'a> {
         Ok(execution.session_change)
     }
 
-    /// Whether a condition is true. NULL is not.
+    /// Evaluates a condition. NULL counts as false.
     async fn holds(&self, session: &StatementHandle, condition: &str) -> Result<bool> {
         let sql = stevedore_sql::task::condition_query(condition);
         let handle = StatementHandle { id: Uuid::now_v7(), sql, ..session.clone() };
@@ -329,7 +329,7 @@ impl<'a> Attempt<'a> {
         holds.ok_or_else(|| Error::internal("a worker returned no value for the condition"))
     }
 
-    /// Where the task's own database is gone, nothing it names is found: that is what to do something about.
+    /// Adds a hint if the task's database was dropped, which is then the real cause of any not-found error.
     fn about_database(&self, run: &Run, error: Error) -> Error {
         let name = &run.definition.database;
         let gone = matches!(catalog::database(&*self.engine.replica().local(), name), Ok(None));
@@ -343,14 +343,14 @@ impl<'a> Attempt<'a> {
         ))
     }
 
-    /// A job that has ended stays as it is: to wait for it again is of no use.
+    /// A job that has ended never changes, so waiting for it again is pointless.
     fn job_has_ended(&self, id: Uuid) -> bool {
         let job = jobs::job(&*self.engine.replica().local(), JobId(id)).ok().flatten();
         job.is_some_and(|job| job.phase.is_ended())
     }
 }
 
-/// A panic in a statement fails only that statement, as it does for a client. Otherwise every tick would end a leader.
+/// A panic in a statement fails only that statement, as it does for a client. Otherwise every tick would crash a leader.
 async fn panic_as_error<T>(statement: impl Future<Output = Result<T>>) -> Result<T> {
     let ended = AssertUnwindSafe(statement).catch_unwind().await;
     ended.unwrap_or_else(|_| Err(Error::internal("the statement panicked; the leader's log has the details")))

@@ -1,8 +1,8 @@
-//! What the leader does for scheduled tasks: takes the ticks that are due, and carries out the runs that there
-//! are, its own and those that an earlier leader began.
+//! The leader's driver for scheduled tasks. It takes due ticks and executes all live runs, including those that an earlier
+//! leader began.
 //!
-//! Which runs there are is the state's to say. Here is only memory of which of them are being carried out; it
-//! goes with the term, and the statements that were under way are then the next leader's to go on with.
+//! The replicated state records which runs exist. The driver only tracks in memory which of them it is executing. That is
+//! discarded when the term ends, and the next leader resumes the interrupted statements.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -31,22 +31,21 @@ use crate::engine::Engine;
 use crate::jobs::schedule::Ticks;
 use crate::tables::stores::Stores;
 
-/// The state is looked at this often, whatever events and schedules say.
+/// The state is polled at this interval, regardless of events and schedules.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Ticks that are taken at a time.
 const TICK_BATCH_SIZE: usize = 32;
-/// Between two looks at old runs, and how many one command forgets.
+/// The interval between checks for old runs, and the number of runs that one command deletes.
 const TRIM_EVERY: Duration = Duration::from_secs(30);
 const TRIM_RUNS: u32 = 500;
 
-/// The driver of one coordinator; it does something only while its node leads.
+/// One coordinator's task driver. It is active only while its node is the leader.
 pub struct CronDriver {
     engine: Arc<Engine>,
     stores: Arc<Stores>,
     history_days: i64,
 }
 
-/// The tick that a task has to take now, if it has. An interval's waits until the run before it has ended.
+/// The tick that is due for a task, if any. With an interval schedule, a tick waits until the previous run has ended.
 pub(super) fn due_tick(task: &Task, now_ms: UnixMillis, run: Uuid) -> Result<Option<Tick>> {
     let (Some(schedule), Some(first_ms)) = (&task.definition.schedule, task.next_tick_ms) else {
         return Ok(None);
@@ -69,12 +68,12 @@ pub(super) fn due_tick(task: &Task, now_ms: UnixMillis, run: Uuid) -> Result<Opt
 }
 
 impl CronDriver {
-    /// A driver whose statements run through `engine`; runs are remembered for `history_days`.
+    /// Statements run through `engine`. Runs are retained for `history_days`.
     pub fn new(engine: Arc<Engine>, stores: Arc<Stores>, history_days: i64) -> Arc<Self> {
         Arc::new(Self { engine, stores, history_days })
     }
 
-    /// Runs until shutdown, leading whenever the node does.
+    /// Runs until shutdown, and drives tasks whenever the node is the leader.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         let status = self.engine.replica().status();
         while_leading(status, shutdown, |term| self.clone().lead(term)).await;
@@ -124,7 +123,7 @@ impl CronDriver {
         notifying.shutdown().await;
     }
 
-    /// One look at the state: starts what is to be done, and says when to look again.
+    /// One pass over the state. Starts the work that is due, and returns when the next pass should run.
     async fn look(&self, runs: &mut JoinSet<TaskRun>, driven: &mut HashSet<TaskRun>) -> Result<Duration> {
         pause_point("task-driver").await;
         let replica = self.engine.replica();
@@ -176,7 +175,7 @@ impl CronDriver {
         let taken = self.engine.replica().propose(Command::Task(TaskCommand::TakeTick(tick))).await;
         match taken {
             Ok(_) => metrics::counter!("stevedore_task_ticks_total").increment(1),
-            // It was altered or dropped meanwhile, or runs.
+            // The task was altered or dropped in the meantime, or is already running.
             Err(error) if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound) => {
                 tracing::debug!(task = name, %error, "a tick was rejected");
             }
@@ -184,7 +183,7 @@ impl CronDriver {
         }
     }
 
-    /// Forgets runs that ended long ago, some at a time.
+    /// Deletes one batch of runs that ended long ago.
     async fn trim(&self) -> Result<()> {
         let replica = self.engine.replica();
         let before_ms = replica.now_ms() - self.history_days * DAY_MS;
@@ -196,13 +195,13 @@ impl CronDriver {
     }
 }
 
-/// The next change of tasks or runs, or that some may have been missed.
+/// Waits until a task or run changes, or until events may have been missed.
 async fn next_change(events: &mut broadcast::Receiver<Event>) {
     loop {
         match events.recv().await {
             Ok(Event::TasksChanged) | Err(broadcast::error::RecvError::Lagged(_)) => return,
             Ok(_) => {}
-            // The node has ended; the term's token follows.
+            // The node has stopped, and the term's token is about to be cancelled.
             Err(broadcast::error::RecvError::Closed) => std::future::pending().await,
         }
     }

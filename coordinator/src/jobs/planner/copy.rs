@@ -1,13 +1,12 @@
-//! The first phase of a COPY: listing and claiming; then its slices are planned ([`super::planning`]).
+//! The first phase of a COPY: listing and claiming files. Its slices are planned afterwards ([`super::planning`]).
 //!
-//! Runs on the leader, from the job's plan alone, so a new leader does it again from the start: a file
-//! that the job holds already keeps its index. Files that the ledger has
-//! as loaded are not sent through the log one by one: a COPY that runs every minute over a large folder costs
-//! its listing and a look at each name. Between claiming and planning there is time to look into the files that
-//! were claimed.
+//! Runs on the leader and needs only the job's plan, so a new leader repeats it from the start. A file that the job already
+//! holds keeps its index. Files that the ledger shows as loaded are not sent through the log individually, so a COPY that
+//! runs every minute over a large directory costs only the listing and one lookup per name. Claimed files can be inspected
+//! between claiming and planning.
 //!
-//! Nothing here grows with the number of files: the listing is claimed as it comes. No view of the state is held
-//! meanwhile, since it would keep in memory what is overwritten.
+//! Memory use does not grow with the number of files, because the listing is claimed as it streams in. No view of the state
+//! is held in the meantime, since a view would pin overwritten data in memory.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -29,19 +28,19 @@ use super::symlinks::changed_links;
 use crate::cluster::replica::Replica;
 use crate::tables::stores::ResolvedSource;
 
-/// Most files of one statement.
+/// The limit per statement.
 const MAX_FILES: usize = 10_000_000;
-/// Commands of one statement that are on their way at a time: the log is made durable for several at once.
+/// Commands in flight per statement. The log syncs several of them at once.
 pub(super) const PROPOSAL_CONCURRENCY: usize = 4;
-/// Bytes of the names of files that are not sent to be claimed; they travel in one command.
+/// Byte limit for the names of files that are skipped without a claim. They are sent in a single command.
 const UNSENT_NAME_BYTES: usize = 32 << 10;
 
-/// What a job has claimed; the files themselves are in the state.
+/// A summary of a job's claims. The files themselves are in the state.
 #[derive(Debug)]
 pub struct Claimed {
     files: u32,
     pub(super) took: Duration,
-    /// What the user should know of the files.
+    /// Notes about the files, for the user.
     pub(super) notes: Vec<String>,
 }
 
@@ -52,15 +51,15 @@ impl Claimed {
     }
 }
 
-/// Lists and claims.
+/// Lists the source's files and claims them.
 ///
 /// # Errors
-/// What listing says, naming the location; refusals (the job was cancelled meanwhile).
+/// Listing errors, which name the location; rejected commands (the job was cancelled in the meantime).
 pub async fn list_and_claim(replica: &Replica, source: &ResolvedSource, job: JobId) -> Result<Claimed> {
     claim_files(replica, source, job, async { Ok(None) }).await
 }
 
-/// [`list_and_claim`], skipping the files whose rows a load with this fingerprint has all rejected.
+/// Like [`list_and_claim`], but skips files in which a load with this fingerprint has rejected every row.
 pub(crate) async fn claim_files(
     replica: &Replica,
     source: &ResolvedSource,
@@ -70,7 +69,7 @@ pub(crate) async fn claim_files(
     let started = Instant::now();
     let notes = claim(replica, job, source, fingerprint).await?;
     metrics::histogram!("stevedore_load_phase_seconds", "phase" => "listing").record(started.elapsed());
-    // Those of a listing before this one too, by a leader before this one: they are the job's as well.
+    // Includes files that a previous leader claimed from its own listing, since they belong to the job too.
     let files = record_of(&*replica.read().await?, job)?.files;
     Ok(Claimed { files, took: started.elapsed(), notes })
 }
@@ -84,7 +83,7 @@ async fn propose_chunk(replica: &Replica, chunk: Command) -> Result<Vec<ClaimOut
     replica.propose_for(chunk).await
 }
 
-/// Files that need not be sent to be claimed, since the ledger here says already what would become of them.
+/// Files that need no claim, because the local ledger already shows that they would be skipped.
 #[derive(Default)]
 struct Unsent {
     skipped: BTreeMap<SkipReason, SkippedFiles>,
@@ -107,7 +106,7 @@ impl Unsent {
     }
 }
 
-/// Loads under other names on their way into the ledger under the listed paths, so that each is looked up once.
+/// Earlier loads under other names, to be recorded in the ledger under the listed paths so that each is looked up only once.
 #[derive(Default)]
 struct Adopted {
     files: Vec<(String, LoadedBy)>,
@@ -152,7 +151,7 @@ async fn record_links(replica: &Replica, job: JobId, ledger: &StoreLedger, paths
     Ok(())
 }
 
-/// Returns what the user should know of the files.
+/// Returns notes about the files, for the user.
 async fn claim(
     replica: &Replica,
     job: JobId,
@@ -182,9 +181,9 @@ async fn claim(
     // The local files of the chunk that are not loaded under their own paths.
     let (is_local, mut new_paths) = (source.identity.kind == StorageType::Fs.as_str(), Vec::new());
     let (mut bytes, mut number, mut listed) = (0, 0u32, 0usize);
-    // Files that are claimed for certain.
+    // The number of files that are certainly claimed.
     let mut taken = 0u32;
-    // Files that seemed new, and are loaded under another path.
+    // Files that seemed new, but are already loaded under another path.
     let mut duplicates = 0u64;
     loop {
         let file = listing.next().await?;
@@ -205,9 +204,9 @@ async fn claim(
                 }
             }
             match skip {
-                // Under FORCE it may be one that this very job holds.
+                // With FORCE, this job may already hold the file.
                 Some(SkipReason::OverMaxFiles) if rule.force => {}
-                // Once it was loaded it stays so, as long as the load lives: TRUNCATE ends the load too.
+                // A loaded file stays loaded for as long as this load is live, because TRUNCATE also ends the load.
                 Some(
                     reason @ (SkipReason::AlreadyLoaded | SkipReason::OverMaxFiles | SkipReason::Rejected),
                 ) => {
@@ -228,7 +227,7 @@ async fn claim(
         if !new_paths.is_empty() {
             record_links(replica, job, &linked, std::mem::take(&mut new_paths)).await?;
         }
-        // First polled below, in this order: so they are proposed, and applied, in this order.
+        // The futures are first polled below in this order, so the commands are proposed and applied in this order.
         if last && !unsent.skipped.is_empty() {
             let skipped = std::mem::take(&mut unsent.skipped).into_values().collect();
             proposed.push_back(propose_chunk(replica, Command::SkipFiles { job, chunk: number, skipped }));
@@ -258,7 +257,7 @@ async fn claim(
             break;
         }
     }
-    // What a leader before this one has recorded of a listing in more chunks is counted no longer.
+    // If a previous leader recorded a listing with more chunks, clear the extra ones so that they no longer count.
     let chunks = jobs::job(&*replica.local(), job)?.map_or(0, |job| job.chunks);
     for chunk in number..chunks {
         replica.propose(Command::SkipFiles { job, chunk, skipped: Vec::new() }).await?;

@@ -1,4 +1,4 @@
-//! The files of a COPY as workers read them.
+//! Builds the worker messages that describe the files of a COPY.
 
 use stevedore_proto::v1;
 use stevedore_state::jobs::{self, ErrorMode, OnError};
@@ -35,7 +35,7 @@ pub(super) fn copy_source(
     copy_files(&source, plan, files)
 }
 
-/// Some files as the source of a COPY.
+/// Builds a COPY source from the given files.
 pub(super) fn copy_files(
     source: &ResolvedSource,
     plan: &CopyPlan,

@@ -1,4 +1,4 @@
-//! Questions to workers about the files of a COPY; nothing is written.
+//! Read-only requests to workers about the files of a COPY.
 
 use iceberg::spec::TableMetadata;
 use stevedore_proto::v1;
@@ -12,21 +12,21 @@ use super::relations::INFERRED_RECORDS;
 use super::spec::table_target;
 use crate::tables::stores::ResolvedSource;
 
-/// What is asked about the files of a COPY that is not run.
+/// What to report about the files of a COPY that is not executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CopyQuestion {
     /// The rows that it would reject.
     Errors,
-    /// The rows that it would load, up to a number, or all.
+    /// The rows that it would load, with an optional limit.
     Rows(Option<u64>),
     /// Where its columns come from.
     Columns,
 }
 
-/// A question about the files of a COPY, for a worker, `columns` being those that the COPY brings. Nothing is written.
+/// Builds a read-only worker request about the files of a COPY. `columns` are the new columns that the COPY would add.
 ///
 /// # Errors
-/// What the dialect cannot hold.
+/// The table has a schema that the SQL dialect cannot represent.
 pub fn copy_check(
     source: &ResolvedSource,
     metadata: &TableMetadata,
@@ -54,10 +54,10 @@ pub fn copy_check(
     Ok(check_spec(plan, check))
 }
 
-/// The question which columns files have.
+/// Builds the request for the columns of some files.
 ///
 /// # Errors
-/// Internal, for a format that cannot be encoded.
+/// Internal if the format cannot be encoded.
 pub fn file_columns(
     source: &ResolvedSource,
     plan: &CopyPlan,

@@ -1,4 +1,4 @@
-//! Finds local files that a table has loaded as uploads, when the server comes to read them in place.
+//! When the server reads local files in place, finds those that the table has already loaded as uploads.
 
 use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
@@ -15,18 +15,18 @@ use crate::cluster::replica::Replica;
 /// The uploads of one table.
 pub(super) struct EarlierUploads {
     ledger: StoreLedger,
-    /// The folder of the last file, as listed and with symbolic links resolved.
+    /// The directory of the last file, as listed and with symbolic links resolved.
     folder: Option<(String, String)>,
 }
 
 impl EarlierUploads {
-    /// `None`: the table has none.
+    /// Returns `None` if the table has loaded no uploads.
     pub(super) fn open(view: &dyn ReadView, table: &Table) -> Result<Option<Self>> {
         let ledger = StoreLedger::of_uploads(view, table)?;
         Ok((!ledger.is_empty(view)?).then_some(Self { ledger, folder: None }))
     }
 
-    /// The load of an upload from the file's path. It has the file's own version if the content is the same.
+    /// Finds the load of an upload from the file's path. If the content is the same, the result has the file's own version.
     pub(super) async fn load_of(
         &mut self,
         replica: &Replica,
@@ -52,7 +52,7 @@ impl EarlierUploads {
         }
     }
 
-    /// The path that `stevedore load` names an upload by.
+    /// The path by which `stevedore load` identifies an upload.
     async fn local_path(&mut self, path: &str) -> String {
         let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
         let (_, resolved) = match self.folder.take().filter(|(listed, _)| listed == folder) {

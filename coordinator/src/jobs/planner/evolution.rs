@@ -1,9 +1,9 @@
-//! Which columns the files of a COPY have that its table lacks.
+//! Schema evolution: finds the columns that the files of a COPY have and its table lacks.
 //!
-//! Comes in: files and how many records of them may be looked at. A worker looks into them (all that say their
-//! columns, a sample of the others); here what was found is merged over the files and compared with the table, by
-//! the rule that the load itself matches names with. Goes out: columns to add, without ids. Must never say a column
-//! whose name differs from another one of the table in case only: no table has two such columns.
+//! Takes the files and the sampling limits. A worker inspects all files that have a schema, and a sample of the others.
+//! This module merges the results across files and compares them with the table, matching names by the same rule as the load.
+//! Returns the columns to add, without ids. Never returns a column whose name differs from another column's only in case,
+//! because no table can have both.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,9 +25,8 @@ use crate::cluster::worker_directory::WorkerDirectory;
 use crate::tables::committer::check_column_name;
 use crate::tables::stores::ResolvedSource;
 
-/// Files that one question to a worker is about.
+/// Files per request to a worker.
 const FILES_A_QUESTION: usize = 1_000;
-/// Questions that are asked at once.
 const REQUEST_CONCURRENCY: usize = 4;
 
 /// The columns of files, merged over all of them, in order of appearance.
@@ -45,12 +44,12 @@ fn folded(name: &str) -> String {
 }
 
 impl FileColumns {
-    /// None yet; names that differ in case only are one column unless the load tells them apart.
+    /// Starts empty. Names that differ only in case are one column, unless the load is case-sensitive.
     pub fn new(case_sensitive: bool) -> Self {
         Self { case_sensitive, keeps_case_variants: false, columns: Vec::new(), places: HashMap::new() }
     }
 
-    /// Adds a column of some file. Without a type only NULLs were seen.
+    /// Adds a column of one file. `ty` is `None` if only NULLs were seen.
     pub fn add(&mut self, name: String, ty: Option<SqlType>) {
         let key = if self.case_sensitive || self.keeps_case_variants { name.clone() } else { folded(&name) };
         let place = *self.places.entry(key).or_insert(self.columns.len());
@@ -60,18 +59,17 @@ impl FileColumns {
         }
     }
 
-    /// The columns that a table lacks, nullable, to be added at its end.
+    /// The columns that a table lacks. They are nullable, and are to be appended to it.
     ///
     /// # Errors
-    /// Invalid input for names that differ in case only, where the load tells them apart, and for those that no
-    /// column of a table may have.
+    /// Invalid input for names that differ only in case if the load is case-sensitive, and for names that no column may have.
     pub fn new_to(&self, table: &TableSchema) -> Result<Vec<Column>> {
         let mut columns = self.columns.clone();
         if self.keeps_case_variants {
             let known: Vec<&str> = table.columns.iter().map(|column| column.name.as_str()).collect();
             number_case_variants(columns.iter_mut().map(|(name, _)| name), &known);
         }
-        // By folded name: the name as it is, and whose it is.
+        // Maps each case-folded name to its original spelling and its origin.
         let mut names: HashMap<String, (&str, &str)> = table
             .columns
             .iter()
@@ -106,11 +104,11 @@ impl FileColumns {
     }
 }
 
-/// Has workers of a group look into files.
+/// Asks the workers of a group to inspect files.
 ///
 /// # Errors
-/// Unavailable without a worker; a column of a type that SQL lacks, by file. A file that cannot be read is left to
-/// the load itself.
+/// Unavailable if there is no worker; a column type that has no SQL equivalent, with the file's name. Unreadable files are left
+/// for the load to report.
 pub async fn columns_of_files(
     workers: &Arc<WorkerDirectory>,
     group: &WorkerGroup,
@@ -119,7 +117,7 @@ pub async fn columns_of_files(
     evolution: &EvolutionPlan,
     files: impl Stream<Item = Result<FileEntry>> + Send,
 ) -> Result<FileColumns> {
-    // The records of a sample are counted over all of its files.
+    // The record limit of a sample applies to all of its files together.
     let (most, at_once) = match plan.format.kind.is_json() {
         true => (evolution.sample_files as usize, evolution.sample_files as usize),
         false => (usize::MAX, FILES_A_QUESTION),
@@ -128,7 +126,7 @@ pub async fn columns_of_files(
     let chunks = files.try_filter(has_bytes).take(most).try_chunks(at_once.max(1));
     let mut chunks = std::pin::pin!(chunks);
     let mut columns = FileColumns::new(plan.case_sensitive);
-    // A single worker sees the whole sample, and has merged the spellings that no record has together.
+    // A single worker sees the whole sample, and has already merged the spellings that never occur in the same record.
     columns.keeps_case_variants = plan.format.kind.is_json() && !plan.case_sensitive;
     let mut asked = FuturesOrdered::new();
     loop {

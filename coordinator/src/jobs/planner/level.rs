@@ -1,4 +1,4 @@
-//! The feature level that coordinators must know to carry out the plan of a job, whoever comes to lead.
+//! The feature level that coordinators must support so that any leader can execute a job's plan.
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::scan_optimizations;
@@ -46,8 +46,8 @@ fn of_query(plan: &QueryPlan) -> u32 {
     plan.relations.iter().map(|relation| of_target(&relation.target)).max().unwrap_or_default()
 }
 
-/// Has a plan do what it did at level 0, where a statement does not say otherwise: folders are no columns, and files
-/// without a format are Parquet.
+/// Gives a plan the level 0 defaults, unless the statement overrides them: directories do not become columns, and files
+/// without a format are read as Parquet.
 pub fn downgrade_to_level_0(plan: &mut JobPlan) {
     let query = match plan {
         JobPlan::Copy(plan) => {

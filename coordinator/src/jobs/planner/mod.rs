@@ -1,7 +1,7 @@
-//! Plans: what a job will do, kept so that any leader can go on with it.
+//! Job planning. A plan describes what a job will do, and is stored so that any leader can resume the job.
 //!
-//! Comes in: bound statements. Goes out: plans for a job's record, claims and slices for the state, specs
-//! for workers. It lists files and reads table metadata; it never decodes rows.
+//! Takes bound statements. Produces plans for job records, claims and slices for the state, and specs for workers. The
+//! planner lists files and reads table metadata, but never decodes rows.
 
 pub mod copy;
 mod copy_files;

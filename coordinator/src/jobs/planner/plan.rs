@@ -1,7 +1,7 @@
-//! The plan of a job: what a new leader needs to go on with it, as it stands in the job's record.
+//! A job's plan, as stored in its record: everything that a new leader needs to resume the job.
 //!
-//! Secrets in it are sealed. A small plan is inline; a larger one (many FILES, long VALUES) is a durable
-//! object in the warehouse that the record names, since replicated commands are small.
+//! Secrets in it are encrypted. A small plan is stored inline. Replicated commands must be small, so a larger plan (many
+//! FILES, long VALUES) is stored as a durable object in the warehouse, which the record refers to.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ use stevedore_types::{Error, Result};
 
 use crate::tables::stores::SourcePlan;
 
-/// Plans up to this size are inline, bytes.
+/// The maximum size of an inline plan, in bytes.
 const MAX_INLINE: usize = 24 * 1024;
-/// Larger plans than this are not read back, bytes.
+/// The maximum size of a plan that is read back, in bytes.
 const MAX_STORED: u64 = 256 << 20;
 
 /// The plan of a COPY INTO table.
@@ -45,20 +45,20 @@ pub struct CopyPlan {
     /// The client's trace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traceparent: Option<String>,
-    /// The table takes the columns that the files have and it lacks. Then all columns are written, those of
-    /// `field_ids` or not.
+    /// If set, columns that the files have and the table lacks are added to the table. All columns are then written,
+    /// regardless of `field_ids`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evolution: Option<EvolutionPlan>,
 }
 
-/// How the columns are found that a load brings. Files that say their columns are all looked at.
+/// Sampling limits for finding the new columns of a load. Files that have a schema are always all inspected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EvolutionPlan {
-    /// The most files of NDJSON and JSON that are looked at.
+    /// The maximum number of NDJSON and JSON files to sample.
     pub sample_files: u32,
-    /// The most records of each.
+    /// The maximum number of records per file.
     pub sample_records_per_file: u64,
-    /// The most records of all together.
+    /// The maximum number of records across all files.
     pub sample_total_records: u64,
 }
 
@@ -67,34 +67,33 @@ pub struct EvolutionPlan {
 pub struct TransformPlan {
     /// Rendered `SELECT … FROM "<relation>" [WHERE …]`.
     pub sql: String,
-    /// The relation's name.
     pub relation: String,
 }
 
-/// The plan of a statement whose rows a query makes: INSERT and CREATE TABLE AS.
+/// The plan of a statement whose rows come from a query: INSERT and CREATE TABLE AS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryPlan {
     /// Rendered SQL.
     pub sql: String,
-    /// What its relation names are.
+    /// What the relation names in `sql` refer to.
     pub relations: Vec<RelationPlan>,
     /// The values of `?`, base64 of an Arrow IPC stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parameters: Option<String>,
-    /// The target's columns, in order of the query's, by field id.
+    /// The field ids of the target's columns, in the order of the query's columns.
     pub field_ids: Vec<i32>,
     /// The session's settings.
     pub settings: BTreeMap<String, String>,
     /// The client's trace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traceparent: Option<String>,
-    /// CREATE TABLE AS: what is created at the commit.
+    /// CREATE TABLE AS: the table that the commit creates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_table: Option<NewTablePlan>,
-    /// INSERT OVERWRITE: the rows replace those that the table has at the commit.
+    /// INSERT OVERWRITE: the rows replace those that the table has at commit time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
-    /// What `now()` is, for all slices alike; 0: when it runs.
+    /// The value of `now()`, shared by all slices. If 0, the time of execution is used.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub started_on_ms: i64,
 }
@@ -134,11 +133,10 @@ fn is_zero(number: &i64) -> bool {
 pub struct RelationPlan {
     /// The generated name.
     pub name: String,
-    /// What it is.
     pub target: RelationTarget,
 }
 
-/// What a relation is.
+/// What a relation refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RelationTarget {
@@ -158,9 +156,9 @@ pub enum RelationTarget {
         table: TableId,
         /// The table's metadata.
         metadata_location: String,
-        /// Changes behind this snapshot; none: behind the empty table.
+        /// The exclusive start snapshot. `None` starts from the empty table.
         from: Option<i64>,
-        /// Up to this one; none: there is none.
+        /// The inclusive end snapshot. `None` if there is no snapshot.
         to: Option<i64>,
         /// Insertions only.
         append_only: bool,
@@ -171,40 +169,38 @@ pub enum RelationTarget {
     Stage {
         /// What is read.
         source: SourcePlan,
-        /// Its format; `None`: what a look at the files finds.
+        /// `None`: the format is detected from the files.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         format: Option<Box<FileFormat>>,
     },
-    /// What files are like: `infer_schema` and `inspect_parquet`.
+    /// Information about files: `infer_schema` and `inspect_parquet`.
     Schema {
-        /// The files.
         source: SourcePlan,
-        /// Their format; `None`: what a look at them finds.
+        /// `None`: the format is detected from the files.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         format: Option<Box<FileFormat>>,
-        /// What is asked.
         question: SchemaQuestion,
     },
-    /// Rows that the coordinator has (a table function): base64 of an Arrow IPC stream.
+    /// Rows that the coordinator produced (a table function), as base64 of an Arrow IPC stream.
     Rows(String),
 }
 
-/// A question about files.
+/// The information to return about files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SchemaQuestion {
     /// Their columns.
     InferSchema {
-        /// The most files that are looked at; `None`: what the format needs.
+        /// The maximum number of files to inspect; `None`: as many as the format needs.
         max_files: Option<u64>,
-        /// The most records of a text file that are looked at.
+        /// The maximum number of records to inspect in a text file.
         max_records: Option<u64>,
     },
-    /// What the footer of one Parquet file says.
+    /// The footer metadata of one Parquet file.
     InspectParquet,
-    /// The formats that their first bytes call for.
+    /// The formats detected from their first bytes.
     InferFormat {
-        /// The most files that are looked at.
+        /// The maximum number of files to inspect.
         max_files: Option<u64>,
     },
 }
@@ -227,9 +223,9 @@ pub struct NewTablePlan {
 /// The plan of a COPY INTO location.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnloadPlan {
-    /// The rows.
+    /// Produces the rows.
     pub query: QueryPlan,
-    /// The folder that the files go into, or the path of the only one.
+    /// The output directory, or the path of the single output file.
     pub target: SourcePlan,
     pub format: FileFormat,
     pub single: bool,
@@ -241,12 +237,13 @@ pub struct UnloadPlan {
     pub include_query_id: bool,
     /// USE_RAW_PATH: the target is the path of the file.
     pub raw_path: bool,
-    /// Slices, each of which unloads its share of the table's data files; 1 for all but whole tables.
+    /// The number of slices, each of which unloads its share of the table's data files. Always 1 unless a whole table is
+    /// unloaded.
     pub parts: u32,
 }
 
 impl UnloadPlan {
-    /// The folder of the files, of the target's prefix in its store.
+    /// The output directory, given the target's prefix in its store.
     pub fn folder<'a>(&self, prefix: &'a str) -> &'a str {
         prefix.rfind('/').and_then(|slash| prefix.get(..=slash)).unwrap_or_default()
     }
@@ -255,24 +252,24 @@ impl UnloadPlan {
 /// The plan of a DELETE, UPDATE or MERGE INTO.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MutationPlan {
-    /// The changes, a row each.
+    /// Produces one row per change.
     pub query: QueryPlan,
     /// The relation that changes.
     pub target: String,
-    /// The snapshot whose rows the changes are of; none, where there was no row.
+    /// The snapshot that the changes apply to; `None` if the table had no rows.
     pub base_snapshot: Option<i64>,
-    /// Slices, each of which looks at its share of the target's data files.
+    /// The number of slices, each of which scans its share of the target's data files.
     pub parts: u32,
-    /// The changes that only insert rows, where a further slice makes them, which looks at all of the target.
+    /// The insert-only changes, if an extra slice produces them. That slice scans the whole target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub insertions: Option<String>,
-    /// The files that each slice writes together, where no row changes at all.
+    /// For a compaction, which changes no rows: the files that each slice merges.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rewritten: Vec<Vec<String>>,
 }
 
 impl MutationPlan {
-    /// All slices.
+    /// The total number of slices.
     pub fn slices(&self) -> u32 {
         self.parts + u32::from(self.insertions.is_some())
     }
@@ -281,19 +278,18 @@ impl MutationPlan {
 /// The plan of a bulk ingestion: a client's rows into a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IngestPlan {
-    /// The target's columns, in order of the rows' columns, by field id.
+    /// The field ids of the target's columns, in the order of the incoming columns.
     pub field_ids: Vec<i32>,
     /// The session's settings.
     pub settings: BTreeMap<String, String>,
     /// The client's trace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traceparent: Option<String>,
-    /// The table that the commit creates, if it is not there.
+    /// The table that the commit creates, if it does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_table: Option<NewTablePlan>,
 }
 
-/// A job's plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobPlan {
@@ -321,7 +317,7 @@ fn encode<T: Serialize>(value: &T) -> Result<String> {
 }
 
 impl JobPlan {
-    /// The text for the job's record; a large plan is written to the warehouse first.
+    /// Returns the string for the job's record. A large plan is written to the warehouse first.
     pub async fn store(&self, job: JobId, warehouse: &Store) -> Result<String> {
         let inline = encode(self)?;
         if inline.len() <= MAX_INLINE {
@@ -335,10 +331,10 @@ impl JobPlan {
         encode(&Stored::Object(path))
     }
 
-    /// The plan of a job's record.
+    /// Loads the plan from a job's record.
     ///
     /// # Errors
-    /// Storage; internal, if it cannot be read.
+    /// Storage; internal if it cannot be parsed.
     pub async fn load(text: &str, warehouse: &Store) -> Result<Self> {
         let damaged = |e| Error::internal(format!("a job's plan cannot be read: {e}"));
         match serde_json::from_str(text).map_err(damaged)? {
@@ -352,7 +348,7 @@ impl JobPlan {
         }
     }
 
-    /// The plan, if it is small enough to stand in its job's record.
+    /// The plan, if it is small enough to be stored inline in the job's record.
     pub fn inline(text: &str) -> Option<Self> {
         match serde_json::from_str(text) {
             Ok(Stored::Inline(plan)) => Some(plan),
@@ -360,7 +356,7 @@ impl JobPlan {
         }
     }
 
-    /// Where it reads files and writes them for users.
+    /// The locations from which the job reads, or to which it writes, users' files.
     pub fn sources(&self) -> Vec<&SourcePlan> {
         match self {
             Self::Copy(plan) => vec![&plan.source],

@@ -1,9 +1,9 @@
-//! Planning: what a job has claimed becomes slices, and the job is sealed.
+//! Turns the files that a job has claimed into slices, then seals the job (marks its planning as finished).
 //!
-//! Comes in: the files of a job, read from the state page by page, and the workers that there are. Goes out:
-//! commands of bounded size, as they are full. What a leader before this one has planned stays as it is, for however
-//! many workers that was; the rest is planned for those of now. Neither files nor slices are gathered in memory, and no
-//! view of the state is held while commands are waited for.
+//! Takes the job's files, read from the state page by page, and the current worker capacity. Proposes commands of bounded
+//! size as they fill up. Slices that a previous leader planned are kept, whatever capacity they were planned for; the rest
+//! is planned for the current capacity. Neither files nor slices accumulate in memory, and no view of the state is held
+//! while waiting for commands.
 
 use std::time::Instant;
 
@@ -30,11 +30,11 @@ use crate::config::Scheduling;
 /// Claimed files read from the state at a time.
 const FILES_A_PAGE: usize = 1_000;
 
-/// Plans the slices of what was claimed and has none yet, and seals.
+/// Plans slices for the claimed files that have none yet, then seals the job.
 ///
 /// # Errors
-/// Refusals (the job was cancelled meanwhile); a conflict that may be tried again, if what a leader before this one
-/// had on its way comes between.
+/// Rejected commands (the job was cancelled in the meantime); a retryable conflict if a previous leader's in-flight commands
+/// interleave with these.
 pub async fn plan_and_seal(
     replica: &Replica,
     scheduling: &Scheduling,
@@ -58,7 +58,7 @@ pub async fn plan_and_seal(
     Ok(())
 }
 
-/// Answers how many files and slices the job has.
+/// Returns the job's number of files and slices.
 async fn plan_rest(
     replica: &Replica,
     scheduling: &Scheduling,
@@ -77,8 +77,8 @@ async fn plan_rest(
     Ok((files, slices))
 }
 
-/// Packs what has no slice yet, on a thread of its own since the state is read from disk; answers how many files and
-/// slices the job has.
+/// Packs the files that have no slice yet, on a separate thread because the state is read from disk. Returns the job's
+/// number of files and slices.
 fn packed(
     rule: PackRule,
     mut slices: SliceCommands,
@@ -102,7 +102,7 @@ fn new_slice(slice: PackedSlice) -> NewSlice {
     NewSlice { bytes: slice.bytes, files: slice.parts.into_iter().map(file).collect() }
 }
 
-/// The files that a job has claimed, as the state has them.
+/// Reads a job's claimed files from the state.
 struct ClaimedFiles {
     replica: Replica,
     job: JobId,
@@ -111,7 +111,7 @@ struct ClaimedFiles {
 }
 
 impl ClaimedFiles {
-    /// Gives each file to `take`, in order, and how many there are.
+    /// Passes each file to `take`, in order. Returns the number of files.
     fn each(&self, mut take: impl FnMut(&dyn ReadView, PackFile) -> Result<()>) -> Result<u32> {
         let (mut files, mut after) = (0, None);
         loop {
@@ -128,7 +128,7 @@ impl ClaimedFiles {
         }
     }
 
-    /// Packs what has no slice yet; answers the number of all files.
+    /// Packs the files that have no slice yet. Returns the total number of files.
     fn pack(
         &self,
         record: &Job,
@@ -149,7 +149,7 @@ impl ClaimedFiles {
         }
         let mut packer = Packer::new(rule, bytes, whole);
         let files = self.each(|view, file| {
-            // By a leader before this one.
+            // Parts that a previous leader has planned.
             let planned = match record.planned_files > 0 {
                 true => jobs::planned_parts(view, self.job, file.file)?,
                 false => None,
@@ -285,7 +285,7 @@ mod tests {
         plan_rest(replica, &Scheduling::default(), fleet, files, Vec::new()).await.map(|_| ())
     }
 
-    /// As the driver of jobs does it: what may be tried again is.
+    /// Retries retryable errors, as the job driver does.
     async fn plan_at_last(replica: &Replica, job: JobId, fleet: WorkerCapacity) {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
         while let Err(error) = plan(replica, job, fleet).await {
@@ -327,7 +327,7 @@ mod tests {
         let (many, one) =
             (WorkerCapacity { workers: 30, slots: 120 }, WorkerCapacity { workers: 1, slots: 2 });
         for (before, after) in [(many, one), (one, many)] {
-            // What the one before was to send, of which so many commands arrive.
+            // The commands that the previous leader would have sent. Only the first `arrived` of them arrive in time.
             let sent: Vec<Command> = {
                 let replica = leader().await;
                 let job = claimed_job(&replica).await;

@@ -1,4 +1,4 @@
-//! Queries and what their names stand for, as workers read them.
+//! Builds the worker messages for queries and the relations that they refer to.
 
 use stevedore_proto::v1;
 use stevedore_state::view::ReadView;
@@ -9,17 +9,17 @@ use super::copy_files::{file_task, format_json};
 use super::plan::{QueryPlan, RelationPlan, RelationTarget, SchemaQuestion};
 use crate::tables::stores::{LocationPlan, ResolvedSource, SourcePlan, Stores, access_of};
 
-/// Most files that one query may read from stages.
+/// The maximum number of files that one query may read from stages.
 pub const MAX_QUERY_FILES: usize = 100_000;
 
-/// Text files that infer_schema looks at when it is not told how many.
+/// The default number of text files that infer_schema inspects.
 const INFERRED_TEXT_FILES: usize = 64;
-/// Records of a text file that infer_schema looks at when it is not told how many.
+/// The default number of records per text file that infer_schema inspects.
 pub(super) const INFERRED_RECORDS: u64 = 1_000;
-/// Files whose format is told, unless the question says how many.
+/// The default number of files whose format is detected.
 const SAMPLED_FILES: usize = 4;
 
-/// A query for a worker.
+/// Builds the worker message for a query.
 pub(super) async fn query_source(
     view: &dyn ReadView,
     stores: &Stores,
@@ -49,10 +49,10 @@ fn decode_base64(text: &str) -> Result<Vec<u8>> {
         .map_err(|_| Error::internal("the encoded plan is corrupt"))
 }
 
-/// A relation as a worker reads it; files are listed now.
+/// Builds the worker message for a relation. Its files are listed now.
 ///
 /// # Errors
-/// What listing says; resource exhausted beyond the number of files that a query may read.
+/// Listing errors; resource exhausted if there are more files than a query may read.
 pub async fn relation(view: &dyn ReadView, stores: &Stores, plan: &RelationPlan) -> Result<v1::Relation> {
     let relation = match &plan.target {
         RelationTarget::Table { metadata_location, empty, snapshot_id, .. } => {
@@ -100,7 +100,7 @@ async fn list_for_query(source: &ResolvedSource) -> Result<Vec<v1::FileTask>> {
     Ok(files)
 }
 
-/// The first files that hold something.
+/// Lists the first non-empty files.
 async fn list_first(source: &ResolvedSource, most: usize) -> Result<Vec<v1::FileTask>> {
     let mut listing = source.data_files()?;
     let mut files = Vec::new();
@@ -114,7 +114,7 @@ async fn list_first(source: &ResolvedSource, most: usize) -> Result<Vec<v1::File
     Ok(files)
 }
 
-/// The files of a question about them; there must be some.
+/// Builds the scan for a request about files. Fails if there are none.
 async fn schema_scan(
     source: &ResolvedSource,
     plan: &SourcePlan,

@@ -1,7 +1,7 @@
-//! What a COPY would do with a listed file, judged from the local copy of the ledger, and the notes that follow from it.
+//! Predicts what a COPY would do with a listed file, from the local copy of the ledger, and collects notes for the user.
 //!
-//! Shared by the load, EXPLAIN and VALIDATION_MODE. Writes nothing: a file that is found new here is still claimed in the
-//! replicated state, which has the last word.
+//! Shared by the load, EXPLAIN and VALIDATION_MODE. Writes nothing: a file that appears new here must still be claimed in the
+//! replicated state, which is authoritative.
 
 use sha2::{Digest, Sha256};
 use stevedore_state::catalog::Table;
@@ -23,10 +23,10 @@ use super::plan::CopyPlan;
 use crate::cluster::replica::Replica;
 use crate::tables::stores::ResolvedSource;
 
-/// A digest of all that decides, beside its content, whether the rows of a file are rejected.
+/// A digest of everything, other than a file's content, that determines whether its rows are rejected.
 ///
 /// # Errors
-/// Internal, for a plan that cannot be encoded.
+/// Internal if the plan cannot be encoded.
 pub(crate) fn fingerprint(plan: &CopyPlan, schema: &TableSchema) -> Result<String> {
     let CopyPlan {
         source,
@@ -57,7 +57,7 @@ pub(crate) struct Screened {
     pub(crate) outcome: ClaimOutcome,
     /// Why the file is skipped; `None`: it is to be loaded.
     pub(crate) skip: Option<SkipReason>,
-    /// Its load under another name, which the ledger does not have under its path yet.
+    /// Its load under another name, if the ledger does not record that under its path yet.
     pub(crate) earlier_load: Option<LoadedBy>,
 }
 
@@ -68,9 +68,9 @@ pub(crate) struct Screening<'a> {
     rule: ClaimRule,
     /// Other names of the store, known or declared.
     aliases: Vec<StoreIdentity>,
-    /// `None` where nothing is recorded: a first load reads no entry.
+    /// `None` if nothing is recorded, so a first load reads no entries.
     ledger: Option<StoreLedger>,
-    /// The fingerprint of this load, and where rejections are recorded; `None` where there are none.
+    /// The fingerprint of this load, and the ledger that records rejections; `None` if there are none.
     rejections: Option<(String, StoreLedger)>,
     uploads: Option<EarlierUploads>,
     /// Buckets of the same name at other endpoints, from which the table has loaded files.
@@ -78,19 +78,20 @@ pub(crate) struct Screening<'a> {
     partial: FileTally,
     changed: FileTally,
     rejected: FileTally,
-    /// New URLs whose file was loaded with another query.
+    /// New URLs whose file was loaded with a different query string.
     signed_again: FileTally,
 }
 
 struct Namesake {
     endpoint: String,
     ledger: StoreLedger,
-    /// New files that it has too, with equal size and ETag.
+    /// New files that were also loaded from this bucket, with the same size and ETag.
     matches: FileTally,
 }
 
 impl<'a> Screening<'a> {
-    /// `fingerprint` is only awaited if there are files whose rows were all rejected. Without one they count as new.
+    /// `fingerprint` is only awaited if there are files whose rows were all rejected. Without a fingerprint, such files count
+    /// as new.
     pub(crate) async fn open(
         replica: &'a Replica,
         table: &Table,
@@ -186,7 +187,7 @@ impl<'a> Screening<'a> {
         Ok(Screened { outcome, skip, earlier_load })
     }
 
-    /// Below feature level 2, the ledger got the URL of a file with its signature.
+    /// Below feature level 2, the ledger recorded a file's URL including its signature.
     fn load_of_signed_url(&self, file: &FileEntry) -> Result<Option<LoadedBy>> {
         let Some(ledger) = self.ledger.as_ref().filter(|_| file.path.contains('?')) else { return Ok(None) };
         let signed = signatures::restore(&file.path, &self.source.spec.secrets);
@@ -231,7 +232,7 @@ impl<'a> Screening<'a> {
         Ok(None)
     }
 
-    /// What the user should know of the files so far.
+    /// Notes for the user about the files screened so far.
     pub(crate) fn notes(&self) -> Vec<String> {
         let name_of = |path: &str| self.source.name_of(path).to_owned();
         let of_namesake = |Namesake { endpoint, matches, .. }: &Namesake| {
@@ -257,7 +258,7 @@ impl<'a> Screening<'a> {
     }
 }
 
-/// The other identities with the source's bucket: those that are the same store, and the rest.
+/// Other store identities with the source's bucket name, split into aliases of the same store and the rest.
 fn stores_of_the_same_bucket(
     view: &dyn ReadView,
     source: &ResolvedSource,

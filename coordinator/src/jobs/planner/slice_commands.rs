@@ -1,4 +1,4 @@
-//! Slices on their way into the state, in commands of bounded size.
+//! Proposes slices to the state, in commands of bounded size.
 
 use futures::stream::Stream;
 use futures::{StreamExt, TryStreamExt};
@@ -13,7 +13,7 @@ use super::copy::PROPOSAL_CONCURRENCY;
 use crate::cluster::pause_point::pause_point;
 use crate::cluster::replica::Replica;
 
-/// Most file parts in one slice command (each is a few dozen bytes).
+/// The maximum number of file parts per command (each takes a few dozen bytes).
 const PARTS_A_COMMAND: usize = 500;
 
 /// Plans slices in commands of bounded size.
@@ -28,7 +28,7 @@ pub async fn plan_slices(replica: &Replica, job: JobId, slices: Vec<NewSlice>) -
     planned(cutting).await
 }
 
-/// Several are on their way at a time; each is first polled, and so proposed, in its turn.
+/// Keeps several commands in flight. They are first polled, and therefore proposed, in order.
 pub(super) async fn propose_in_order(
     replica: &Replica,
     job: JobId,
@@ -51,12 +51,12 @@ pub(super) async fn propose_in_order(
         .await
 }
 
-/// What a thread has planned.
+/// Waits for the result of a planning thread.
 pub(super) async fn planned<T>(planning: JoinHandle<Result<T>>) -> Result<T> {
     planning.await.map_err(|error| Error::internal(format!("planning slices failed: {error}")))?
 }
 
-/// Slices on their way into commands of bounded size. Blocks while the receiver has enough of them.
+/// Batches slices into commands of bounded size. Blocks while the receiver's queue is full.
 pub(super) struct SliceCommands {
     job: JobId,
     first: SliceIndex,
@@ -88,12 +88,12 @@ impl SliceCommands {
         let first = self.first;
         self.first = SliceIndex(first.0 + slices.len() as u32);
         self.parts = 0;
-        // Who proposes them tells why it stopped.
+        // The proposing task reports the actual reason for stopping.
         let gone = |_| Error::cancelled(format!("planning slices of job {} was stopped", self.job));
         self.sender.blocking_send(Command::PlanSlices { job: self.job, first, slices }).map_err(gone)
     }
 
-    /// Sends what is left; answers how many slices the job has.
+    /// Sends the remaining slices. Returns the job's number of slices.
     pub(super) fn finish(mut self) -> Result<u32> {
         self.send()?;
         Ok(self.first.0)

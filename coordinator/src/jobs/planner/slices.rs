@@ -1,18 +1,17 @@
-//! How the files of a COPY become slices: pure, file by file.
+//! Packs the files of a COPY into slices, one file at a time. Pure logic.
 //!
-//! Owns: the packing rule. Comes in: the claimed files with their sizes, in order, whether their
-//! format lets them be split, and what of them has slices already. Goes out: slices of file parts, as soon as they
-//! are full. It reads no file: a part is a byte range, and the worker takes the records (or row groups) that begin
-//! in it.
+//! Takes the claimed files in order, with their sizes, whether their format can be split, and which parts already have
+//! slices. Emits slices of file parts as soon as they are full. It reads no files: a part is a byte range, and the worker
+//! takes the records (or row groups) that begin in it.
 //!
-//! The problem: slices of similar input size, so that no worker is left with the long tail, but not so
-//! many that their data files are small. The rule: aim at an equal share for every slot, within
-//! [`MIN_SLICE_BYTES`] and the configured size (which wins); fill slices in file order; cut files above the split size.
+//! Slices should have similar input sizes, so that no worker is left with a long tail, but there should not be so many that
+//! their data files are small. The packer aims for an equal share per slot, between [`MIN_SLICE_BYTES`] and the configured
+//! size (which takes precedence). It fills slices in file order, and splits files above the split size.
 //!
-//! Files that are not cut make lanes where that is allowed: slices so large that their data files are of a good size.
-//! One that several workers could work at is read by all of them (see `worker/src/slice/lane.rs`), so it needs no
-//! slice for each. A single worker reads the files of a slice on all its cores; but a slice does not keep many cores
-//! busy, so it gets no fewer slices than the [slots that count](super::slots) for the load.
+//! Where allowed, unsplit files form lanes: slices large enough to produce data files of a good size. If several workers
+//! could work on a lane, all of them read for it (see `worker/src/slice/lane.rs`), so there is no need for a slice per
+//! worker. A single worker reads the files of a slice on all its cores, but one slice does not keep many cores busy. It
+//! therefore gets at least as many slices as the load's [effective slots](super::slots).
 
 use std::convert::Infallible;
 
@@ -20,27 +19,25 @@ use stevedore_types::ids::FileIndex;
 
 use crate::config::MIN_SLICE_BYTES;
 
-/// Most files of a lane: what their names take in one message to a worker.
+/// The maximum number of files in a lane, limited by the size of their names in one message to a worker.
 const MAX_LANE_FILES: usize = 16 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PackFile {
-    /// Its place within the job.
+    /// Its index within the job.
     pub file: FileIndex,
-    /// Bytes.
+    /// In bytes.
     pub size: u64,
-    /// Whether byte ranges of it can be read apart: the format allows it, it is not compressed, and the
-    /// store pins its version.
+    /// Whether its byte ranges can be read independently: the format allows it, it is not compressed, and the store pins its
+    /// version.
     pub splittable: bool,
 }
 
-/// A part of a file, `[start, end)`; both 0 for the whole.
+/// The byte range `[start, end)` of a file. Both are 0 for a whole file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FilePart {
     pub file: FileIndex,
-    /// First byte.
     pub start: u64,
-    /// Byte after the last.
     pub end: u64,
     /// Number of this part, from 0.
     pub part: u32,
@@ -57,37 +54,37 @@ pub struct PackedSlice {
     pub bytes: u64,
 }
 
-/// The rule's numbers.
+/// The parameters of packing.
 #[derive(Debug, Clone, Copy)]
 pub struct PackRule {
-    /// Slices that can run at a time, over all workers.
+    /// Slices that can run concurrently, across all workers.
     pub slots: u32,
-    /// Largest aim for a slice, bytes.
+    /// The maximum target size of a slice, in bytes.
     pub slice_bytes: u64,
-    /// Most files of a slice.
+    /// The maximum number of files per slice.
     pub slice_files: usize,
-    /// Files above this size are split where they can be, bytes.
+    /// Files larger than this are split if possible.
     pub split_above_bytes: u64,
     pub workers: u32,
-    /// Input bytes that whole files are gathered to; `None`: they make slices as parts of files do.
+    /// The target input size of a lane of whole files. If `None`, whole files are packed to the same size as file parts.
     pub lane_bytes: Option<u64>,
 }
 
 impl PackRule {
-    /// What slices aim at where all files have so many bytes.
+    /// The target slice size, if the files total `bytes`.
     fn aim(&self, bytes: u64) -> u64 {
         let share = bytes.div_ceil(u64::from(self.slots.max(1)));
-        // Who configures less than the minimum means it.
+        // A configured size below the minimum takes precedence.
         let most = self.slice_bytes.max(1);
         share.clamp(MIN_SLICE_BYTES.min(most), most)
     }
 
-    /// Whether a file is cut into parts, where all files have so many bytes.
+    /// Whether a file is split into parts, if the files total `bytes`.
     pub fn is_cut(&self, bytes: u64, file: &PackFile) -> bool {
         file.splittable && file.size > self.split_above_bytes.max(self.aim(bytes))
     }
 
-    /// The bytes of slices of whole files and the most files of one, where files make slices of `aim` bytes else.
+    /// The target size and the file limit for slices of whole files. `aim` is the target size without lanes.
     fn lanes(&self, whole: u64, aim: u64) -> (u64, usize) {
         let Some(lane) = self.lane_bytes.map(|bytes| bytes.max(1)) else { return (aim, self.slice_files) };
         let mut lanes = whole.div_ceil(lane);
@@ -98,16 +95,16 @@ impl PackRule {
     }
 }
 
-/// What of a file has slices already: its first parts.
+/// The leading parts of a file that already have slices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PlannedParts {
-    /// So many.
+    /// The number of parts that have slices.
     pub planned: u32,
-    /// Of so many.
+    /// The total number of parts.
     pub parts: u32,
 }
 
-/// Packs files into slices, as they come.
+/// Packs files into slices incrementally.
 #[derive(Debug)]
 pub struct Packer {
     rule: PackRule,
@@ -116,19 +113,19 @@ pub struct Packer {
     lane_aim: u64,
     most_files: usize,
     open: PackedSlice,
-    /// Runs of files that follow each other in it.
+    /// The number of runs of consecutive files in the current slice.
     runs: usize,
 }
 
 impl Packer {
-    /// For files of so many bytes together, `whole` of them in files that are not cut.
+    /// `bytes` is the total size of the files, and `whole` is the size of those that are not split.
     pub fn new(rule: PackRule, bytes: u64, whole: u64) -> Self {
         let aim = rule.aim(bytes);
         let (lane_aim, most_files) = rule.lanes(whole, aim);
         Self { rule, bytes, aim, lane_aim, most_files, open: PackedSlice::default(), runs: 0 }
     }
 
-    /// Packs what of the next file has no slice yet, and gives on each slice that is full.
+    /// Packs the parts of the next file that have no slice yet, and passes each full slice to `add`.
     ///
     /// # Errors
     /// Those of `add`.
@@ -158,7 +155,7 @@ impl Packer {
         let full = !self.open.parts.is_empty()
             && (self.open.bytes + file.size > self.lane_aim + self.lane_aim / 8
                 || self.open.parts.len() >= self.most_files.max(1)
-                // A run of files is told by its first and their number; the list of them must stay small.
+                // A run of files is encoded as its first index and its length. The list of runs must stay small.
                 || (!follows && self.runs >= self.rule.slice_files.max(1)));
         if full {
             self.runs = 0;
@@ -170,7 +167,7 @@ impl Packer {
         Ok(())
     }
 
-    /// Gives on what is left.
+    /// Passes the remaining slice to `add`.
     ///
     /// # Errors
     /// Those of `add`.
@@ -179,7 +176,7 @@ impl Packer {
     }
 }
 
-/// The parts of a file from `from` on, a slice each.
+/// Adds one slice for each part of a file, starting at part `from`.
 fn add_parts<E>(
     file: PackFile,
     from: u32,
@@ -242,14 +239,14 @@ mod tests {
     fn small_files_make_lanes_of_a_good_size() {
         let small = files(&[50_000; 10_000], false);
         let lanes = |workers, slots| PackRule { workers, lane_bytes: Some(512 * MIB), ..rule(slots) };
-        // One for two workers, who share it; for one worker as many as it runs at a time.
+        // Two workers share one lane. A single worker gets one lane per slot.
         assert_eq!(pack(&small, lanes(2, 4)).len(), 1);
         assert_eq!(pack(&small, lanes(1, 2)).len(), 2);
-        // No more of them for one worker than slices of the least size.
+        // A single worker gets no more lanes than there would be slices of the minimum size.
         assert_eq!(pack(&files(&[50_000; 1_000], false), lanes(1, 16)).len(), 2);
         let large = files(&[50 * MIB; 100], false);
         assert_eq!(pack(&large, lanes(2, 4)).len(), 10);
-        // Parts of files are slices as ever.
+        // Parts of files still become ordinary slices.
         let parts = pack(&files(&[4096 * MIB], true), lanes(2, 4));
         assert_eq!(parts.len(), 32);
     }
@@ -293,7 +290,8 @@ mod tests {
         let all = [files(&[2048 * MIB], true), files(&[1; 6], false)].concat();
         let all: Vec<PackFile> =
             (0..).zip(all).map(|(n, file)| PackFile { file: FileIndex(n), ..file }).collect();
-        // The first file had 16 parts for the workers of then, ten of them planned; the last file is not.
+        // The first file was split into 16 parts for the earlier workers, and ten of them are planned. The last file is not
+        // planned.
         let planned = |file: u32| match file {
             0 => Some(PlannedParts { planned: 10, parts: 16 }),
             1..6 => Some(PlannedParts { planned: 1, parts: 1 }),

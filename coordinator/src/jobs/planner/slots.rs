@@ -1,6 +1,7 @@
-//! For how many of the workers' slots a load is planned: pure.
+//! Decides how many of the workers' slots a load is planned for. Pure logic.
 //!
-//! Each slice makes its own files, takes its own samples and holds its own buffers, so fewer slices cost less. But there have to be
+//! Each slice writes its own files, takes its own samples and holds its own buffers, so fewer slices cost less. But there must
+//! be
 //! enough to keep the cores busy.
 
 use iceberg::spec::TableMetadata;
@@ -9,10 +10,10 @@ use crate::cluster::workers::WorkerCapacity;
 #[allow(deprecated)]
 pub use crate::compat::for_load;
 
-/// Each slice writes a file for each partition, and these on several cores.
+/// A slice writes one file per partition, and uses several cores for them.
 const SLOTS_A_PARTITIONED_SLICE: u32 = 4;
 
-/// The fleet with a slot for each slice that a load into `table` should run at a time.
+/// Returns the capacity with one slot for each slice that a load into `table` should run concurrently.
 pub fn for_table(fleet: WorkerCapacity, table: &TableMetadata) -> WorkerCapacity {
     if table.default_partition_spec().is_unpartitioned() {
         return fleet;

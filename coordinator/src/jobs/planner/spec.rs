@@ -1,7 +1,6 @@
-//! From plans to the slices that are sent to workers, with the credentials they need.
+//! Builds the slice specs that are sent to workers, including the credentials that they need.
 //!
-//! Built anew at every lease, from the state as it is then. Nothing here is kept: the messages hold
-//! secrets.
+//! A spec is rebuilt from the current state for every lease. Specs are never stored, because they contain secrets.
 
 use std::collections::BTreeMap;
 
@@ -27,16 +26,16 @@ use crate::tables::stores::{Stores, access_of};
 #[derive(Debug, Clone, Copy)]
 pub struct SpecContext<'a> {
     pub stores: &'a Stores,
-    /// The tables' metadata.
+    /// Provides table metadata.
     pub committer: &'a Committer,
-    /// Sizes and times.
+    /// Size and time limits.
     pub scheduling: &'a Scheduling,
 }
 
-/// The spec of a slice under an attempt.
+/// Builds the spec for one attempt of a slice.
 ///
 /// # Errors
-/// Not found, when something it needs is gone; storage.
+/// Not found if something that it needs no longer exists; storage.
 pub async fn slice(
     view: &dyn ReadView,
     context: SpecContext<'_>,
@@ -95,7 +94,7 @@ pub async fn slice(
     })
 }
 
-/// Gives the relation that a statement changes the numbers of its rows, and a share of its files.
+/// Enables row numbers on the relation that a statement changes, and limits it to a share of its files.
 pub fn number_target(query: &mut v1::QuerySpec, target: &str, share: Option<(u32, u32)>) {
     for relation in query.relations.iter_mut().filter(|relation| relation.name == target) {
         if let Some(v1::relation::Relation::Table(scan)) = &mut relation.relation {
@@ -150,7 +149,7 @@ async fn unload_slice(
     })
 }
 
-/// An attempt as messages name it.
+/// Converts an attempt's key to its message form.
 pub fn slice_ref(attempt: AttemptKey) -> v1::SliceRef {
     v1::SliceRef {
         job_id: attempt.slice.job.to_string(),
@@ -185,8 +184,8 @@ async fn target(
         (None, None) => return Err(Error::internal("a job without a table has no target")),
     };
     let metadata = context.committer.load(&metadata_location).await?;
-    // The schema that the plan rests on, whatever was added meanwhile: all slices write alike, and the
-    // commit compares it with the one that is current then.
+    // Use the schema that the plan is based on, even if columns were added since. All slices then write the same schema, and
+    // the commit compares it with the current one.
     let brought = jobs::job_columns(view, id)?;
     let schema_id = brought.as_ref().map_or(job.schema_id, |brought| brought.schema_id);
     let (columns, field_ids) = match brought {
@@ -206,7 +205,7 @@ async fn target(
     Ok((target, options))
 }
 
-/// A table as a worker needs to know it, with columns that a load brings and without a place to write to.
+/// Describes a table for a worker, including the load's new columns but without an output location.
 pub(super) fn table_target(
     metadata: &TableMetadata,
     schema: &Schema,
@@ -218,7 +217,7 @@ pub(super) fn table_target(
     let (schema, types) = with_columns(schema, columns)?;
     let mut properties = metadata.properties().clone();
     properties.extend(types);
-    // Refuses here what the dialect cannot hold, rather than on the worker.
+    // Reject a schema that the SQL dialect cannot represent here, rather than on the worker.
     TableSchema::from_iceberg(&schema, &properties)?;
     let json = |e: serde_json::Error| Error::internal(format!("table metadata cannot be encoded: {e}"));
     Ok(v1::TableTarget {

@@ -1,10 +1,10 @@
-//! Which files are cut into parts that several slices load.
+//! Decides which files can be split into parts that several slices load.
 
 use stevedore_state::jobs::ErrorMode;
 use stevedore_types::file_format::{Compression, FileFormat, Parts};
 use stevedore_types::file_identity::FileEntry;
 
-/// Whether parts of a file can be read, and loaded, apart.
+/// Whether parts of a file can be read and loaded independently.
 pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> bool {
     let by_lines = format.kind.traits().parts == Parts::Lines;
     may_be_split(format, on_error)
@@ -12,14 +12,14 @@ pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> 
         && file.version.has_validator()
 }
 
-/// Whether that is so of some files of a format.
+/// Whether any file of this format can be split.
 pub(super) fn may_be_split(format: &FileFormat, on_error: ErrorMode) -> bool {
     let format_allows = match format.kind.traits().parts {
         Parts::Indexed => true,
         Parts::Lines => format.skip_header == 0 && !format.parse_header && is_utf8(&format.encoding),
         Parts::None => false,
     };
-    // Under skip_file the verdict on a file needs all of it, before any of it is loaded.
+    // With skip_file, the whole file must be checked before any of it is loaded.
     format_allows && !on_error.takes_whole_files()
 }
 
@@ -51,7 +51,7 @@ mod tests {
             assert!(can_split(&parquet, mode, &pinned));
             assert!(!can_split(&parquet, mode, &file("a.parquet", None)));
         }
-        // A part cannot tell whether its file is good.
+        // One part cannot determine whether the whole file is valid.
         for mode in [ErrorMode::SkipFile, ErrorMode::SkipFileN, ErrorMode::SkipFilePercent] {
             assert!(!can_split(&parquet, mode, &pinned));
         }

@@ -7,7 +7,7 @@ use stevedore_types::{Error, Result};
 
 use crate::cluster::replica::Replica;
 
-/// The paths that lead elsewhere than the ledger has it, each with its target now; `None` for one that is not a link.
+/// Returns the paths whose target differs from the one in the ledger, each with its current target (`None` if it is not a link).
 pub(super) async fn changed_links(
     replica: &Replica,
     ledger: &StoreLedger,
@@ -18,9 +18,9 @@ pub(super) async fn changed_links(
     ledger.changed_links(&*replica.local(), found)
 }
 
-/// Paths have no leading slash. One that cannot be resolved is taken as it is: reading it reports the problem.
+/// Paths have no leading slash. A path that cannot be resolved is used as is: reading it reports the problem.
 fn targets(paths: Vec<String>) -> Vec<(String, Option<String>)> {
-    // Files of one folder are listed together.
+    // Files in the same directory are listed consecutively.
     let (mut folder, mut real_folder) = (PathBuf::new(), PathBuf::new());
     let mut target_of = |path: &str| {
         let listed = Path::new("/").join(path);

@@ -1,9 +1,8 @@
-//! What the leader does when nobody waits: ledger entries made explicit, what ended jobs left behind
-//! deleted, the records of old jobs trimmed, groups of workers that are gone forgotten, gauges set.
+//! The leader's background cleanup. It finalizes ledger entries, deletes the leftover files of ended jobs, trims old job
+//! records, removes worker groups that are gone, and updates gauges.
 //!
-//! Comes in: time, and the end of jobs. Goes out: small proposals, deletions of files that no table refers
-//! to. Must never delete a file of a job that has not ended; whether it has is asked of the state by a
-//! linearizable read, and it never begins again.
+//! It runs periodically and when jobs end, proposes small commands, and deletes files that no table refers to. It never deletes
+//! a file of a job that has not ended. It checks that with a linearizable read, and an ended job never restarts.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
@@ -33,38 +32,38 @@ use crate::tables::committer::sweep;
 
 /// How often a round runs.
 const EVERY: Duration = Duration::from_secs(1);
-/// Ledger entries that one command settles or sweeps.
+/// Ledger entries that one command finalizes or sweeps.
 const LEDGER_LIMIT: u32 = 500;
-/// Jobs that are settled at a time, as long as they have no more than so many entries together.
+/// Jobs finalized per batch, provided that they have at most `SETTLED_ENTRIES` entries in total.
 const SETTLED_JOBS: usize = 64;
 const SETTLED_ENTRIES: u32 = 4 * LEDGER_LIMIT;
-/// A round settles and trims up to so many times, so that it keeps up with hundreds of jobs a second.
+/// The maximum number of finalize and trim batches per round, enough to keep up with hundreds of jobs per second.
 const STEPS: usize = 16;
-/// Jobs looked at for trimming at a time, and records that one command trims.
+/// Jobs examined per trim batch, and records that one command trims.
 const TRIM_JOBS: usize = 32;
 const TRIM_RECORDS: u32 = 500;
 /// Results of statements are kept this much longer than tickets are valid, since the clocks of coordinators differ.
 const CLOCK_SKEW_MS: i64 = 3600 * 1000;
 /// Slices read at a time.
 const SLICES: usize = 256;
-/// Ended jobs that wait for their first sweep; those beyond are swept before they are trimmed.
+/// The maximum number of ended jobs queued for their first sweep. Any others are swept before they are trimmed.
 const MAX_WAITING: usize = 10_000;
 
-/// How often it is recorded that a group has workers.
+/// How often to record that a group has workers.
 const NOTE_GROUPS_EVERY_MS: i64 = 3600 * 1000;
-/// A group whose workers are away is known for so long.
+/// How long a group without workers is retained.
 const REMEMBER_GROUPS_FOR_MS: i64 = 7 * DAY_MS;
-/// A new leader gives workers so long to come before it takes any for gone.
+/// How long a new leader waits for workers to connect before it considers any of them gone.
 const SETTLED_AFTER_MS: i64 = 600 * 1000;
 
-/// The housekeeping of one term of leadership.
+/// The cleanup state for one term as leader.
 pub(super) struct JobCleanup {
     context: Context,
     workers: Arc<Workers>,
     led_since_ms: i64,
-    /// Jobs that ended, and when they are swept.
+    /// Ended jobs, each with the time at which to sweep it.
     waiting: VecDeque<(i64, JobId)>,
-    /// Jobs whose end was counted.
+    /// Jobs whose end has been counted.
     counted: HashSet<JobId>,
 }
 
@@ -101,13 +100,13 @@ impl JobCleanup {
             && phase.is_ended()
             && self.waiting.len() < MAX_WAITING
         {
-            // Workers that still run a slice of it are told to stop; they have a lease's time to hear it.
+            // Workers that still run one of its slices are asked to stop. Give them one lease period to receive that.
             let due = self.context.replica.now_ms() + self.context.scheduling.lease_ms;
             self.waiting.push_back((due, job));
         }
     }
 
-    /// Whether a job has just ended: its record changes later as well, while its files are settled.
+    /// Whether a job has just ended. Its record also changes later, while its ledger entries are finalized.
     fn is_new_end(&mut self, job: JobId) -> bool {
         if self.counted.len() >= MAX_WAITING {
             self.counted.clear();
@@ -144,7 +143,8 @@ impl JobCleanup {
         Ok(())
     }
 
-    /// Makes ledger entries explicit and clears those that a TRUNCATE left, a little at a time. Answers for how many jobs.
+    /// Finalizes ledger entries (makes them explicit) and clears those left by a TRUNCATE, in small batches. Returns the
+    /// number of jobs processed.
     async fn settle(&self) -> Result<usize> {
         let replica = &self.context.replica;
         let (mut commands, mut entries) = (Vec::new(), 0);
@@ -164,7 +164,7 @@ impl JobCleanup {
         Ok(jobs)
     }
 
-    /// Records which groups have workers, and forgets one that has had none for long and that nothing names.
+    /// Records which groups have workers, and removes a group that has had none for a long time and that nothing refers to.
     async fn keep_groups(&self) -> Result<()> {
         let replica = &self.context.replica;
         let now_ms = replica.now_ms();
@@ -177,9 +177,9 @@ impl JobCleanup {
                 continue;
             }
             match replica.propose(command).await {
-                // Something has come to name it: it stays.
+                // Something now refers to the group, so it stays.
                 Err(error) if error.kind() == ErrorKind::Conflict => {}
-                // Workers that came back after their group was dropped, and there is no room for it any more.
+                // Workers reconnected after their group was dropped, and the limit on groups has been reached since.
                 Err(error) if error.kind() == ErrorKind::ResourceExhausted => {
                     tracing::warn!(%error, "could not register a worker group, so statements cannot use it");
                 }
@@ -215,7 +215,7 @@ impl JobCleanup {
         Ok(())
     }
 
-    /// Forgets jobs that ended long ago, after one more sweep. Answers how many it looked at.
+    /// Sweeps jobs that ended long ago once more, then deletes their records. Returns the number of jobs examined.
     async fn trim(&self) -> Result<usize> {
         let before_ms = self.context.replica.now_ms() - self.context.scheduling.job_history_days * DAY_MS;
         let old = jobs::ended_before(&*self.context.replica.local(), before_ms, TRIM_JOBS)?;
@@ -232,7 +232,7 @@ impl JobCleanup {
                 self.context.stores.warehouse().store().delete(&plan).await?;
             }
         }
-        // Only those that were swept just now, and at least one of them.
+        // Trim only the jobs that were just swept, and at least one of them.
         let first = old.first().and_then(|job| job.ended_on_ms).unwrap_or(last);
         let before_ms = if old.len() < TRIM_JOBS { before_ms } else { last.max(first + 1) };
         self.context.replica.propose(Command::TrimJobs { before_ms, limit: TRIM_RECORDS }).await?;
@@ -277,7 +277,7 @@ impl JobCleanup {
         Ok(())
     }
 
-    /// What an unload left under hidden names.
+    /// Deletes the files that an unload left under hidden names.
     async fn sweep_unload(&self, view: &dyn ReadView, job: &Job) -> Result<()> {
         let Some(spec) = jobs::job_spec(view, job.id)? else { return Ok(()) };
         let stores = &self.context.stores;
@@ -290,7 +290,7 @@ impl JobCleanup {
         Ok(())
     }
 
-    /// The table that a CREATE TABLE AS was to make.
+    /// The table that a CREATE TABLE AS would have created.
     async fn planned_table(&self, view: &dyn ReadView, job: &Job) -> Result<Option<String>> {
         let Some(spec) = jobs::job_spec(view, job.id)? else { return Ok(None) };
         let plan = JobPlan::load(&spec.plan, self.context.stores.warehouse().store()).await?;
@@ -328,7 +328,7 @@ impl JobCleanup {
     }
 }
 
-/// What is to be recorded of groups, given those that are known and those that have workers now.
+/// The changes to record, given the known groups and those that have workers now.
 fn group_upkeep(
     known: &[KnownGroup],
     living: &BTreeSet<WorkerGroup>,

@@ -1,8 +1,8 @@
-//! Columns that a load brings: found and reserved after its files are claimed, and again when the table's columns have
-//! changed so that what was written no longer fits.
+//! Finds and reserves the new columns of a load. This runs after its files are claimed, and again if the table's columns
+//! change so that the written data no longer fits.
 //!
-//! Each step can be run again from its start. What is found is compared with the table's schema, and reserved only
-//! if the table still has that schema.
+//! Each step can be repeated from its start. The columns found are compared with the table's schema, and are reserved only if
+//! the table still has that schema.
 
 use std::time::Duration;
 
@@ -28,17 +28,16 @@ use crate::tables::stores::ResolvedSource;
 const PAGE: usize = 1_000;
 /// Slices reopened by one command.
 const SLICE_BATCH_SIZE: u32 = 200;
-/// Rounds of slices after which a load gives up: somebody changes the table's columns all the time.
+/// A load gives up after running its slices this many times, because the table's columns keep changing.
 const MAX_ROUNDS: u32 = 10;
-/// Questions that workers may leave unanswered before the step is given back.
+/// The number of failed requests to workers after which the step fails.
 const MAX_TRIES: u32 = 5;
-/// Between two looks for a worker.
 const WORKER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Finds the columns that the claimed files have and the table lacks, and reserves field ids for them.
 ///
 /// # Errors
-/// What is wrong with the columns; refusals.
+/// Invalid columns; rejected commands.
 pub(super) async fn reserve(
     context: &Context,
     job: JobId,
@@ -63,8 +62,8 @@ pub(super) async fn reserve(
     }
 }
 
-/// As long as there is no worker, the load waits, as its slices would; one that goes away while it is asked is asked
-/// for by another question. `None`: the load has ended meanwhile.
+/// While there is no worker, the load waits, as its slices would. If a worker disconnects during the request, the request
+/// is retried. Returns `None` if the load has ended in the meantime.
 async fn find(
     context: &Context,
     job: JobId,
@@ -96,7 +95,7 @@ async fn find(
     }
 }
 
-/// Whether the question was lost rather than answered: its worker, or the store, was not there.
+/// Whether the request failed only because its worker or the store was unavailable.
 fn may_be_asked_again(error: &Error) -> bool {
     let is_lost = matches!(
         error.kind(),
@@ -136,7 +135,7 @@ pub(super) async fn metadata_of(context: &Context, job: JobId) -> Result<TableMe
     context.committer.load(&table.metadata_location).await
 }
 
-/// `None`: the table has another schema than the metadata.
+/// Returns `None` if the table's schema no longer matches the metadata.
 async fn propose(
     context: &Context,
     job: JobId,
@@ -155,11 +154,11 @@ async fn propose(
     })
 }
 
-/// The slices of a load wrote columns that do not fit the table any more: reserves what the table lacks now, and has
-/// them run again.
+/// Handles a load whose slices wrote columns that no longer fit the table. Reserves the columns that the table now lacks,
+/// and reruns the slices.
 ///
 /// # Errors
-/// `conflict`, why they do not fit, after too many rounds; refusals.
+/// `conflict`, which explains the mismatch, after too many rounds; rejected commands.
 pub(super) async fn reserve_again(context: &Context, job: JobId, conflict: Error) -> Result<()> {
     let known = jobs::job_columns(&*context.replica.local(), job)?;
     let Some(known) = known.filter(|known| known.rounds < MAX_ROUNDS) else { return Err(conflict) };

@@ -1,19 +1,20 @@
-//! Which slice goes to which worker: a pure function.
+//! Assigns slices to workers, as a pure function.
 //!
-//! Owns: the assignment rule. Comes in: the pending slices by job, and the workers with their free
-//! slots. Goes out: assignments for this round. It never looks at a clock, does no I/O, and answers the
-//! same for the same input.
+//! Takes the pending slices of each job, and the workers with their free slots. Returns the assignments for this round. It
+//! reads no clock, does no I/O, and is deterministic.
 //!
-//! The problem: keep every slot busy while no job starves. The rule: jobs take turns, the one with the fewest running
-//! slices first (older jobs first among equals), and each slice goes to the worker with the largest share of free
-//! slots (by id among equals) of its job's group, so that work spreads before it stacks. A group with no free slot
-//! keeps nobody of another group waiting, and gets no slot of theirs. A slice waits for the best workers of its
-//! group, busy or not: those that have not failed at it, and of these, those without a trouble of their own (a full
-//! disk). So it runs in the end, also where no worker is as it should be. Work that nobody waits for comes after all
-//! other. A worker that does not know the feature level of a job gets none of its slices.
+//! The goal is to keep every slot busy without starving any job:
+//! - The job with the fewest running slices goes first, and older jobs win ties. Background jobs come after all others.
+//! - A slice goes to the worker in its job's group with the largest share of free slots (ties are broken by id), so work
+//!   spreads out before it stacks up.
+//! - Groups are independent: a full group neither delays another group nor uses its slots.
+//! - A slice waits for the best workers of its group, even if they are busy. Those are the workers that have not failed it and,
+//!   among these, the ones that are not degraded (by a full disk, for example). So it eventually runs even if no worker is
+//!   ideal.
+//! - A worker that does not support a job's feature level gets none of its slices.
 //!
-//! A small slice runs for less time than its lease and its report take. So a worker is given several for each slot that
-//! larger ones leave free, and runs them as its slots allow.
+//! A small slice takes less time to run than to lease and report. A worker therefore gets several small slices for each slot
+//! that larger ones leave free, and runs them as its slots allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,27 +23,27 @@ use stevedore_types::worker_group::WorkerGroup;
 
 use crate::cluster::workers::WorkerView;
 
-/// Small slices that a worker holds for a free slot.
+/// The number of small slices that a worker holds per free slot.
 const SMALL_A_SLOT: u32 = 8;
 
-/// A job as the decision sees it.
+/// A job as the scheduler sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobView {
-    /// Which; ids are ordered by age.
+    /// Ids are ordered by age.
     pub job: JobId,
     /// The workers that it runs on.
     pub group: WorkerGroup,
-    /// The feature level that they must know.
+    /// The feature level that its workers must support.
     pub level: u32,
-    /// Nobody waits for it: it gets what others leave, and a part of the slots at most.
+    /// A background job gets only the slots that others leave free, and at most a fraction of all slots.
     pub is_background: bool,
-    /// All of it takes a worker a moment.
+    /// The whole job takes a worker very little time.
     pub is_small: bool,
-    /// Slices that run now.
+    /// The number of running slices.
     pub running: u32,
-    /// Slices that wait, in the order in which they are to run.
+    /// Waiting slices, in the order in which they should run.
     pub pending: Vec<SliceIndex>,
-    /// Who has failed at which of them.
+    /// The workers on which each of them has failed.
     pub failed: BTreeMap<SliceIndex, BTreeSet<WorkerId>>,
 }
 
@@ -89,7 +90,7 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
             (room(a) * u64::from(b.slots)).cmp(&(room(b) * u64::from(a.slots))).then_with(|| b.id.cmp(&a.id))
         });
         let Some(worker) = best else {
-            // The job's next slice may go where this one may not.
+            // The job's next slice may be able to run where this one cannot.
             turns.insert((is_background, running, id), (job, pending));
             continue;
         };
@@ -103,7 +104,7 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
     assignments
 }
 
-/// How many more small slices a worker takes.
+/// How many more small slices a worker can take.
 fn room(worker: &WorkerView) -> u64 {
     let free = worker.slots.saturating_sub(worker.running);
     free.saturating_mul(SMALL_A_SLOT).saturating_sub(worker.small).into()
@@ -162,7 +163,7 @@ mod tests {
         assert_eq!(who(&assigned)[5..], [(1, 0, "a"), (1, 1, "a")]);
         assert_eq!(assign(&[background(1, 1, 9)], &[worker("a", 2, 1)]), []);
         assert_eq!(assign(&[background(1, 0, 9)], &[worker("a", 2, 0)]).len(), 1);
-        // The share is that of all tables together.
+        // The background share applies to all tables together.
         let many = [background(1, 1, 9), background(2, 0, 9), background(3, 0, 9)];
         assert_eq!(who(&assign(&many, &[worker("a", 8, 1)])), [(2, 0, "a")]);
     }
@@ -192,7 +193,7 @@ mod tests {
         let etl = JobView { group: group("etl"), ..job(1, 0, 3) };
         let workers = [worker("a", 4, 0), WorkerView { group: group("etl"), ..worker("b", 2, 0) }];
         assert_eq!(who(&assign(std::slice::from_ref(&etl), &workers)), [(1, 0, "b"), (1, 1, "b")]);
-        // Of the two groups each gets its own slots: a full one holds up nobody of the other.
+        // Each group uses its own slots: a full group does not delay the other.
         let both = assign(&[etl.clone(), job(2, 0, 3)], &workers);
         assert_eq!(who(&both), [(1, 0, "b"), (2, 0, "a"), (1, 1, "b"), (2, 1, "a"), (2, 2, "a")]);
         let other = JobView { group: group("ml"), ..job(3, 0, 3) };
@@ -207,7 +208,7 @@ mod tests {
         let workers = [worker("a", 4, 0), worker("b", 1, 0)];
         let failed = JobView { failed: on(&["a"]), ..job(1, 0, 2) };
         assert_eq!(who(&assign(std::slice::from_ref(&failed), &workers)), [(1, 0, "b"), (1, 1, "a")]);
-        // It waits for the other one, and the others do not wait for it.
+        // The slice waits for the other worker, without delaying the other slices.
         let busy = [worker("a", 4, 0), worker("b", 1, 1)];
         assert_eq!(who(&assign(&[failed], &busy)), [(1, 1, "a")]);
         let failed = JobView { failed: on(&["a", "b"]), ..job(1, 0, 1) };
@@ -221,11 +222,11 @@ mod tests {
             who(&assign(&[job(1, 0, 3)], &[troubled("a", 4), worker("b", 2, 0)])),
             [(1, 0, "b"), (1, 1, "b")]
         );
-        // A busy one is waited for, and one of another group is not.
+        // A slice waits for a busy worker, but not for a worker of another group.
         assert!(assign(&[job(1, 0, 3)], &[troubled("a", 4), worker("b", 2, 2)]).is_empty());
         let other = WorkerView { group: group("etl"), ..worker("b", 2, 0) };
         assert_eq!(who(&assign(&[job(1, 0, 1)], &[troubled("a", 4), other])), [(1, 0, "a")]);
-        // Where the others have failed, it may try as well; where all have, those without a trouble go on.
+        // A degraded worker may try once the others have failed. Once all have failed, the healthy ones are preferred again.
         let on = |workers: &[&str]| -> BTreeMap<_, _> {
             [(SliceIndex(0), workers.iter().map(|id| WorkerId((*id).to_owned())).collect())].into()
         };

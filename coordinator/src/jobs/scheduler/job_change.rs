@@ -1,4 +1,4 @@
-//! What a job whose slices are accepted changes in its table.
+//! The change that a job makes to its table once its slices are accepted.
 
 use std::collections::BTreeMap;
 
@@ -105,7 +105,7 @@ impl JobChange {
     }
 }
 
-/// What a snapshot is to say of a job beside its numbers.
+/// The snapshot summary properties that describe a job, other than its counts.
 fn summary_of(job: &Job, spec: &JobSpec) -> BTreeMap<String, String> {
     let mut summary = BTreeMap::new();
     if matches!(spec.kind, JobKind::Delete | JobKind::Update | JobKind::Merge | JobKind::Compact) {

@@ -1,8 +1,8 @@
-//! What the leader does: drives every live job from phase to phase, and slices to workers.
+//! The leader's job driver. It moves every live job through its phases, and assigns slices to workers.
 //!
-//! Comes in: events of the state, and time. Goes out: proposals, messages to workers. Everything it knows
-//! beyond the state (which tasks run, which leases it granted) is memory: a new leader starts from the
-//! state alone. A step that fails for a moment is tried again; one that cannot succeed aborts its job.
+//! It reacts to state events and timers, and emits proposals and messages to workers. Everything that it knows beyond the
+//! state (which tasks are running, which leases it granted) is in memory only, so a new leader starts from the state alone.
+//! A step is retried after a transient failure. A step that cannot succeed aborts its job.
 
 use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -42,32 +42,31 @@ use crate::jobs::planner::spec;
 use crate::tables::maintenance::TableMaintenance;
 use crate::tables::warehouse_health::WarehouseHealth;
 
-/// The state is looked at this often, whatever events say.
+/// The state is polled at this interval, regardless of events.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// So many times as long as a look took, nobody looks again.
+/// After a scheduling pass, wait this multiple of its duration.
 const REST: u32 = 3;
-/// Pending slices of one job that one round looks at.
+/// The number of pending slices per job that one pass considers.
 const LOOK_AHEAD: usize = 64;
 /// A load of files up to this size is a small job.
 const SMALL_BYTES: u64 = 64 << 10;
-/// Tries of a step that fails for a moment, before its job is aborted.
+/// Attempts of a step with transient failures before its job is aborted.
 const MAX_TRIES: u32 = 8;
-/// The same while files are listed: nothing is lost yet, and somebody waits to hear that a bucket cannot
-/// be reached.
+/// The lower limit while files are listed: no work is lost yet, and the user should learn quickly that a bucket is unreachable.
 const MAX_TRIES_OF_LISTING: u32 = 3;
 
-/// The driver of one coordinator; it does something only while its node leads.
+/// One coordinator's job driver. It is active only while its node is the leader.
 pub struct Driver {
     context: Context,
     workers: Arc<Workers>,
     wake: Arc<Notify>,
     leasing: Mutex<HashSet<SliceKey>>,
-    /// Those of them that are done: a look that began before does not know what became of them.
+    /// The entries of `leasing` that have finished. A pass that began earlier has not seen their outcome.
     leased: Mutex<Vec<SliceKey>>,
     plans: Mutex<HashMap<JobId, Arc<JobPlan>>>,
-    /// The feature levels that jobs were found to need of their workers.
+    /// The feature level that each job has turned out to require of its workers.
     levels: Mutex<HashMap<JobId, u32>>,
-    /// Attempts that have failed, while it is being decided whether that counts.
+    /// Failed attempts for which it is still being decided whether the failure counts.
     failing: Mutex<HashSet<AttemptKey>>,
     outages: Outages,
     waits: Waits,
@@ -75,7 +74,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// A driver over what the phases of jobs need, and the workers of this node. Its jobs do not wait for the warehouse.
+    /// Creates a driver for this node's workers. Its jobs do not wait out warehouse outages.
     pub fn new(context: Context, workers: Arc<Workers>) -> Arc<Self> {
         let health = Arc::new(WarehouseHealth::new(context.stores.warehouse().store().clone()));
         Self::with_outages(context, workers, Outages::new(health, Duration::ZERO))
@@ -97,7 +96,7 @@ impl Driver {
         })
     }
 
-    /// Has the driver look at the state now: a slot became free.
+    /// Triggers a scheduling pass now, because a slot became free.
     pub fn wake(&self) {
         self.wake.notify_one();
     }
@@ -107,7 +106,7 @@ impl Driver {
         self.supervisor.spawn(work);
     }
 
-    /// Runs until shutdown, leading whenever the node does.
+    /// Runs until shutdown, and drives jobs whenever the node is the leader.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         let leading = while_leading(self.context.replica.status(), shutdown, |term| {
             let driver = self.clone();
@@ -139,7 +138,7 @@ impl Driver {
                 if let Err(error) = self.look(led_since, &mut jobs, &mut driven, &mut small) {
                     tracing::error!(%error, "the state could not be read");
                 }
-                // Looking costs more the more jobs there are: it takes a part of the time, whatever happens.
+                // A pass costs more with more jobs, so limit passes to a fraction of the time, however many events arrive.
                 next_look = Instant::now() + (began.elapsed() * REST).min(POLL_INTERVAL);
                 is_due = false;
             }
@@ -177,7 +176,7 @@ impl Driver {
         self.workers.forget(job);
     }
 
-    /// One look at the state: starts what is to be done.
+    /// One scheduling pass over the state. Starts the work that is due.
     fn look(
         self: &Arc<Self>,
         led_since: i64,
@@ -201,7 +200,7 @@ impl Driver {
         self.outages.retain(|job| live.contains(job));
         for id in live {
             small.extend(known.remove_entry(&id));
-            // With many writers most jobs are in somebody's hands: their records are not even read.
+            // With many writers, most jobs are already being handled, so skip reading their records.
             if driven.contains(&id) || (small.get(&id) == Some(&true) && self.is_leased(id)) {
                 continue;
             }
@@ -218,7 +217,7 @@ impl Driver {
                 });
             }
         }
-        // After a change of leaders, workers that do not come back have a lease's time to do so.
+        // After a leader change, workers have one lease period to reconnect.
         let settled = now - led_since > lease_ms;
         let is_small = |job| small.get(&job) == Some(&true);
         let mut views = Vec::new();
@@ -259,7 +258,7 @@ impl Driver {
         self.leasing.lock().iter().any(|slice| slice.job == job) || !self.workers.attempts_of(job).is_empty()
     }
 
-    /// How many slices of a job are leased; leases that nobody holds are taken back.
+    /// Counts a job's leased slices, and releases leases that no worker holds.
     fn leased(self: &Arc<Self>, view: &dyn ReadView, job: &Job, settled: bool) -> Result<u32> {
         let mut count = 0;
         let mut after = None;
@@ -341,7 +340,8 @@ impl Driver {
                     spec.helpers.push(address);
                     spec.helper_tokens.push(token.expose().clone());
                 }
-                // An older worker would misread it: the next one is chosen by that.
+                // An older worker would misinterpret the spec. Remember the level, so that the next worker is chosen
+                // accordingly.
                 let is_understood = self.workers.level(worker) >= level;
                 if !is_understood {
                     self.levels.lock().insert(slice.job, level);
@@ -364,11 +364,11 @@ impl Driver {
                 None if error.is_retryable() => {
                     Command::ReleaseSlice { attempt, reason: error.to_string(), failure: true }
                 }
-                // The plan cannot be carried out: not the worker's fault, and no other one could.
+                // The plan cannot be executed. That is not this worker's fault, and no other worker could do better.
                 None => Command::EndJob { job: slice.job, end: JobEnding::Aborted(error) },
             },
             None => {
-                let reason = "its worker went away, or is of an older version".into();
+                let reason = "its worker disconnected, or runs an older version".into();
                 Command::ReleaseSlice { attempt, reason, failure: false }
             }
         };
@@ -384,7 +384,8 @@ impl Driver {
         file: Option<FileReport>,
     ) {
         self.failing.lock().insert(attempt);
-        // What another attempt may get past is this worker's: its disk, its way to the store.
+        // A failure that another attempt may avoid is specific to this worker (its disk, its connection to the store), so name
+        // it.
         let error = match self.workers.failed(attempt) {
             Some(worker) if !permanent => error.context(format!("worker '{worker}'")),
             _ => error,
@@ -400,7 +401,7 @@ impl Driver {
         let for_outage = if is_repeatable { self.command_for_outage(attempt, &error).await } else { None };
         let command = for_outage.unwrap_or(Command::FailSlice { attempt, error, permanent, file });
         if let Err(error) = self.context.replica.propose(command).await {
-            // A refusal: another attempt is current, or the job ended. Else the lease runs out.
+            // If the command was rejected, another attempt is current or the job has ended. Otherwise the lease will expire.
             tracing::debug!(%attempt, %error, "a failure was not recorded");
         }
         self.failing.lock().remove(&attempt);
@@ -421,8 +422,8 @@ impl Driver {
         }
     }
 
-    /// The workers that may read for the holder of a slice: all others of the job's group, where the job has no slice
-    /// for each.
+    /// The workers that may read for the holder of a slice: all others in the job's group, if the job has fewer slices than
+    /// workers.
     fn helpers(&self, job: &Job, holder: &WorkerId, level: u32) -> Vec<(String, Secret<String>)> {
         let fleet = self.workers.fleet(&job.group);
         if self.context.scheduling.lane_bytes().is_none() || job.slices >= fleet.workers {
@@ -449,7 +450,7 @@ impl Driver {
         spec::slice(&*view, self.context.spec_context(), attempt, &record, &plan).await
     }
 
-    /// Aborts a job whose step panics before the panic ends the process, so that the job does not end the next leader too.
+    /// If a step panics, aborts its job before the panic ends the process, so that the job does not crash the next leader too.
     async fn drive_or_abort(&self, id: JobId) {
         if let Err(panic) = AssertUnwindSafe(self.drive(id)).catch_unwind().await {
             let error = Error::internal("the leader panicked while it ran the job; its log has the details");
@@ -466,7 +467,7 @@ impl Driver {
         }
     }
 
-    /// Takes a job through the phases in which the leader itself is at work.
+    /// Takes a job through the phases that the leader itself executes.
     async fn drive(&self, id: JobId) {
         let mut tries = 0;
         loop {
@@ -491,7 +492,7 @@ impl Driver {
             tries += 1;
             let transient = error.is_retryable() || error.kind() == ErrorKind::OutcomeUnknown;
             let most = if phase == JobPhase::Claiming { MAX_TRIES_OF_LISTING } else { MAX_TRIES };
-            // A committed job is never given up: the last try of its purge leaves what cannot be deleted.
+            // A committed job is never aborted: the last purge attempt skips files that cannot be deleted.
             if phase == JobPhase::Purging || (transient && tries < most) {
                 tracing::warn!(job = %id, %error, tries, "a job's step failed, trying again");
                 tokio::time::sleep(Duration::from_millis(100 << tries.min(7))).await;
@@ -503,7 +504,7 @@ impl Driver {
 
     async fn drive_once(&self, id: JobId, is_last_try: bool) -> Result<()> {
         pause_point("job-step").await;
-        // No view of the state is held while a phase is carried out: it would keep in memory what is overwritten.
+        // No view of the state is held during a phase, because it would pin overwritten data in memory.
         let Some(job) = jobs::job(&*self.context.replica.local(), id)? else { return Ok(()) };
         match job.phase {
             JobPhase::Claiming => phases::claim(&self.context, id, self.workers.fleet(&job.group)).await,
@@ -520,7 +521,7 @@ impl Driver {
     }
 }
 
-/// Whether a job is one slice that takes a moment: a few bytes of files, or rows that stand in its statement.
+/// Whether a job is a single quick slice: a few bytes of files, or rows that are written in its statement.
 fn is_small(view: &dyn ReadView, job: &Job) -> bool {
     let plan = || JobPlan::inline(&jobs::job_spec(view, job.id).ok()??.plan);
     match job.kind {
@@ -532,13 +533,13 @@ fn is_small(view: &dyn ReadView, job: &Job) -> bool {
     }
 }
 
-/// The next change of a job; `None` where events were missed or are of something else.
+/// The next change of a job; `None` if events were missed, or the event is not about a job.
 async fn next_event(events: &mut broadcast::Receiver<Event>) -> Option<(JobId, JobPhase)> {
     match events.recv().await {
         Ok(Event::JobChanged { job, phase }) => Some((job, phase)),
         Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => None,
         Err(broadcast::error::RecvError::Closed) => {
-            // The node has ended; the term's token follows.
+            // The node has stopped, and the term's token is about to be cancelled.
             std::future::pending().await
         }
     }

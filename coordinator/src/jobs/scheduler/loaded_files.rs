@@ -1,4 +1,4 @@
-//! What the commit of a job leaves beside its table of the files that it has loaded, from the state.
+//! Builds a job's load record from the state: the list of loaded files that its commit stores next to the table.
 
 use stevedore_state::jobs::{self, FileStatusKind, Job, JobSpec};
 use stevedore_state::view::ReadView;
@@ -11,7 +11,7 @@ use crate::tables::committer::load_record::{Line, LineWriter, LoadedFile};
 /// Files read from the state at a time.
 const PAGE: usize = 1_000;
 
-/// What is to be said of a job whose slices are accepted.
+/// The load record of a job whose slices are accepted.
 pub(super) async fn loads_of(context: &Context, job: &Job, spec: &JobSpec) -> Result<Loads> {
     if job.files == 0 && spec.consumes.is_empty() {
         return Ok(Loads::None);

@@ -1,10 +1,11 @@
-//! The leader's work: which slice runs where, and every job from phase to phase.
+//! The leader's scheduler. It decides which slice runs where, and moves every job through its phases.
 //!
-//! [`decide`] decides and is pure; [`job_driver`] looks at the state and acts;
-//! [`phases`] are the steps of a job that are the leader's own, `columns` those of a load that brings columns,
-//! `loaded_files` what a commit leaves beside the table, `outages` how jobs wait for the warehouse,
-//! [`table_commits`] whose turn it is to commit to a table, `housekeeping` what is done when nobody waits. All of it
-//! reads views and proposes; none of it writes the state.
+//! - [`decide`] is the pure assignment logic, and [`job_driver`] polls the state and acts on it.
+//! - [`phases`] has the steps of a job that the leader executes itself, and `columns` those of a load that adds columns.
+//! - [`table_commits`] commits jobs to their tables, and `loaded_files` builds the load record of a commit.
+//! - `outages` makes jobs wait for the warehouse, and `cleanup` does the background work.
+//!
+//! All of them read views and propose commands. None of them writes to the state directly.
 
 mod cleanup;
 mod columns;

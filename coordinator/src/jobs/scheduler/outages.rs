@@ -1,7 +1,7 @@
 //! Makes jobs wait, with backoff, while the warehouse is unavailable.
 //!
-//! Such failures do not count as attempts of a slice or a step. The waiting times are memory only: a new leader starts
-//! them again.
+//! Such failures do not count as attempts of a slice or a step. The waiting times are kept only in memory, so a new leader
+//! restarts them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Outages {
         Self { health, max_wait, waiting: Mutex::default() }
     }
 
-    /// Decides about a failure of a job, which may take a probe of the warehouse.
+    /// Decides how to handle a job's failure. This may probe the warehouse.
     pub(super) async fn judge(&self, job: &Job, error: &Error) -> Verdict {
         use ErrorKind::{Internal, PermissionDenied, Storage, Unavailable};
         if !matches!(error.kind(), Storage | Unavailable | PermissionDenied | Internal) {
@@ -87,7 +87,7 @@ impl Outages {
 
 fn decide(max_wait: Duration, waited: Duration, outage: Option<&Outage>, error: &Error) -> Verdict {
     let (waited, max_wait) = match outage {
-        // Counted from the start of the outage, so that later statements report wrong keys at once.
+        // Counted from the start of the outage, so that later statements report wrong keys immediately.
         Some(outage) if outage.error.kind() == ErrorKind::PermissionDenied => {
             (outage.since.elapsed(), max_wait / DENIED_DIVISOR)
         }

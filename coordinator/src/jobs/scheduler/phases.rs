@@ -1,6 +1,6 @@
-//! The phases of a job that the leader itself carries out: claiming, committing, purging.
+//! The phases of a job that the leader itself executes: claiming, committing and purging.
 //!
-//! Each can be run again from its start: what was done before is found in the state.
+//! Each can be repeated from its start, because earlier progress is recorded in the state.
 
 use futures::StreamExt;
 use stevedore_state::command::{Command, NewSlice};
@@ -16,15 +16,14 @@ use crate::context::Context;
 use crate::jobs::planner::plan::JobPlan;
 use crate::jobs::planner::{copy, planning, slice_commands, slots};
 
-/// Files deleted between two records of it.
+/// Files deleted between two progress records.
 const PURGE_CHUNK: usize = 100;
-/// Files deleted at a time.
 const PURGE_CONCURRENCY: usize = 16;
 
-/// Claiming: lists, claims, plans slices, seals.
+/// Claiming: lists and claims the files, plans slices, and seals the job.
 ///
 /// # Errors
-/// What listing says; refusals.
+/// Listing errors; rejected commands.
 pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Result<()> {
     let spec = context.spec(job)?;
     match context.plan(&spec).await? {
@@ -58,10 +57,10 @@ pub async fn claim(context: &Context, job: JobId, fleet: WorkerCapacity) -> Resu
     }
 }
 
-/// Committing: the rows of accepted slices come into their table, and the job ends with that.
+/// Committing: adds the rows of the accepted slices to their table, which ends the job.
 ///
 /// # Errors
-/// Conflict where the rows no longer fit the table; storage; refusals.
+/// Conflict if the rows no longer fit the table; storage; rejected commands.
 pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     let id = job.id;
     if job.reopening.is_some() {
@@ -70,7 +69,7 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     let brought = jobs::job_columns(&*context.replica.local(), id)?;
     let spec = context.spec(id)?;
     let adds_rows = matches!(job.kind, JobKind::Copy | JobKind::Insert) && spec.transaction.is_none();
-    // Jobs that only add rows come in one command from Running into their table.
+    // Append-only jobs commit directly from Running, in one command.
     if job.phase == JobPhase::Running && brought.is_none() && !adds_rows {
         table_commits::begin(context, id).await?;
     }
@@ -94,11 +93,11 @@ pub async fn commit(context: &Context, job: &Job) -> Result<()> {
     }
 }
 
-/// Purging: deletes what was fully loaded and is unchanged, records it chunk by chunk. What the store refuses to delete
-/// stays; so does, at the last try, what could not be deleted for another reason.
+/// Purging: deletes the files that were fully loaded and are unchanged, and records that chunk by chunk. Files that the
+/// store refuses to delete are kept. On the last attempt, so are files that could not be deleted for any other reason.
 ///
 /// # Errors
-/// Storage; refusals.
+/// Storage; rejected commands.
 pub async fn purge(context: &Context, job: &Job, is_last_try: bool) -> Result<()> {
     let spec = context.spec(job.id)?;
     let JobPlan::Copy(plan) = context.plan(&spec).await? else {

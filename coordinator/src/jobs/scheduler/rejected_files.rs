@@ -16,7 +16,7 @@ use crate::jobs::planner::screening;
 /// Files read from the state, and recorded, at a time.
 const PAGE: usize = 1_000;
 
-/// The fingerprint of a job's load into its table as that is now; `None` below feature level 2.
+/// The fingerprint of a job's load into the current version of its table; `None` below feature level 2.
 pub(super) async fn fingerprint(context: &Context, job: JobId, plan: &CopyPlan) -> Result<Option<String>> {
     if context.replica.level()? < 2 {
         return Ok(None);
@@ -32,12 +32,12 @@ pub(super) async fn record(context: &Context, job: &Job, spec: &JobSpec) -> Resu
         return Ok(());
     }
     let JobPlan::Copy(plan) = context.plan(spec).await? else { return Ok(()) };
-    // The rows were judged by other columns than the table has by now.
+    // The rows were validated against a schema that the table no longer has.
     if columns::metadata_of(context, job.id).await?.current_schema_id() != spec.schema_id {
         return Ok(());
     }
     let Some(fingerprint) = fingerprint(context, job.id, &plan).await? else { return Ok(()) };
-    // An error without a line is one of the whole file, which another attempt may not meet.
+    // An error without a line number affects the whole file, and may not recur in another attempt.
     let is_rejected = |file: &&FileStatus| file.status == FileStatusKind::Failed && file.first_error_line > 0;
     let mut after = None;
     loop {

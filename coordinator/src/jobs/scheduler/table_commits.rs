@@ -32,10 +32,10 @@ pub(super) async fn begin(context: &Context, job: JobId) -> Result<()> {
     context.replica.propose(Command::BeginCommit { job }).await.map(|_| ())
 }
 
-/// Commits a job to an existing table. It also succeeds if the job was ended otherwise.
+/// Commits a job to an existing table. Also succeeds if the job has ended in some other way.
 ///
 /// # Errors
-/// Conflict if the rows no longer fit the table; storage; refusals; outcome unknown.
+/// Conflict if the rows no longer fit the table; storage; rejected commands; outcome unknown.
 pub(super) async fn commit(
     context: &Context,
     job: JobId,
@@ -173,7 +173,7 @@ impl JobGroup<'_> {
     }
 }
 
-/// Commits CREATE TABLE AS. The first metadata file of the table exists already, but no catalog knows it.
+/// Commits CREATE TABLE AS. The table's first metadata file already exists, but no catalog refers to it.
 pub(super) async fn commit_new_table(
     context: &Context,
     job: JobId,

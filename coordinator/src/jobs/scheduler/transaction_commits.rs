@@ -1,4 +1,4 @@
-//! Commits within and of transactions.
+//! Prepares the jobs of transactions, and commits transactions.
 //!
 //! A job of a transaction is *prepared*: its rows go into a table version that only the transaction sees. COMMIT makes
 //! these versions current. If others have committed since, appended rows are added again to the newer version. Changed
@@ -25,7 +25,7 @@ use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation}
 /// Adds the rows of a job to its transaction's version of the table.
 ///
 /// # Errors
-/// Storage; refusals.
+/// Storage; rejected commands.
 pub(super) async fn prepare(
     context: &Context,
     job: JobId,
@@ -186,7 +186,7 @@ impl CommitTransaction<'_> {
     }
 }
 
-/// Why a transaction's changes are not in the tables.
+/// The error for a transaction that was rolled back for `reason`.
 pub(crate) fn rolled_back(reason: Error) -> Error {
     let retryable = reason.is_retryable();
     reason.context("the transaction was rolled back").retryable(retryable)
@@ -201,15 +201,15 @@ fn conflict(own: &TransactionTable) -> Error {
     .retryable(true)
 }
 
-/// Rolls a transaction back for a reason of ours that its client hears now, and leaves its session.
+/// Rolls a transaction back because of an error that its client receives now, and detaches it from its session.
 async fn fail(context: &Context, id: TransactionId, error: Error) -> Result<()> {
     propose(&context.replica, TransactionCommand::Fail { id, error, told: false, idle_since_ms: None })
         .await?;
     propose(&context.replica, TransactionCommand::RollBack { id }).await.map(|_| ())
 }
 
-/// A transaction that has added columns to a table is not brought onto one with other columns: those that its
-/// statements saw are not those that they would see there, nor need its schemas and field ids mean the same.
+/// A transaction that has added columns to a table is not rebased onto a version with different columns. Its statements
+/// would have seen other columns there, and its schema ids and field ids may mean something else.
 async fn check_same_columns(
     context: &Context,
     own: &TransactionTable,
@@ -232,7 +232,7 @@ async fn check_same_columns(
     .retryable(true))
 }
 
-/// The prepared jobs of a transaction that add rows to a table, in the order in which they did.
+/// The prepared jobs of a transaction that append rows to a table, in the order in which they were prepared.
 fn appends_to(
     view: &dyn ReadView,
     id: TransactionId,

@@ -16,7 +16,7 @@ use crate::cluster::replica::Replica;
 use crate::config::DAY_MS;
 use crate::context::Context;
 
-/// Ended transactions that one round looks after.
+/// Ended transactions that one round sweeps.
 const SWEEP_BATCH_SIZE: usize = 16;
 
 /// Proposes a command on a transaction.
@@ -24,8 +24,7 @@ pub(crate) async fn propose(replica: &Replica, command: TransactionCommand) -> R
     replica.propose_for(Command::Transaction(command)).await
 }
 
-/// One round of the leader: rolls back what no client comes back to, deletes what ended transactions left behind,
-/// forgets the old ones.
+/// One cleanup round: rolls back abandoned transactions, deletes the leftover files of ended ones, and deletes old records.
 pub(super) async fn clean_up(context: &Context) -> Result<()> {
     let view = context.replica.local();
     let now = context.replica.now_ms();
@@ -34,7 +33,7 @@ pub(super) async fn clean_up(context: &Context) -> Result<()> {
         if idle <= record.idle_limit_ms || transactions::running_job(&*view, record.id)?.is_some() {
             continue;
         }
-        // Drivers hold transactions that nobody asked for: one that only read has nothing to lose, and begins anew.
+        // Drivers open transactions implicitly. One that has only read has nothing to lose, and simply starts again.
         if record.session.is_none() && !record.has_changes() {
             propose(&context.replica, TransactionCommand::Renew { id: record.id }).await?;
             continue;
@@ -71,7 +70,7 @@ pub(super) async fn clean_up(context: &Context) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the versions of an ended transaction that no table was flipped to.
+/// Deletes the table versions of an ended transaction that never became current.
 async fn sweep(context: &Context, view: &dyn ReadView, record: &ClientTransaction) -> Result<()> {
     let kept: HashSet<TableId> = transactions::transaction_tables(view, record.id)?
         .into_iter()

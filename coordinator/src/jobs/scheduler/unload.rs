@@ -1,9 +1,9 @@
-//! The end of an unload: its files get their names, and what is left over goes.
+//! Finishes an unload: publishes its files, and deletes leftovers.
 //!
-//! Comes in: the files that accepted slices have written under hidden names. Goes out: the same files under
-//! the names that users see, then the command that ends the job. Renaming can be done again from its start: a
-//! file whose hidden name is gone has its own already. What a job leaves under hidden names, whatever became of
-//! it, is deleted once it has ended; so are files that have their names where the others could not get theirs.
+//! Accepted slices write their files under hidden names. This module renames them to the names that users see, then proposes
+//! the command that ends the job. Renaming can be repeated from the start: a file whose hidden name is gone has already been
+//! renamed. Once a job has ended, whatever its outcome, files that remain under hidden names are deleted. If only some files
+//! could be renamed, those are deleted too.
 
 use futures::{StreamExt, TryStreamExt};
 use stevedore_state::command::{Command, JobCommit};
@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::jobs::planner::plan::UnloadPlan;
 use crate::tables::stores::{ResolvedSource, Stores};
 
-/// Files renamed or deleted at a time.
+/// Files renamed or deleted concurrently.
 const CONCURRENCY: usize = 16;
 
 fn folder_of(stores: &Stores, view: &dyn ReadView, plan: &UnloadPlan) -> Result<(ResolvedSource, String)> {
@@ -35,7 +35,7 @@ pub(crate) fn unloaded_files(view: &dyn ReadView, job: &Job) -> Result<Vec<Unloa
 /// Publishes the files, then ends the job.
 ///
 /// # Errors
-/// Storage; refusals.
+/// Storage; rejected commands.
 pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> Result<()> {
     let ((source, folder), files) = {
         let view = context.replica.read().await?;
@@ -64,17 +64,17 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
     Ok(())
 }
 
-/// Deletes what an ended job left under hidden names, and the files of an aborted one that had their names
-/// already; answers how many.
+/// Deletes the files that an ended job left under hidden names, and the already renamed files of an aborted job. Returns
+/// the number deleted.
 pub(super) async fn sweep(stores: &Stores, view: &dyn ReadView, job: &Job, plan: &UnloadPlan) -> Result<u64> {
     let (source, folder) = match folder_of(stores, view, plan) {
         Ok(found) => found,
-        // The connection is gone, and with it the way there.
+        // The connection was dropped, so the files can no longer be reached.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
         Err(error) => return Err(error),
     };
     let store = &source.store;
-    // Names with the job's id in them are nobody else's.
+    // Names that contain the job's id cannot belong to anything else.
     let published = if job.phase == JobPhase::Aborted && plan.include_query_id && !plan.raw_path {
         unloaded_files(view, job)?
     } else {

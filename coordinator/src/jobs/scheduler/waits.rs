@@ -1,4 +1,4 @@
-//! How long jobs wait for a slot: from when none of their slices runs, though some could, until one does.
+//! Measures how long jobs wait for a slot: the time during which a job has runnable slices but none is running.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -8,12 +8,12 @@ use stevedore_types::ids::JobId;
 
 use super::decide::JobView;
 
-/// Since when each job waits.
+/// When each job started waiting.
 #[derive(Debug, Default)]
 pub(super) struct Waits(Mutex<HashMap<JobId, Instant>>);
 
 impl Waits {
-    /// Notes what a look at the jobs has found, and measures the waits that are over.
+    /// Records the jobs of a scheduling pass, and measures the waits that have ended.
     pub(super) fn note(&self, jobs: &[JobView], now: Instant) {
         for waited in self.ended(jobs, now) {
             metrics::histogram!("stevedore_load_phase_seconds", "phase" => "waiting").record(waited);

@@ -1,7 +1,7 @@
-//! The files of the audit log: written at the end of the newest, read from there backwards.
+//! The files of the audit log. Records are appended to the newest file, and read backwards from there.
 //!
-//! `2026-12-23-0001.jsonl` is the first of its day. A new one begins with each day and where one is large; the oldest go
-//! when all together are larger than may be, or when they are too old.
+//! `2026-12-23-0001.jsonl` is the first file of its day. A new file starts every day, and whenever the current one is full.
+//! The oldest files are deleted when the total size exceeds the limit, or when they are too old.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -14,16 +14,16 @@ use stevedore_types::clock::UnixMillis;
 use super::record::Record;
 use crate::config::DAY_MS;
 
-/// A file is full at this size, or at an eighth of what all may take.
+/// A file is full at this size, or at an eighth of the total size limit.
 const MAX_FILE: u64 = 64 << 20;
-/// Bytes that are read at a time.
+/// Bytes read at a time.
 const BLOCK: u64 = 256 << 10;
-/// What one answer has at most, and what is read for it; bytes of lines.
+/// Limits for one response and for the data scanned to produce it. Sizes are in bytes of lines.
 const MAX_RECORDS: usize = 10_000;
 const MAX_BYTES: usize = 8 << 20;
 const MAX_READ: u64 = 256 << 20;
 
-/// A day and the number of the file in it: later files are greater.
+/// A day and the file's number within that day. Later files compare greater.
 type Name = (NaiveDate, u32);
 
 fn name_of(path: &Path) -> Option<Name> {
@@ -35,7 +35,7 @@ fn path_of(folder: &Path, (day, number): Name) -> PathBuf {
     folder.join(format!("{day}-{number:04}.jsonl"))
 }
 
-/// The files of a folder, the newest first.
+/// The log files in a directory, newest first.
 fn files(folder: &Path) -> io::Result<Vec<Name>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder)? {
@@ -54,11 +54,11 @@ struct Open {
     name: Name,
     file: File,
     size: u64,
-    /// The last write may have left the beginning of a line.
+    /// The last write may have left a partial line.
     is_torn: bool,
 }
 
-/// What writes them.
+/// Writes the log files.
 #[derive(Debug)]
 pub(super) struct Files {
     folder: PathBuf,
@@ -87,14 +87,14 @@ impl Files {
         };
         open.is_torn = written.is_err();
         open.size += lines.len() as u64;
-        // Where somebody has deleted the file, the next records go into another one.
+        // If the file was deleted externally, the next records go to a new one.
         if written.is_err() || path_of(&self.folder, open.name).exists() {
             self.open = Some(open);
         }
         written
     }
 
-    /// The file that comes next: the newest, if it is today's and has room, else another one.
+    /// Opens the file to write to: the newest if it is from today and not full, otherwise a new one.
     fn next(&mut self, today: NaiveDate, most: u64) -> io::Result<Open> {
         std::fs::create_dir_all(&self.folder)?;
         let newest = files(&self.folder)?.into_iter().next();
@@ -110,7 +110,7 @@ impl Files {
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let mut file = options.open(path_of(&self.folder, name))?;
         let size = file.metadata()?.len();
-        // Whoever was killed while it wrote has left part of a line.
+        // A process that was killed while writing may have left a partial line.
         let mut last = [b'\n'];
         if size > 0 {
             file.seek(SeekFrom::End(-1))?;
@@ -120,7 +120,7 @@ impl Files {
         Ok(Open { name, file, size, is_torn: last != [b'\n'] })
     }
 
-    /// Deletes what is too old or too much. The newest file stays.
+    /// Deletes files that are too old or exceed the size limit. The newest file is always kept.
     pub(super) fn tidy(&self, today: NaiveDate) -> io::Result<()> {
         let days = u64::try_from(self.keep_ms / DAY_MS).unwrap_or_default();
         let oldest = today.checked_sub_days(Days::new(days)).unwrap_or(NaiveDate::MIN);
@@ -135,7 +135,7 @@ impl Files {
         Ok(())
     }
 
-    /// As [`Files::tidy`], on the day of this time.
+    /// Like [`Files::tidy`], for the day of `now_ms`.
     pub(super) fn tidy_at(&self, now_ms: UnixMillis) -> io::Result<()> {
         if self.folder.exists() { self.tidy(day_of(now_ms)) } else { Ok(()) }
     }
@@ -144,17 +144,17 @@ impl Files {
 /// The newest records.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Newest {
-    /// The newest first, each a line of JSON.
+    /// One line of JSON per record, newest first.
     pub lines: Vec<String>,
-    /// All since this time are there; 0: all.
+    /// All records since this time are included. 0 means that no record is omitted.
     pub since_ms: UnixMillis,
 }
 
-/// Reads the newest records of a folder: those of a user, or all.
+/// Reads the newest records in a directory, for one user or for all.
 pub(super) fn newest(folder: &Path, user: Option<&str>) -> io::Result<Newest> {
     let mut newest = Newest::default();
     let (mut bytes, mut read) = (0, 0);
-    // Most records are somebody else's, and need not be taken apart.
+    // Most records belong to other users, and need not be parsed.
     let mark = user.map(|user| format!("\"user\":{}", serde_json::Value::from(user)));
     let files = match files(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(newest),
@@ -162,7 +162,7 @@ pub(super) fn newest(folder: &Path, user: Option<&str>) -> io::Result<Newest> {
     };
     for name in files {
         let mut file = match File::open(path_of(folder, name)) {
-            // The oldest went while the others were read.
+            // The oldest file was deleted while the others were being read.
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
             file => file?,
         };
@@ -173,7 +173,7 @@ pub(super) fn newest(folder: &Path, user: Option<&str>) -> io::Result<Newest> {
             if !is_full && mark.as_ref().is_some_and(|mark| !line.contains(mark)) {
                 return ControlFlow::Continue(());
             }
-            // What a crash has left of a line is none.
+            // Skip a partial line left by a crash.
             let Ok(record) = serde_json::from_str::<Record>(line) else { return ControlFlow::Continue(()) };
             if is_full {
                 newest.since_ms = record.time + 1;
@@ -192,13 +192,13 @@ pub(super) fn newest(folder: &Path, user: Option<&str>) -> io::Result<Newest> {
     Ok(newest)
 }
 
-/// Hands out the lines of a file, the last one first, until somebody has enough.
+/// Passes the lines of a file to a callback, last line first, until the callback stops.
 fn lines_backwards(
     file: &mut File,
     mut take: impl FnMut(&[u8]) -> ControlFlow<()>,
 ) -> io::Result<ControlFlow<()>> {
     let mut end = file.seek(SeekFrom::End(0))?;
-    // The end of a line that begins before what was read.
+    // The end of a line that begins before the block that was read.
     let mut rest = Vec::new();
     while end > 0 {
         let start = end.saturating_sub(BLOCK);
@@ -249,7 +249,7 @@ mod tests {
         };
         write(&line("ada", START_MS, 0));
         write(&line("bob", START_MS + 1, 400_000));
-        // A record that was not written to its end, and one after the restart.
+        // A partially written record, and one written after the restart.
         write("{\"time\": \"20");
         write(&line("ada", START_MS + 2, 5));
         assert_eq!(files(&folder).unwrap().len(), 1);
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(names().collect::<Vec<_>>(), ["2027-01-15 3", "2027-01-15 2", "2027-01-15 1"]);
         open.write(line("ada", START_MS + DAY_MS, 500).as_bytes(), START_MS + DAY_MS).unwrap();
         assert_eq!(names().next().unwrap(), "2027-01-16 1");
-        // A clock that went back does not bring order into disorder.
+        // A clock that goes backwards does not disturb the order.
         open.write(line("ada", START_MS, 500).as_bytes(), START_MS).unwrap();
         assert_eq!(names().next().unwrap(), "2027-01-16 1");
         open.tidy_at(START_MS + 3 * DAY_MS).unwrap();

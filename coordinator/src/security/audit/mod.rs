@@ -1,11 +1,11 @@
-//! The audit log: who did what to which object, from where, and whether he was allowed to.
+//! The audit log: who did what to which object, from where, and whether they were allowed to.
 //!
-//! Comes in: an [`Entry`] for each thing that somebody asks for, filled in by whoever finds out more, and ended by whoever
-//! knows the outcome. Goes out: lines of JSON in the data folder of the coordinator that was asked. One that is dropped
-//! without an end was cancelled, so nobody avoids a record by going away.
+//! Each request gets an [`Entry`]. The code that handles the request adds details, and finishes the entry with the outcome.
+//! Entries are written as lines of JSON to the data directory of the coordinator that received the request. An entry that is
+//! dropped unfinished is recorded as cancelled, so a client cannot avoid a record by disconnecting.
 //!
-//! Must never: hold a secret, make a statement wait, or stop a coordinator. Texts are masked by the thread that writes;
-//! what it cannot take in time is dropped, counted and told.
+//! The log never contains a secret, delays a statement, or stops a coordinator. The writer thread masks statement text.
+//! Records that it cannot accept in time are dropped, counted and reported.
 
 mod files;
 mod record;
@@ -27,15 +27,15 @@ use self::sign_ins::SignIns;
 use self::writer::{DROPPED, Queue, Text};
 use crate::config::{AuditConfig, AuditTarget};
 
-/// How long whoever reads the log, or stops the coordinator, waits for what is on its way.
+/// How long reading the log, or stopping the coordinator, waits for queued records to be written.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
-    /// Where the call comes from that is being answered.
+    /// The client address of the request that is being handled.
     static CLIENT: Option<IpAddr>;
 }
 
-/// Answers a call that comes from somewhere: records that begin meanwhile have the address.
+/// Handles a request from `client`. Records that begin during the request get that address.
 pub async fn calling_from<F: Future>(client: Option<IpAddr>, answer: F) -> F::Output {
     CLIENT.scope(client, answer).await
 }
@@ -44,20 +44,20 @@ struct Shared {
     coordinator: String,
     folder: PathBuf,
     clock: Arc<dyn Clock>,
-    /// None: nothing is recorded.
+    /// `None` if auditing is disabled.
     queue: Option<Queue>,
     sign_ins: SignIns,
 }
 
-/// The audit log of this coordinator. A clone is another handle to the same.
+/// This coordinator's audit log. Clones share the same log.
 #[derive(Clone)]
 pub struct AuditLog(Arc<Shared>);
 
 impl AuditLog {
-    /// The log of a coordinator of this name, in a folder.
+    /// Opens the named coordinator's log in a directory.
     ///
     /// # Errors
-    /// Internal, if the system gives no thread to write with.
+    /// Internal if the writer thread cannot be spawned.
     pub fn open(
         config: AuditConfig,
         coordinator: String,
@@ -73,7 +73,7 @@ impl AuditLog {
         Ok(Self(Arc::new(Shared { coordinator, folder, clock, queue, sign_ins: SignIns::default() })))
     }
 
-    /// A record of what somebody asks for now; `user` is none where there are no accounts.
+    /// Begins the record of a request. `user` is `None` if the cluster has no accounts.
     pub fn begin(&self, user: Option<&str>) -> Entry {
         if self.0.queue.is_none() {
             return Entry::default();
@@ -92,15 +92,15 @@ impl AuditLog {
         entry
     }
 
-    /// Records that somebody has signed in: with each session, and now and then for clients that have none.
+    /// Records a sign-in: once per session, and periodically for clients without a session.
     pub fn signed_in(&self, user: &str, from: Option<IpAddr>, begins_session: bool) {
         if begins_session || self.0.sign_ins.is_new(user, from, self.0.clock.now_ms()) {
             self.sign_in(Some(user), from).done();
         }
     }
 
-    /// Records that somebody could not sign in, as long as there are not too many. `user` is one that there is: what else
-    /// was typed may be a password.
+    /// Records a failed sign-in, subject to a rate limit. `user` must be an existing user, because any other input may be a
+    /// password.
     pub fn sign_in_failed(&self, user: Option<&str>, from: Option<IpAddr>, error: &Error) {
         if self.0.queue.is_none() {
             return;
@@ -122,7 +122,7 @@ impl AuditLog {
         entry
     }
 
-    /// The newest records of this coordinator: those of a user, or all.
+    /// This coordinator's newest records, for one user or for all.
     pub async fn newest(&self, user: Option<String>) -> Result<Newest> {
         self.written().await;
         let folder = self.0.folder.clone();
@@ -131,7 +131,7 @@ impl AuditLog {
         newest.map_err(|e| Error::from(e).context("the audit log"))
     }
 
-    /// Waits until all that has ended is written, if that does not take long.
+    /// Waits a short time for all finished entries to be written.
     pub async fn written(&self) {
         if let Some(queue) = &self.0.queue {
             queue.written(TIMEOUT).await;
@@ -139,83 +139,82 @@ impl AuditLog {
     }
 }
 
-/// What somebody asks for, until it is known what became of it. The default is no record at all.
+/// The record of a request whose outcome is not known yet. The default entry records nothing.
 #[derive(Default)]
 #[must_use = "if it is dropped before it is finished, the statement is recorded as cancelled"]
 pub struct Entry {
-    /// None: nothing is to be recorded, or it has been.
+    /// `None` if there is nothing to record, or the entry is already recorded.
     log: Option<Arc<Shared>>,
     record: Record,
     text: Text,
     started: Option<Instant>,
-    /// What the client is told is not there, is there.
+    /// The client gets a not-found error for an object that does exist.
     is_hidden: bool,
-    /// There is a record only if it fails.
+    /// Record the request only if it fails.
     is_only_failure: bool,
 }
 
 impl Entry {
-    /// The same, recorded only if it fails: a look at what somebody may ask for next.
+    /// Records the entry only if it fails. Used for checks that precede the actual request.
     pub fn only_failure(mut self) -> Self {
         self.is_only_failure = true;
         self
     }
 
-    /// Whether there may be a record at all, so that it is worth to find out more.
+    /// Whether the entry may be recorded at all, so that collecting details is worthwhile.
     pub fn is_recorded(&self) -> bool {
         self.log.is_some()
     }
 
-    /// Names what was asked for, as SQL does.
+    /// Sets the action, by its SQL name.
     pub fn action(&mut self, name: &str) {
         self.record.action = Some(name.to_owned());
     }
 
-    /// The session that it belongs to.
     pub fn session(&mut self, id: String) {
         self.record.session = Some(id);
     }
 
-    /// The role that is current.
+    /// Sets the current role.
     pub fn role(&mut self, role: Option<&str>) {
         self.record.role = role.map(str::to_owned);
     }
 
-    /// The text of a statement. None of it shows before it is known to be one.
+    /// Sets the statement's text. None of it is logged until it is known to be a valid statement.
     pub fn text(&mut self, sql: &str) {
         if self.log.is_some() {
             let sql = sql.trim_start();
-            // As much as decides what is shown, and a little more, by which it is seen to be longer.
+            // Keep the part that determines what is logged, plus a little more to show that the text is longer.
             let most = sql.floor_char_boundary(MAX_READ + 16);
             self.text = Text::Unreadable(sql.get(..most).unwrap_or_default().to_owned());
         }
     }
 
-    /// Its text was read: what may be a secret in it is known.
+    /// Marks the text as parsed, so the positions of possible secrets in it are known.
     pub fn is_statement(&mut self) {
         if let Text::Unreadable(sql) = std::mem::take(&mut self.text) {
             self.text = Text::Statement(sql);
         }
     }
 
-    /// Notes an object.
+    /// Records an object that the request accesses.
     pub fn touch(&mut self, kind: &str, name: &str) {
         if self.log.is_some() {
             self.record.touch(kind, name);
         }
     }
 
-    /// The job that does it.
+    /// Sets the job that executes the request.
     pub fn job(&mut self, id: String) {
         self.record.job = Some(id);
     }
 
-    /// An object is there that the client may not see: it is told that there is none.
+    /// Marks that an object exists but is hidden from the client, which gets a not-found error.
     pub fn hides(&mut self) {
         self.is_hidden = true;
     }
 
-    /// It is done.
+    /// Finishes the entry as successful.
     pub fn done(mut self) {
         if self.is_hidden {
             self.record.outcome = Outcome::Refused;
@@ -226,27 +225,24 @@ impl Entry {
         self.write();
     }
 
-    /// A job does it.
+    /// Finishes the entry as submitted to a job.
     pub fn submitted(mut self) {
         self.record.outcome = Outcome::Submitted;
         self.write();
     }
 
-    /// It ended with an error.
+    /// Finishes the entry with an error.
     pub fn failed(mut self, error: &Error) {
         self.record.fail(error, self.is_hidden && error.kind() == ErrorKind::NotFound);
         self.write();
     }
 
-    /// Nothing was asked for that is worth a record.
+    /// Discards the entry, because the request is not worth recording.
     pub fn forget(mut self) {
         self.log = None;
     }
 
-    /// Ends it as a result says, which is handed back.
-    ///
-    /// # Errors
-    /// That of the result.
+    /// Finishes the entry according to `result`, and returns `result` unchanged.
     pub fn end<T>(self, result: Result<T>) -> Result<T> {
         match &result {
             Ok(_) => self.done(),
@@ -307,7 +303,7 @@ mod tests {
         entry.is_statement();
         entry.touch("user", "bob");
         entry.done();
-        // What cannot be read may hold anything.
+        // Text that cannot be parsed may contain anything.
         begin("CREATE USR bob IDENTIFED BY 'hush'").failed(&Error::invalid("hush"));
         begin("SELECT 1").only_failure().done();
         drop(begin("SELECT 1").only_failure());
@@ -332,7 +328,7 @@ mod tests {
     #[tokio::test]
     async fn a_folder_that_cannot_be_written_stops_nobody_until_it_can() {
         let folder = tempfile::tempdir().unwrap();
-        // A file is in the way.
+        // A file occupies the directory's path.
         std::fs::write(folder.path().join("audit"), "").unwrap();
         let log = open(folder.path(), AuditTarget::File);
         log.begin(None).done();

@@ -1,18 +1,18 @@
-//! A record of the audit log, as a line of JSON has it.
+//! An audit log record, which is stored as one line of JSON.
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde::{Deserialize, Serialize};
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, ErrorKind};
 
-/// The longest text of a statement, bytes.
+/// The maximum length of a statement's text, in bytes.
 const MAX_TEXT: usize = 4 * 1024;
-/// What of a statement is looked at for that: masking shortens it.
+/// How much of a statement is read to produce that text, since masking shortens it.
 pub(super) const MAX_READ: usize = 2 * MAX_TEXT;
-/// The longest name, bytes, and the objects of a record.
+/// The maximum length of a name in bytes, and the maximum number of objects per record.
 const MAX_NAME: usize = 256;
 const MAX_OBJECTS: usize = 32;
-/// What a statement may begin with. No other first word of an unreadable text is shown.
+/// The keywords that a statement may begin with. The first word of unparsable text is logged only if it is one of these.
 const FIRST_WORDS: [&str; 38] = [
     "ALTER", "BEGIN", "CALL", "COMMIT", "CONSUME", "COPY", "CREATE", "DELETE", "DESC", "DESCRIBE", "DROP",
     "EXECUTE", "EXPLAIN", "FROM", "GET", "GRANT", "INSERT", "LIST", "MERGE", "OPTIMIZE", "PRESIGN", "PUT",
@@ -20,14 +20,14 @@ const FIRST_WORDS: [&str; 38] = [
     "UNDROP", "UNSET", "UPDATE", "USE", "VALUES", "WITH",
 ];
 
-/// What became of something that was asked for.
+/// The outcome of a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was allowed, and is done.
+    /// It was allowed, and has completed.
     #[default]
     Done,
-    /// It was allowed, and runs as a job that the client does not wait for here.
+    /// It was allowed, and runs as a job that this request does not wait for.
     Submitted,
     /// It ended with an error.
     Failed,
@@ -47,53 +47,51 @@ impl Outcome {
     }
 }
 
-/// An object that was touched, or was to be.
+/// An object that the request accessed, or tried to access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Touched {
     /// `table`, `stage`, `user`, …
     pub kind: String,
-    /// Its name; of tables and streams with the database.
+    /// For tables and streams, the name includes the database.
     pub name: String,
 }
 
-/// Who did what to which object, from where, and what became of it. What is not known, or is nothing, is left out.
+/// Who did what to which object, from where, and with what outcome. Unknown and empty fields are omitted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// When it began.
+    /// When the request began.
     #[serde(with = "rfc3339")]
     pub time: UnixMillis,
-    /// The coordinator that was asked.
+    /// The coordinator that received the request.
     pub coordinator: String,
-    /// The user; none where there are no accounts.
+    /// `None` if the cluster has no accounts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// The current role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The client's address; none: a task.
+    /// The client's address; `None` for a task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
-    /// What was asked for, as its name in SQL.
+    /// The requested action, by its SQL name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<Touched>,
-    /// What became of it.
     pub outcome: Outcome,
-    /// The kind of the error that the client was told.
+    /// The kind of the error that the client received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The statement without its secrets, cut where it is long.
+    /// The statement with its secrets masked, truncated if it is long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statement: Option<String>,
-    /// The job that does it.
+    /// The job that executes the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// How long it took, milliseconds.
     pub duration_ms: u64,
-    /// Failed sign-ins since the last record of one that have no record of their own.
+    /// The number of failed sign-ins that went unrecorded since the last recorded one.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub left_out: u64,
 }
@@ -103,7 +101,7 @@ fn is_zero(number: &u64) -> bool {
 }
 
 impl Record {
-    /// Notes an object, once, as long as there are not too many.
+    /// Adds an object, unless it is a duplicate or the limit is reached.
     pub(super) fn touch(&mut self, kind: &str, name: &str) {
         let touched = Touched { kind: kind.to_owned(), name: cut(name, MAX_NAME) };
         if self.objects.len() < MAX_OBJECTS && !self.objects.contains(&touched) {
@@ -111,21 +109,21 @@ impl Record {
         }
     }
 
-    /// Cuts the names that a client's ticket may have chosen.
+    /// Truncates the names that a client can control through its ticket.
     pub(super) fn cut_names(&mut self) {
         for name in [&mut self.user, &mut self.role, &mut self.session].into_iter().flatten() {
             *name = cut(name, MAX_NAME);
         }
     }
 
-    /// Notes the error that it ended with. `is_hidden`: what the client was told is not there, is there.
+    /// Records the error. `is_hidden` means that the client got a not-found error for an object that does exist.
     pub(super) fn fail(&mut self, error: &Error, is_hidden: bool) {
         let is_refused = is_hidden || error.kind() == ErrorKind::PermissionDenied;
         self.outcome = if is_refused { Outcome::Refused } else { Outcome::Failed };
         self.error = Some(error.kind().as_str().to_owned());
     }
 
-    /// The record as the one may read it who asked: that an object is there which he may not see is not in it.
+    /// The record as the requesting user may see it. It does not reveal that an object hidden from them exists.
     #[must_use]
     pub fn as_told(mut self) -> Self {
         if self.outcome == Outcome::Refused {
@@ -139,11 +137,11 @@ impl Record {
     }
 }
 
-/// The text of a statement as records have it.
+/// The text of a statement as it is logged.
 pub(super) fn display_text(sql: &str) -> String {
     let mut read = sql.trim();
     if read.len() > MAX_READ {
-        // Not within a word, of which the rest may be what shows that it holds a secret.
+        // Do not cut within a word, because the rest of it may be what identifies it as containing a secret.
         let end = read.floor_char_boundary(MAX_READ);
         let (begin, _) = read.split_at(end);
         read = begin.rfind(char::is_whitespace).and_then(|end| begin.get(..end)).unwrap_or_default();
@@ -153,7 +151,7 @@ pub(super) fn display_text(sql: &str) -> String {
     if read.len() < sql.trim().len() && !shown.ends_with('…') { format!("{shown}…") } else { shown }
 }
 
-/// The first word of a text that is no statement, if statements begin with it.
+/// The first word of unparsable text, if it is a statement keyword.
 pub(super) fn first_word(sql: &str) -> Option<&'static str> {
     let sql = sql.trim_start();
     let end = sql.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(sql.len());
@@ -168,7 +166,7 @@ fn cut(text: &str, most: usize) -> String {
     }
 }
 
-/// Times as `2026-12-23T08:15:30.123Z`.
+/// Serializes times as `2026-12-23T08:15:30.123Z`.
 mod rfc3339 {
     use serde::{Deserializer, Serializer, de};
 
@@ -198,7 +196,7 @@ mod tests {
         let long = format!("INSERT INTO t VALUES {}", "(1), ".repeat(3_000));
         let shown = display_text(&long);
         assert!(shown.len() <= MAX_TEXT + 3 && shown.starts_with("INSERT INTO t") && shown.ends_with('…'));
-        // Whichever byte the cut comes at.
+        // Try every truncation offset.
         for before in MAX_READ - 80..MAX_READ {
             for secret in ["IDENTIFIED BY 'hush'", "secret_key = hush", "FROM https://me:hush@h/?sig=hush x"]
             {

@@ -1,4 +1,4 @@
-//! Which sign-ins get a record of their own: as many as nobody can fill a disk with.
+//! Rate limits for sign-in records, so that clients cannot fill the disk with them.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use stevedore_types::clock::UnixMillis;
 
 const MINUTE_MS: i64 = 60_000;
-/// Failures that are recorded in a minute: of one address, and of all.
+/// Failures recorded per minute: for one address, and in total.
 const MAX_PER_ADDRESS: u32 = 10;
 const MAX_SIGN_INS: u32 = 100;
-/// Clients that show a password or a token with each call sign in once in this time.
+/// Clients that send a password or token with every call get one sign-in record per this interval.
 const SHOWN_AGAIN_MS: i64 = 3_600_000;
 const MAX_REMEMBERED: usize = 10_000;
 
@@ -25,12 +25,12 @@ struct Failures {
 #[derive(Debug, Default)]
 pub(super) struct SignIns {
     failures: Mutex<Failures>,
-    /// Who has signed in without a session, and when.
+    /// The users who have signed in without a session, and when.
     shown: Mutex<HashMap<(String, Option<IpAddr>), UnixMillis>>,
 }
 
 impl SignIns {
-    /// Whether a failed sign-in gets a record, and if so, how many had none since the last one.
+    /// If a failed sign-in should be recorded, returns the number of unrecorded failures since the last record.
     pub(super) fn take_failure(&self, from: Option<IpAddr>, now_ms: UnixMillis) -> Option<u64> {
         let mut failures = self.failures.lock();
         let minute = now_ms / MINUTE_MS;
@@ -48,7 +48,7 @@ impl SignIns {
         Some(std::mem::take(&mut failures.left_out))
     }
 
-    /// Whether a user who shows a password or a token with a call has not done so for long.
+    /// Whether a user who sends a password or token with a call is due for a new sign-in record.
     pub(super) fn is_new(&self, user: &str, from: Option<IpAddr>, now_ms: UnixMillis) -> bool {
         let mut shown = self.shown.lock();
         if shown.len() >= MAX_REMEMBERED {
@@ -77,7 +77,7 @@ mod tests {
         let address = |last: u8| Some(IpAddr::from([10, 0, 0, last]));
         let taken = (0..1_000).filter(|_| sign_ins.take_failure(address(1), 0).is_some()).count();
         assert_eq!(taken, 10);
-        // The next record tells of the others, once.
+        // The next record reports the unrecorded failures, once.
         assert_eq!(sign_ins.take_failure(address(2), 1), Some(990));
         assert_eq!(sign_ins.take_failure(address(2), 1), Some(0));
         let taken = (0..=255).filter(|last| sign_ins.take_failure(address(*last), 2).is_some()).count();

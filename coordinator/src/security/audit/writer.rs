@@ -1,4 +1,4 @@
-//! The thread that writes records: nobody who works for a client waits for a disk, or for whoever reads standard output.
+//! The thread that writes records, so that request handlers never wait for the disk or for a reader of standard output.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -16,36 +16,36 @@ use super::files::Files;
 use super::record::{Record, display_text, first_word};
 use crate::config::{AuditConfig, AuditTarget};
 
-/// Records that wait to be written.
+/// The capacity of the queue, in records.
 const QUEUE: usize = 4_096;
-/// Bytes that are written at a time.
+/// Bytes written at a time.
 const BATCH: usize = 256 << 10;
-/// How often old files are looked for while nothing is written.
+/// How often to check for old files while the log is idle.
 const TIDY_EVERY: Duration = Duration::from_secs(3_600);
 pub(super) const DROPPED: &str = "stevedore_audit_records_dropped_total";
 
-/// The text that a record shows, not masked yet.
+/// A record's statement text, before masking.
 #[derive(Debug, Default)]
 pub(super) enum Text {
     #[default]
     None,
     Statement(String),
-    /// What cannot be read as one: anything in it may be a secret.
+    /// Text that could not be parsed as a statement. Any part of it may be a secret.
     Unreadable(String),
 }
 
 #[derive(Debug)]
 enum Message {
     Record(Box<Record>, Text),
-    /// Answered once all that came before is written.
+    /// Acknowledged once all earlier messages are written.
     Written(oneshot::Sender<()>),
 }
 
-/// The way to the thread. It ends once nobody holds one.
+/// A handle to the writer thread, which exits when the last handle is dropped.
 #[derive(Debug)]
 pub(super) struct Queue {
     messages: SyncSender<Message>,
-    /// What did not fit since the thread last looked.
+    /// Records dropped since the thread last checked.
     dropped: Arc<AtomicU64>,
 }
 
@@ -53,7 +53,7 @@ impl Queue {
     /// Starts the thread.
     ///
     /// # Errors
-    /// Internal, if the system gives no thread.
+    /// Internal if the thread cannot be spawned.
     pub(super) fn start(config: AuditConfig, folder: PathBuf, clock: Arc<dyn Clock>) -> Result<Self> {
         counter!(DROPPED).increment(0);
         let (messages, queued) = sync_channel(QUEUE);
@@ -73,7 +73,7 @@ impl Queue {
         Ok(Self { messages, dropped })
     }
 
-    /// Hands over a record, or counts it where there is no room.
+    /// Queues a record, or counts it as dropped if the queue is full.
     pub(super) fn push(&self, record: Box<Record>, text: Text) {
         if self.messages.try_send(Message::Record(record, text)).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -81,10 +81,10 @@ impl Queue {
         }
     }
 
-    /// Waits until what was handed over is written; not for long.
+    /// Waits up to `patience` for the queued records to be written.
     pub(super) async fn written(&self, patience: Duration) {
         let (answer, written) = oneshot::channel();
-        // A full queue is behind anyway.
+        // If the queue is full, the writer is too far behind to wait for.
         if self.messages.try_send(Message::Written(answer)).is_ok() {
             let _ = tokio::time::timeout(patience, written).await;
         }
@@ -96,7 +96,7 @@ struct Writer {
     to_stdout: bool,
     clock: Arc<dyn Clock>,
     dropped: Arc<AtomicU64>,
-    /// Records that could not be written since the last that could.
+    /// Records lost since the last successful write.
     lost: u64,
     is_stdout_lost: bool,
 }
@@ -130,7 +130,7 @@ impl Writer {
                 self.write(&lines, records);
             }
             for answer in waiting {
-                // Who asked may have gone.
+                // The requester may have stopped waiting.
                 let _ = answer.send(());
             }
         }
@@ -151,7 +151,7 @@ impl Writer {
             }
             Ok(()) => {}
             Err(error) => {
-                // Told once, however long it goes on: the metric has the number.
+                // Log this once, however long it lasts. The metric has the count.
                 if self.lost == 0 {
                     tracing::error!(%error, "the audit log cannot be written: statements continue without being recorded");
                 }
@@ -181,7 +181,7 @@ fn add_line(lines: &mut Vec<u8>, mut record: Record, text: &Text) {
     let before = lines.len();
     match serde_json::to_writer(&mut *lines, &record) {
         Ok(()) => lines.push(b'\n'),
-        // Texts and numbers always serialise.
+        // Strings and numbers always serialize.
         Err(_) => lines.truncate(before),
     }
 }

@@ -1,6 +1,7 @@
-//! That all coordinators have the cluster's keys.
+//! Checks that every coordinator has the cluster's keys.
 //!
-//! The cluster's keys are those that the majority needs: a coordinator that lacks one of them ends, whoever leads.
+//! The cluster's keys are those that a majority needs. A coordinator that lacks one of them exits, regardless of which one is
+//! the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +13,14 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::peers::Peers;
 use crate::security::key_ring::{KeyRing, MISSING_KEY};
 
-/// Between two rounds of questions, while no majority has answered.
+/// The delay between rounds of requests, until a majority has responded.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// Asks the other coordinators which keys they need. Answers whether those of a majority, this one with it, are here; if
-/// not, too few have answered.
+/// Asks the other coordinators which keys they need. Returns true if this coordinator has the keys that a majority
+/// (including itself) needs, and false if too few have responded.
 ///
 /// # Errors
-/// Invalid input, where a majority needs a key that is not here.
+/// Invalid input if a majority needs a key that this coordinator lacks.
 pub async fn agrees(peers: &Peers, own: &KeyRing) -> Result<bool> {
     let needed = peers.needed_sealing_keys().await;
     judge(&own.ids(), &needed, peers.majority())
@@ -45,7 +46,7 @@ fn judge(own: &[String], needed: &[Vec<String>], majority: usize) -> Result<bool
     }
 }
 
-/// Asks until a majority has answered, then waits for the end.
+/// Repeats the check until a majority has responded, then waits for shutdown.
 ///
 /// # Errors
 /// As [`agrees`].
@@ -85,10 +86,10 @@ mod tests {
 
     #[test]
     fn while_the_key_changes_both_are_needed() {
-        // Coordinators start with the new key one after the other, before and while it is taken.
+        // Coordinators restart with the new key one at a time, before and during the rotation.
         assert!(judged("new old", &["old", "old"], 2).unwrap());
         assert!(judged("new old", &["new old", "old"], 2).unwrap());
-        // Too early without the old one, too late without the new one.
+        // It is too early to drop the old key, or too late to lack the new one.
         let refused = judged("new", &["new old", "new old"], 2).unwrap_err().to_string();
         assert!(refused.contains("have key old"), "{refused}");
         let refused = judged("old", &["new", "new"], 2).unwrap_err().to_string();

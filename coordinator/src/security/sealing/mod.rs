@@ -1,10 +1,9 @@
-//! The keys that seal secrets: where a coordinator has them from, that all coordinators have the same, and how secrets
-//! come under another one.
+//! Sealing keys, which encrypt secrets: where a coordinator gets them, how coordinators agree on them, and key rotation.
 //!
-//! Operators give each coordinator the new key before the old one, in any order, and then ask for the change
-//! ([`Sealing::rotate`]). The replicated state says which key seals, so all coordinators change at once; the leader seals
-//! the secrets anew and retires the old key. Whoever leads goes on with that, since nothing but the state says how far it
-//! is. A coordinator that lacks a key which the cluster needs ends.
+//! The operator configures the new key ahead of the old one on each coordinator, in any order, and then requests the rotation
+//! ([`Sealing::rotate`]). The replicated state records the active key, so all coordinators switch together. The leader then
+//! re-encrypts the secrets and retires the old key. Any leader can resume that, because its progress is recorded only in the
+//! state. A coordinator that lacks a key which the cluster needs exits.
 
 mod agreement;
 mod report;
@@ -25,10 +24,10 @@ pub use self::source::{existing_keys, key_file, keys, store_keys};
 use crate::cluster::replica::Replica;
 use crate::security::key_ring::KeyRing;
 
-/// What was missed is found then.
+/// Polling catches changes whose events were missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Takes over which keys the replicated state says are used.
+/// Updates the key ring with the keys that the replicated state records as in use.
 pub fn take_over(replica: &Replica, keys: &KeyRing) -> Result<Option<SealingKeys>> {
     let known = sealing_keys(&*replica.local())?;
     if let Some(known) = &known {
@@ -37,16 +36,16 @@ pub fn take_over(replica: &Replica, keys: &KeyRing) -> Result<Option<SealingKeys
     Ok(known)
 }
 
-/// Does so whenever they change, until shutdown.
+/// Updates the key ring whenever the keys in use change, until shutdown.
 ///
 /// # Errors
-/// Invalid input, where the others need a key that is not here; storage.
+/// Invalid input if the others need a key that this coordinator lacks; storage.
 pub async fn follow(replica: Replica, keys: Arc<KeyRing>, shutdown: CancellationToken) -> Result<()> {
     let mut events = replica.events();
     loop {
         let known = take_over(&replica, &keys)?;
         if known.is_some_and(|known| known.all().any(|key| keys.get(key).is_none())) {
-            // Lost, or this coordinator was started without it just as it came into use.
+            // Either the key is lost, or this coordinator was started without it just as it came into use.
             agrees(replica.peers(), &keys).await?;
         }
         tokio::select! {
@@ -59,7 +58,7 @@ pub async fn follow(replica: Replica, keys: Arc<KeyRing>, shutdown: Cancellation
 /// Waits until the keys have changed, or may have.
 async fn changed(events: &mut tokio::sync::broadcast::Receiver<Event>, longest: Duration) {
     let changed = async {
-        // A receiver that lags has missed something: that is reason enough to look.
+        // A lagging receiver has missed events, which is also a reason to check the keys.
         while events.recv().await.is_ok_and(|event| event != Event::SealingKeysChanged) {}
     };
     let _ = tokio::time::timeout(longest, changed).await;

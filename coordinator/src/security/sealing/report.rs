@@ -1,4 +1,4 @@
-//! What an operator is told of the sealing keys.
+//! The sealing key status report for operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::Sealing;
 use crate::security::sign_in::SESSION_LIFE_MS;
 
 impl Sealing {
-    /// Which keys there are, who has them, and what needs them.
+    /// Reports which keys exist, which coordinators have them, and what needs them.
     ///
     /// # Errors
     /// Unavailable; storage.

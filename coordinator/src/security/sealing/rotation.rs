@@ -1,4 +1,4 @@
-//! Another key for the cluster's secrets: when it is taken, and the work of the leader that follows.
+//! Sealing key rotation: activating a new key, and the leader's re-encryption of secrets afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -24,55 +24,57 @@ use crate::cluster::replica::Replica;
 use crate::jobs::planner::plan::JobPlan;
 use crate::security::key_ring::{KeyRing, MISSING_KEY};
 
-/// The feature level that knows which key seals.
+/// The feature level from which the state records the active key.
 const LEVEL: u32 = 1;
-/// While something is left to do.
+/// The delay between rounds while work remains.
 const GO_ON_AFTER: Duration = Duration::from_millis(500);
-/// Statements that were on their way when the key changed have come to the state by then, milliseconds.
+/// Statements that were in flight when the key changed have reached the state after this long.
 const SETTLED_AFTER_MS: i64 = 2_000;
 
-/// Changes the key that secrets are sealed with.
+/// Rotates the key that encrypts secrets.
 #[derive(Clone)]
 pub struct Sealing {
     pub(super) replica: Replica,
     pub(super) keys: Arc<KeyRing>,
     warehouse: Store,
-    /// Where this coordinator keeps the keys that it makes itself; `None`: it was given them.
+    /// The file for the keys that this coordinator generates itself; `None` if its keys were configured.
     key_file: Option<PathBuf>,
-    /// One change is begun at a time.
+    /// Ensures that only one rotation begins at a time.
     begins: Arc<Mutex<()>>,
 }
 
-/// What still lies under older keys.
+/// What is still encrypted with older keys.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Left {
-    /// Running jobs have secrets under them.
+    /// Running jobs have secrets that use them.
     jobs: bool,
-    /// Statements may be on their way that bring more.
+    /// In-flight statements may add more such secrets.
     settling: bool,
-    /// Objects whose secrets cannot be opened here.
+    /// Objects whose secrets this coordinator cannot decrypt.
     lost: BTreeSet<String>,
 }
 
 impl Sealing {
-    /// Of this node's keys. `key_file` is where it keeps them, if it makes them itself; plans of jobs lie in the warehouse.
+    /// `key_file` is where this node stores its keys, if it generates them itself. `warehouse` is needed to read the plans of
+    /// jobs.
     pub fn new(replica: Replica, keys: Arc<KeyRing>, warehouse: Store, key_file: Option<PathBuf>) -> Self {
         Self { replica, keys, warehouse, key_file, begins: Arc::default() }
     }
 
-    /// Has the newest key of all coordinators seal from now on. The leader seals everything else anew, in the background.
-    /// Asked again, it changes nothing.
+    /// Activates the newest key, which all coordinators must have. The leader re-encrypts existing secrets in the background.
+    /// Repeating the request changes nothing.
     ///
     /// # Errors
-    /// Conflict, where the coordinators differ in their newest key; unavailable, where one does not answer; invalid input,
-    /// where there is no other key than the one that seals.
+    /// Conflict if the coordinators differ in their newest key; unavailable if one does not respond; invalid input if there is
+    /// no
+    /// key other than the active one.
     pub async fn rotate(&self) -> Result<v1::RotateSealingKeyResponse> {
         self.replica.require_level(LEVEL, "changing the sealing key")?;
         let _one_at_a_time = self.begins.lock().await;
         let used = self.used().await?;
         let is_alone = self.replica.peers().is_empty();
         let makes_key = self.key_file.as_ref().filter(|_| is_alone);
-        // One that was made before, and not taken since the coordinator died, is as good as a new one.
+        // Reuse a key that was generated earlier but never activated because the coordinator died.
         if let Some(file) = makes_key
             && used.older.is_empty()
             && self.keys.ids().first() == Some(&used.key_id)
@@ -90,7 +92,7 @@ impl Sealing {
         Ok(v1::RotateSealingKeyResponse { key_id: newest, key_file })
     }
 
-    /// The keys in use. Where nobody has said which, or the one that sealed is lost, it is that of the majority.
+    /// The keys in use. If the state records none, or the active key is lost, the majority's key is used.
     async fn used(&self) -> Result<SealingKeys> {
         let known = sealing_keys(&*self.replica.read().await?)?;
         if let Some(known) = known.filter(|known| self.keys.get(&known.key_id).is_some()) {
@@ -105,7 +107,7 @@ impl Sealing {
         known.ok_or_else(|| Error::internal("the sealing key that was just set is missing"))
     }
 
-    /// The newest key of this coordinator, if it is that of all others too.
+    /// This coordinator's newest key, provided that it is also the newest on all others.
     async fn newest_of_all(&self) -> Result<String> {
         let own = self.keys.ids();
         let peers = self.replica.peers();
@@ -132,7 +134,7 @@ impl Sealing {
         own.into_iter().next().ok_or_else(|| Error::internal("this coordinator has no sealing key"))
     }
 
-    /// Seals secrets anew and retires older keys whenever this node leads, until shutdown.
+    /// Re-encrypts secrets and retires older keys whenever this node is the leader, until shutdown.
     pub async fn keep(self, shutdown: CancellationToken) {
         let status = self.replica.status();
         while_leading(status, shutdown, move |term| {
@@ -173,7 +175,7 @@ impl Sealing {
         }
     }
 
-    /// Does what can be done now.
+    /// Re-encrypts what it can now, and returns what remains.
     async fn reseal(&self) -> Result<Left> {
         if self.replica.level()? < LEVEL {
             return Ok(Left::default());
@@ -220,7 +222,7 @@ impl Sealing {
         Ok(left)
     }
 
-    /// The keys that secrets in the plans of running jobs are sealed with, each with the number of jobs.
+    /// The keys that encrypt secrets in the plans of running jobs, each with its number of jobs.
     pub(super) async fn keys_of_jobs(&self, view: &dyn ReadView) -> Result<BTreeMap<String, u32>> {
         let mut found = BTreeMap::new();
         for id in jobs::live_jobs(view)? {
@@ -235,7 +237,7 @@ impl Sealing {
         let Some(spec) = jobs::job_spec(view, id)? else { return Ok(BTreeSet::new()) };
         match JobPlan::load(&spec.plan, &self.warehouse).await {
             Ok(plan) => Ok(plan.sources().into_iter().flat_map(|source| source.sealing_keys()).collect()),
-            // It has ended meanwhile, and its plan is gone.
+            // The job has ended in the meantime, and its plan is gone.
             Err(_) if !jobs::live_jobs(&*self.replica.local())?.contains(&id) => Ok(BTreeSet::new()),
             Err(error) => Err(error),
         }

@@ -1,4 +1,4 @@
-//! Where a coordinator has its sealing keys from: its configuration, or a file that it made itself.
+//! Loads a coordinator's sealing keys from its configuration, or from a key file that it generated.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -11,10 +11,10 @@ use crate::config::CoordinatorConfig;
 
 const KEY_FILE: &str = "sealing.key";
 
-/// The configured keys, or those that this node made for itself, the newest first.
+/// The configured keys, or those that this node generated, newest first.
 ///
 /// # Errors
-/// Invalid input, for a text that is no key; storage.
+/// Invalid input for a string that is not a valid key; storage.
 pub fn keys(config: &CoordinatorConfig) -> Result<Vec<SealingKey>> {
     match existing_keys(config)? {
         Some(keys) => Ok(keys),
@@ -22,7 +22,7 @@ pub fn keys(config: &CoordinatorConfig) -> Result<Vec<SealingKey>> {
     }
 }
 
-/// The same, where there are any already.
+/// Like [`keys`], but returns `None` instead of generating a key.
 ///
 /// # Errors
 /// As [`keys`].
@@ -40,13 +40,13 @@ pub fn existing_keys(config: &CoordinatorConfig) -> Result<Option<Vec<SealingKey
     }
 }
 
-/// Writes the keys that a configuration has into its data folder, for a coordinator that is not given any.
+/// Writes the configured keys to the data directory, so that a coordinator can start there without configured keys.
 pub fn store_keys(config: &CoordinatorConfig) -> Result<()> {
     let (Some(text), path) = (&config.sealing_key, key_file(config)) else { return Ok(()) };
     replace_private(&path, text.trim_end()).map_err(|e| of_file(&path, e))
 }
 
-/// Where a coordinator keeps the keys that it made for itself: one a line, the newest first.
+/// The file in which a coordinator stores its generated keys: one per line, newest first.
 pub fn key_file(config: &CoordinatorConfig) -> PathBuf {
     config.data_dir.join(KEY_FILE)
 }
@@ -63,7 +63,7 @@ fn of_file(path: &Path, error: std::io::Error) -> Error {
     Error::from(error).context(format!("sealing key '{}'", path.display()))
 }
 
-/// Makes a key and puts it before those that the file has. Older backups open with those.
+/// Generates a key and prepends it to the file. The older keys are kept to decrypt older backups.
 pub(super) fn add_key(path: &Path) -> Result<SealingKey> {
     let text = SealingKey::generate_text();
     let older = read(path)?.unwrap_or_default();
@@ -72,7 +72,7 @@ pub(super) fn add_key(path: &Path) -> Result<SealingKey> {
     SealingKey::from_text(text.expose())
 }
 
-/// Writes a file that only its owner may read, durably and as a whole.
+/// Atomically and durably writes a file that only its owner can read.
 fn replace_private(path: &Path, text: &str) -> std::io::Result<()> {
     let new = path.with_extension("new");
     let mut file =
@@ -98,7 +98,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(KEY_FILE);
         let old = add_key(&path).unwrap();
-        // As release 0.1 wrote it: the key alone.
+        // The format of release 0.1: only the key.
         assert_eq!(std::fs::read_to_string(&path).unwrap().len(), 44);
         let new = add_key(&path).unwrap();
         let kept = SealingKey::all_from_text(&std::fs::read_to_string(&path).unwrap()).unwrap();

@@ -1,7 +1,7 @@
-//! Access tokens: what programs show in the place of a password, alone or with their user's name.
+//! Access tokens, which programs present instead of a password, with or without a user name.
 //!
-//! A token's text holds its number and a secret of 256 random bits, so a plain hash is enough to know it by, and a right
-//! one is never held up by others that fail.
+//! A token contains its id and a secret of 256 random bits. A plain hash is therefore enough to verify it, and a valid token
+//! is never throttled because of other failed attempts.
 
 use std::net::IpAddr;
 
@@ -15,10 +15,10 @@ use stevedore_types::{Error, Result};
 
 use super::{Caller, Credential, SignIn, enabled, known_user};
 
-/// What access tokens begin with, so that they are known for what they are wherever they turn up.
+/// Makes access tokens recognizable wherever they appear.
 const PREFIX: &str = "stevedore_token_";
 
-/// A new secret, and what is kept of it.
+/// Generates a secret. Returns it with the hash to store.
 pub fn new_secret() -> (Secret<String>, String) {
     let mut bytes = [0; 32];
     rand::rng().fill_bytes(&mut bytes);
@@ -27,12 +27,12 @@ pub fn new_secret() -> (Secret<String>, String) {
     (Secret::new(secret), hash)
 }
 
-/// The text of a token, as its user gets it.
+/// The token string that the user receives.
 pub fn text_of(id: u64, secret: &Secret<String>) -> Secret<String> {
     Secret::new(format!("{PREFIX}{id}_{}", secret.expose()))
 }
 
-/// Whether a text is meant to be an access token.
+/// Whether a string looks like an access token.
 pub fn is_access_token(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
@@ -41,7 +41,7 @@ fn hash_of(secret: &str) -> String {
     hex::encode(Sha256::digest(secret))
 }
 
-/// The number and the secret in a token's text.
+/// Splits a token into its id and its secret.
 fn parts_of(text: &str) -> Option<(u64, &str)> {
     let (id, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
     Some((id.parse().ok()?, secret))
@@ -52,7 +52,7 @@ fn known_token(view: &dyn ReadView, text: &str) -> Result<Option<AccessToken>> {
     Ok(accounts::access_token(view, id)?.filter(|token| token.hash == hash_of(secret)))
 }
 
-/// Refuses a token that has expired, or whose user may not sign in.
+/// Rejects a token that has expired, or whose user may not sign in.
 pub(super) fn check_usable(view: &dyn ReadView, token: &AccessToken, now_ms: i64) -> Result<()> {
     if token.ends_on_ms <= now_ms {
         let ended = DateTime::from_timestamp_millis(token.ends_on_ms).unwrap_or_default();
@@ -70,7 +70,7 @@ pub(super) fn check_usable(view: &dyn ReadView, token: &AccessToken, now_ms: i64
 }
 
 impl SignIn {
-    /// Who shows an access token: alone, or as the password of a name.
+    /// Authenticates an access token, presented alone or as the password for a user name.
     pub(super) async fn of_access_token(
         &self,
         text: &str,
@@ -81,7 +81,7 @@ impl SignIn {
         if known.is_none() {
             let tried = parts_of(text).map_or_else(|| "a token".to_owned(), |(id, _)| format!("token {id}"));
             tokio::time::sleep(self.attempts.begin(&tried, from, self.replica.now_ms())?).await;
-            // It may have been made a moment ago, on another coordinator.
+            // It may have just been created on another coordinator.
             known = known_token(&*self.replica.read().await?, text)?;
             if known.is_some() {
                 self.attempts.succeeded(&tried, from);
@@ -102,7 +102,7 @@ impl SignIn {
         if let Some(name) = name
             && known_user(&*view, name)?.is_none_or(|user| user.name != token.user)
         {
-            // The error is logged, and what was typed as the name may be a password.
+            // The error is logged, so omit the supplied name, which may be a mistyped password.
             let owner = &token.user;
             return Err(failed(
                 Error::unauthenticated(format!(

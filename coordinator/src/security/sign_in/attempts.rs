@@ -1,7 +1,7 @@
-//! Slower answers to whoever guesses passwords.
+//! Throttles password guessing.
 //!
-//! Failures count by user and address together, and by user; further tries of that user are refused for a while. An address at
-//! which many names have failed is only paced, since a load balancer puts all users behind one.
+//! Failures are counted per user and address, and per user. Further attempts for that user are then rejected for a while. An
+//! address from which many names have failed is only slowed down, since a load balancer puts all users behind one address.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use stevedore_types::clock::UnixMillis;
 use stevedore_types::{Error, Result};
 
-/// Failures of this age count no more.
+/// Failures older than this no longer count.
 const FORGOTTEN_AFTER_MS: i64 = 15 * 60 * 1_000;
-/// What is remembered at most.
+/// The maximum number of tracked entries.
 const MAX_ENTRIES: usize = 20_000;
-/// Names that may fail at an address before its tries are paced, and the time between two tries from then on.
+/// The number of names that may fail from an address before it is slowed down, and the interval between attempts after that.
 const FREE_NAMES: u32 = 20;
 const PACE_MS: i64 = 100;
-/// A try that would have to wait longer for its turn is refused.
+/// An attempt that would have to queue for longer is rejected.
 const MAX_QUEUED_MS: i64 = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -30,7 +30,7 @@ enum Key {
     User(String),
 }
 
-/// A name may be as long as a header, and finds its user in any case.
+/// Normalizes a name, because it may be as long as a header, and it matches its user case-insensitively.
 fn normalized(user: &str) -> String {
     user.chars().take(100).collect::<String>().to_lowercase()
 }
@@ -43,7 +43,7 @@ struct Tries {
 }
 
 impl Tries {
-    /// Counts a try, and returns how many there are.
+    /// Counts an attempt, and returns the new count.
     fn add(&mut self, now_ms: UnixMillis) -> u32 {
         if now_ms - self.last_ms >= FORGOTTEN_AFTER_MS {
             *self = Self::default();
@@ -56,7 +56,7 @@ impl Tries {
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
     tries: Mutex<HashMap<Key, Tries>>,
-    /// Names share them by their hashes.
+    /// Striped locks, selected by the hash of the name.
     turns: [tokio::sync::Mutex<()>; 32],
     hasher: RandomState,
 }
@@ -70,15 +70,15 @@ fn too_many(wait_ms: i64) -> Error {
 }
 
 impl Attempts {
-    /// Waits until no other password of this name is being checked, so that the connections of a pool are one try.
+    /// Waits until no other password for this name is being checked, so that the connections of a pool count as one attempt.
     pub(super) async fn lock_of(&self, user: &str) -> tokio::sync::MutexGuard<'_, ()> {
         self.turns[self.hasher.hash_one(normalized(user)) as usize % self.turns.len()].lock().await
     }
 
-    /// Takes a try, which counts as failed until it has succeeded. Returns how long it must wait first.
+    /// Begins an attempt, which counts as failed until it succeeds. Returns how long it must wait first.
     ///
     /// # Errors
-    /// Unauthenticated, with how long to wait, if there were too many.
+    /// Unauthenticated, with the time to wait, after too many attempts.
     pub(super) fn begin(&self, user: &str, from: Option<IpAddr>, now_ms: UnixMillis) -> Result<Duration> {
         let mut tries = self.tries.lock();
         if tries.len() >= MAX_ENTRIES {
@@ -95,7 +95,7 @@ impl Attempts {
         if wait > 0 {
             return Err(too_many(wait));
         }
-        // How many tries are free, and the longest wait in ms.
+        // `free` is the number of unthrottled attempts, and `longest` the maximum wait in ms.
         let mut count = |key: Key, free: u32, longest: i64| {
             let known = tries.entry(key).or_default();
             if let Some(over) = known.add(now_ms).checked_sub(free) {
@@ -114,12 +114,12 @@ impl Attempts {
         Ok(Duration::from_millis(queued.unsigned_abs()))
     }
 
-    /// The try was a good one.
+    /// Records a successful attempt.
     pub(super) fn succeeded(&self, user: &str, from: Option<IpAddr>) {
         let (mut tries, user) = (self.tries.lock(), normalized(user));
         tries.remove(&Key::Both(user.clone(), from));
         tries.remove(&Key::User(user));
-        // The other names stay: one who knows a password may guess others'.
+        // Failures of other names still count: a client that knows one password may be guessing others.
         if let Some(known) = from.and_then(|from| tries.get_mut(&Key::Address(from))) {
             known.count = known.count.saturating_sub(1);
         }
@@ -147,7 +147,7 @@ mod tests {
         assert!(attempts.begin("ada", address(1), 2_999).unwrap_err().to_string().contains("in 1 s"));
         attempts.begin("ada", address(1), 3_000).unwrap();
         assert!(attempts.begin("ada", address(1), 3_000).unwrap_err().to_string().contains("in 4 s"));
-        // He himself, elsewhere, does not wait; nor do others.
+        // Neither the same user at another address nor other users have to wait.
         attempts.begin("ada", address(2), 3_000).unwrap();
         attempts.begin("bob", address(1), 3_000).unwrap();
     }

@@ -1,7 +1,7 @@
-//! The first administrator. The operator gives his password, or a new cluster that others can reach makes one up and
-//! prints it once.
+//! Creates the first administrator. Either the operator provides the password, or a new cluster that other hosts can reach
+//! generates one and prints it once.
 //!
-//! Must never close a cluster that was founded without accounts: its clients have no passwords.
+//! Never enables authentication on a cluster that was bootstrapped without accounts, because its clients have no passwords.
 
 use std::fs::File;
 use std::path::Path;
@@ -19,21 +19,23 @@ use super::passwords;
 use crate::cluster::replica::Replica;
 use crate::config::CoordinatorConfig;
 
-/// The name that he gets.
+/// The first administrator's name.
 pub const FIRST_USER: &str = "admin";
-/// Between two tries, while the catalog is not founded or not all coordinators know accounts.
+/// The retry delay while the catalog is not initialized, or not all coordinators support accounts.
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// Lies in a founder's data folder until there is a user, so that a restart in between does not leave the cluster open.
+/// A marker file in the founder's data directory. It exists until there is a user, so that a restart in between does not
+/// leave the cluster open.
 const OWED_FILE: &str = "first-user-owed";
 
-/// The administrator that this coordinator creates unless there are users.
+/// The administrator that this coordinator creates if there are no users.
 pub struct FirstUser {
     hash: PasswordHash,
-    /// The password, where the operator does not know it.
+    /// The password, if it was generated and the operator does not know it.
     to_print: Option<Secret<String>>,
 }
 
-/// Whether this coordinator is to create one. `given` is of the operator's password. Call it before the Raft store is made.
+/// Decides whether this coordinator should create the administrator. `given` is the hash of the operator's password. Call
+/// this before the Raft store is created.
 pub async fn plan(
     config: &CoordinatorConfig,
     given: Option<PasswordHash>,
@@ -54,7 +56,7 @@ pub async fn plan(
     Ok(Some(FirstUser { hash: passwords::hash(&password).await?, to_print: Some(password) }))
 }
 
-/// Whether this start founds a cluster, or an earlier one did and ended before there was a user. Blocks.
+/// Whether this start bootstraps a cluster, or an earlier one did and stopped before there was a user. Blocks.
 fn note_if_owed(data_dir: &Path, start: Start) -> Result<bool> {
     let owed = data_dir.join(OWED_FILE);
     let may_found = matches!(start, Start::Bootstrap | Start::OpenOrBootstrap);
@@ -65,10 +67,10 @@ fn note_if_owed(data_dir: &Path, start: Start) -> Result<bool> {
     Ok(owed.try_exists()?)
 }
 
-/// Creates the first administrator, or warns of a cluster that is open to others; then waits for the end.
+/// Creates the first administrator, or warns that the cluster is open to other hosts. Then waits for shutdown.
 ///
 /// # Errors
-/// None: what is in its way passes.
+/// None: failures are transient, and are retried.
 pub async fn settle(
     replica: Replica,
     first: Option<FirstUser>,
@@ -80,7 +82,7 @@ pub async fn settle(
             tracing::debug!(%error, "could not determine yet whether the cluster has users");
             tokio::time::sleep(TRY_AGAIN_AFTER).await;
         }
-        // Most data folders have none, and one that stays does nothing once there are users.
+        // Most data directories have no such file, and a leftover one has no effect once there are users.
         let _ = tokio::fs::remove_file(config.data_dir.join(OWED_FILE)).await;
     };
     tokio::select! {
@@ -106,10 +108,10 @@ async fn settle_once(replica: &Replica, first: Option<&FirstUser>, config: &Coor
     };
     create_once(replica, &first.hash).await?;
     let Some(password) = &first.to_print else { return Ok(()) };
-    // Each founder makes up a password, and the answer to a proposal may be lost: the state says whose counts.
+    // Each founder generates its own password, and a proposal's result may be lost, so check in the state which password won.
     let user = accounts::user(&*replica.read().await?, FIRST_USER)?;
     if user.is_some_and(|user| user.password == first.hash) {
-        // Not through the log, which may be filtered or sent elsewhere.
+        // Printed rather than logged, because the log may be filtered or forwarded.
         println!("The password of user '{FIRST_USER}', shown only this once: {}", password.expose());
     }
     Ok(())
@@ -129,7 +131,7 @@ async fn create_once(replica: &Replica, password: &PasswordHash) -> Result<()> {
         password: password.clone(),
         default_role: Some(ACCOUNT_ADMIN.to_owned()),
         disabled: false,
-        // Another coordinator may be as quick.
+        // Another coordinator may create it at the same time.
         if_not_exists: true,
         or_replace: false,
     };

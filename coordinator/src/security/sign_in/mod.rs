@@ -1,9 +1,9 @@
-//! Who calls: passwords, the tokens of sessions and of an issuer, and slower answers to whoever guesses.
+//! Authentication: passwords, session tokens, tokens from an issuer, and throttling of guesses.
 //!
-//! Comes in: what a call shows in its `authorization` header, and where it comes from. Goes out: the [`Caller`], or why
-//! he is not let in. Users are in the replicated state; tokens are sealed and carry what they mean, so that every
-//! coordinator knows those of the others. What is decided here may rest on a state that is a moment old: what somebody may
-//! do is decided again, on the latest one, by whoever does it.
+//! Takes a call's `authorization` header and its source address. Returns the [`Caller`], or the reason for rejecting the call.
+//! Users are stored in the replicated state. Session tokens are encrypted and self-contained, so every coordinator accepts
+//! the others' tokens. Authentication may use slightly stale state: the code that executes a request checks its permissions
+//! again on the latest state.
 
 pub mod access_tokens;
 mod attempts;
@@ -34,20 +34,19 @@ pub use self::tokens::{LIFE_MS as SESSION_LIFE_MS, SessionToken, is_session_toke
 use crate::cluster::replica::Replica;
 use crate::security::key_ring::KeyRing;
 
-/// Drivers written in Go leave the padding out.
+/// Go drivers omit the padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// By what a user has signed in.
+/// The credential with which a user signed in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Credential {
-    /// His password.
     Password,
-    /// An access token of this number.
+    /// The access token with this id.
     AccessToken(u64),
-    /// A token of the issuer, which says this of him.
+    /// A token from the issuer, with what it asserts about the user.
     Issuer(Issued),
 }
 
@@ -60,23 +59,22 @@ impl Credential {
     }
 }
 
-/// Who makes a call.
+/// The identity behind a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
-    /// There are no accounts: everybody may do everything, and is called what he says.
+    /// The cluster has no accounts: every caller has full access, under the name that they claim.
     Anybody,
     /// A user who has signed in.
     User {
         name: String,
-        /// The session whose token the call shows; none: it shows the password.
+        /// The session whose token the call presented; `None` if it presented the password.
         session: Option<SessionToken>,
-        /// By what he has signed in.
         credential: Credential,
     },
 }
 
 impl Caller {
-    /// On whose behalf the call is, with the user's usual roles.
+    /// The identity that the call acts as, with the user's default roles.
     pub fn who(&self) -> Identity {
         match self {
             Self::User { name, credential, .. } => Identity {
@@ -89,7 +87,7 @@ impl Caller {
         }
     }
 
-    /// The user's name, where there are accounts.
+    /// The user's name, if the cluster has accounts.
     pub fn user(&self) -> Option<&str> {
         match self {
             Self::User { name, .. } => Some(name),
@@ -98,20 +96,20 @@ impl Caller {
     }
 }
 
-/// What lets callers in.
+/// Authenticates callers.
 pub struct SignIn {
     replica: Replica,
     tokens: Tokens,
     passwords: Passwords,
     attempts: Attempts,
-    /// Whose tokens are taken besides those of the cluster.
+    /// The external issuer whose tokens are accepted in addition to the cluster's own.
     issuer: Option<Issuer>,
-    /// Nobody is let in before there is a user.
+    /// Reject all callers until a user exists.
     waits_for_users: bool,
 }
 
 impl SignIn {
-    /// For this node. With `waits_for_users` the first user is about to be made, and nobody comes before.
+    /// Set `waits_for_users` if the first user is about to be created, so that no caller is admitted before that.
     pub fn new(
         replica: Replica,
         keys: Arc<KeyRing>,
@@ -128,10 +126,10 @@ impl SignIn {
         })
     }
 
-    /// Who makes a call that shows this in its `authorization` header.
+    /// Authenticates a call by its `authorization` header.
     ///
     /// # Errors
-    /// Unauthenticated, with what is wrong; unavailable, while there is no user yet.
+    /// Unauthenticated, with the reason; unavailable while there is no user yet.
     pub async fn caller(&self, authorization: Option<&str>, from: Option<IpAddr>) -> Result<Caller> {
         let shown = authorization.and_then(|header| header.trim().split_once(' '));
         let shown = shown.map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest.trim()));
@@ -142,7 +140,7 @@ impl SignIn {
                 true => Err(Error::unavailable("the cluster's first administrator is being created")),
             };
         }
-        // Without an account the command line shows a random name for its session.
+        // Without an account, the CLI sends a random session id as its bearer token.
         match shown.filter(|(scheme, token)| scheme != "bearer" || uuid::Uuid::try_parse(token).is_err()) {
             None => Err(Error::unauthenticated("this cluster requires authentication, and no credentials were provided")
                 .hint("provide a user name and password; on the command line, use --user")),
@@ -167,7 +165,7 @@ impl SignIn {
         let now_ms = self.replica.now_ms();
         let session = self.tokens.open(token, sealing_keys(view)?.as_ref(), now_ms)?;
         let stamp = match session.credential {
-            // It goes on when the password is changed.
+            // Such a session survives a password change.
             Credential::AccessToken(id) => {
                 let token = accounts::access_token(view, id)?.ok_or_else(|| {
                     Error::unauthenticated("the access token that started this session was dropped")
@@ -209,10 +207,10 @@ impl SignIn {
         Ok(Caller::User { name: user.name, session: None, credential: Credential::Password })
     }
 
-    /// The user of a name and password.
+    /// Verifies a name and password, and returns the user.
     async fn check(&self, name: &str, password: &Secret<String>, from: Option<IpAddr>) -> Result<User> {
         let user = known_user(&*self.replica.local(), name)?.filter(|user| !user.password.is_none());
-        // What was right a moment ago is not slowed down by what others guess.
+        // A recently verified password is not throttled by other clients' guesses.
         let remembered = || user.as_ref().filter(|user| self.passwords.was_right(user, password));
         if let Some(user) = remembered() {
             return enabled(user);
@@ -230,7 +228,7 @@ impl SignIn {
             }
             None => {
                 metrics::counter!("stevedore_failed_sign_ins_total").increment(1);
-                // A name that is nobody's may be a password, typed into the wrong field.
+                // An unknown name may be a password that was typed into the wrong field.
                 let known = user.as_ref().map(|user| user.name.as_str());
                 tracing::warn!(user = known, ?from, "a sign-in failed");
                 Err(Error::unauthenticated(format!(
@@ -241,23 +239,23 @@ impl SignIn {
         }
     }
 
-    /// A token for a new session of a user who has signed in, which ends with what he did it by.
+    /// Issues a token for a new session of a signed-in user. The session ends when its credential does.
     ///
     /// # Errors
-    /// Unauthenticated, if the user or the access token has gone meanwhile.
+    /// Unauthenticated if the user or the access token was dropped in the meantime.
     pub async fn begin_session(&self, name: &str, credential: Credential) -> Result<String> {
         self.tokens.seal(&self.new_session(name, credential).await?)
     }
 
-    /// A token of a session that lasts `life_ms` from now at most.
+    /// Issues a session token that is valid for at most `life_ms` from now.
     ///
     /// # Errors
-    /// Internal, if the cipher fails.
+    /// Internal if the cipher fails.
     pub fn token_lasting(&self, session: &SessionToken, life_ms: i64) -> Result<String> {
         self.tokens.seal(&session.lasting(life_ms, self.replica.now_ms()))
     }
 
-    /// A new session, not sealed yet.
+    /// Creates a session, without encrypting its token yet.
     ///
     /// # Errors
     /// As [`SignIn::begin_session`].
@@ -275,7 +273,8 @@ impl SignIn {
         Ok(SessionToken::new(name, stamp, credential, self.replica.now_ms()))
     }
 
-    /// A newer token of the same session, once half of the time is over. Drivers take it from the answer to any call.
+    /// A fresh token for the same session, once half of its lifetime has passed. Drivers pick it up from the response to any
+    /// call.
     pub fn renewed(&self, session: &SessionToken) -> Option<String> {
         let renewed = session.renewed(self.replica.now_ms())?;
         self.tokens.seal(&renewed).ok()
@@ -292,7 +291,7 @@ impl SignIn {
     }
 }
 
-/// `user:password` of basic authentication.
+/// Decodes the `user:password` of basic authentication.
 pub fn basic_text(shown: &str) -> Option<String> {
     BASE64.decode(shown.trim()).ok().and_then(|text| String::from_utf8(text).ok())
 }
@@ -304,7 +303,7 @@ fn enabled(user: &User) -> Result<User> {
     Ok(user.clone())
 }
 
-/// A user by the name that somebody types: as it is, or in lower case, which names without quotes have.
+/// Looks up a user by a typed name: exactly, or in lower case, which is how unquoted names are stored.
 pub fn known_user(view: &dyn ReadView, name: &str) -> Result<Option<User>> {
     match accounts::user(view, name)? {
         Some(user) => Ok(Some(user)),

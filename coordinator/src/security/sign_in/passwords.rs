@@ -1,4 +1,5 @@
-//! Passwords: hashed by argon2id, which takes memory and time on purpose, so a few at a time and off the async threads.
+//! Password hashing with argon2id. It is deliberately slow and memory-intensive, so only a few hashes run concurrently, and
+//! never on the async threads.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -15,15 +16,15 @@ use tokio::sync::Semaphore;
 
 use super::access_tokens::is_access_token;
 
-/// Hashes that are computed at a time; each takes 19 MiB.
+/// Hashes computed concurrently; each takes 19 MiB.
 const CONCURRENCY: usize = 2;
 static TURNS: Semaphore = Semaphore::const_new(CONCURRENCY);
-/// Passwords have so many bytes.
+/// The allowed length of a password, in bytes.
 const LENGTH: std::ops::RangeInclusive<usize> = 8..=1_024;
-/// A password that was right is not hashed again for so long: some clients send it with each call.
+/// A verified password is not hashed again for this long, because some clients send it with every call.
 const REMEMBERED_FOR: Duration = Duration::from_secs(300);
 const MAX_REMEMBERED: usize = 10_000;
-/// Compared with where there is no such user, so that the time does not tell.
+/// A dummy hash for unknown users, so that timing does not reveal whether a user exists.
 const NOBODYS: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$c3RldmVkb3Jlc3RldmVkbw$4Xkm0aYNyQYZyF2DBmMFCYcXBcEzFCIRwiDb2Y5LBgk";
 
@@ -34,10 +35,10 @@ async fn computed<T: Send + 'static>(compute: impl FnOnce() -> Result<T> + Send 
         .map_err(|e| Error::internal(format!("hashing a password: {e}")))?
 }
 
-/// The hash of a new password.
+/// Hashes a new password.
 ///
 /// # Errors
-/// Invalid input, for one that is too short or too long.
+/// Invalid input if it is too short or too long.
 pub async fn hash(password: &Secret<String>) -> Result<PasswordHash> {
     let length = password.expose().len();
     if !LENGTH.contains(&length) {
@@ -62,7 +63,7 @@ pub async fn hash(password: &Secret<String>) -> Result<PasswordHash> {
     .await
 }
 
-/// Passwords that were right a moment ago.
+/// A cache of recently verified passwords.
 pub(super) struct Passwords {
     key: [u8; 32],
     right: Mutex<HashMap<[u8; 32], Instant>>,
@@ -77,7 +78,7 @@ impl Default for Passwords {
 }
 
 impl Passwords {
-    /// What a right password is remembered by: it says nothing without this process' key.
+    /// The digest under which a verified password is cached. It reveals nothing without this process's key.
     fn trace(&self, user: &User, password: &Secret<String>) -> [u8; 32] {
         let inner = Sha256::new_with_prefix(self.key)
             .chain_update(user.stamp.to_be_bytes())
@@ -86,13 +87,13 @@ impl Passwords {
         Sha256::new_with_prefix(self.key).chain_update(inner).finalize().into()
     }
 
-    /// Whether this password was the user's a moment ago, and nothing has changed since.
+    /// Whether this password was recently verified for the user, and nothing has changed since.
     pub(super) fn was_right(&self, user: &User, password: &Secret<String>) -> bool {
         let trace = self.trace(user, password);
         self.right.lock().get(&trace).is_some_and(|since| since.elapsed() < REMEMBERED_FOR)
     }
 
-    /// Whether a password is the user's.
+    /// Verifies the user's password.
     pub(super) async fn is_right(&self, user: Option<&User>, password: &Secret<String>) -> Result<bool> {
         if password.expose().len() > *LENGTH.end() {
             return Ok(false);

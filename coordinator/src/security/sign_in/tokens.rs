@@ -1,5 +1,5 @@
-//! Tokens of sessions: sealed, so that nobody reads or makes one without the cluster's key, and any coordinator takes
-//! those of the others.
+//! Session tokens. They are encrypted, so they cannot be read or forged without the cluster's key, and every coordinator
+//! accepts the others' tokens.
 
 use std::sync::Arc;
 
@@ -13,35 +13,34 @@ use uuid::Uuid;
 use super::Credential;
 use crate::security::key_ring::KeyRing;
 
-/// How long a token is taken. Clients that take newer ones stay signed in.
+/// How long a token is valid. Clients that pick up renewed tokens stay signed in.
 pub const LIFE_MS: i64 = 24 * 3_600 * 1_000;
-/// What tokens begin with, so that they are known for what they are wherever they turn up.
+/// Makes session tokens recognizable wherever they appear.
 const PREFIX: &str = "stevedore-session-";
 const OWNER: &str = "session";
 
-/// What the token of a session says.
+/// The content of a session token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionToken {
-    /// Names the session; no secret.
+    /// Identifies the session. It is not secret.
     pub id: Uuid,
-    /// Whose it is.
     pub user: String,
-    /// What it began with.
+    /// The credential that started the session.
     pub(super) credential: Credential,
     /// The stamp that the user, or the access token, had when the session began.
     pub(super) stamp: u64,
     ends_on_ms: UnixMillis,
-    /// It was sealed with a key that may go before it ends.
+    /// The token was encrypted with a key that may be retired before the token expires.
     #[serde(skip)]
     is_of_older_key: bool,
 }
 
-/// Whether a text has the form of a session's token.
+/// Whether a string looks like a session token.
 pub fn is_session_token(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 
-/// When a token ends that is given now.
+/// The expiry time of a token that is issued now.
 fn end(credential: &Credential, now_ms: UnixMillis) -> UnixMillis {
     let latest = credential.issued().map_or(UnixMillis::MAX, |issued| issued.ends_on_ms);
     latest.min(now_ms + LIFE_MS)
@@ -53,12 +52,12 @@ impl SessionToken {
         Self { id, user, credential, stamp, ends_on_ms, is_of_older_key: false }
     }
 
-    /// The same session with a token for `life_ms` from now, or for as long as its credential lasts.
+    /// The same session with a token that is valid for `life_ms` from now, or until its credential expires.
     pub(super) fn lasting(&self, life_ms: i64, now_ms: UnixMillis) -> Self {
         Self { ends_on_ms: end(&self.credential, now_ms).min(now_ms + life_ms), ..self.clone() }
     }
 
-    /// The same session from now on, if half of the token's time is over, or the sealing key has changed.
+    /// Renews the token if half of its lifetime has passed, or the sealing key has changed.
     pub(super) fn renewed(&self, now_ms: UnixMillis) -> Option<Self> {
         let ends_on_ms = end(&self.credential, now_ms);
         let is_half_over = self.ends_on_ms - now_ms < LIFE_MS / 2 && ends_on_ms > self.ends_on_ms;
@@ -67,10 +66,10 @@ impl SessionToken {
     }
 }
 
-/// Seals and opens tokens.
+/// Encrypts and decrypts tokens.
 pub(super) struct Tokens(Arc<KeyRing>);
 
-/// Tokens have a key of their own, which all coordinators derive from the cluster's.
+/// Tokens have their own key, which every coordinator derives from the cluster's key.
 fn derived(key: &SealingKey) -> SealingKey {
     key.derive_key("tokens of sessions")
 }
@@ -86,8 +85,8 @@ impl Tokens {
         Ok(format!("{PREFIX}{}", derived(&self.0.sealing()).seal(OWNER, &Secret::new(text))?.data))
     }
 
-    /// The keys that open tokens besides the one that seals: newer ones, to which other coordinators may have changed
-    /// already, and the one before it, until all tokens have ended that it sealed. `used` is what the state says.
+    /// The keys that may decrypt tokens besides the active one. These are newer keys, to which other coordinators may have
+    /// switched already, and the previous key until all of its tokens have expired. `used` comes from the replicated state.
     fn other_keys(
         &self,
         sealing: &SealingKey,
@@ -102,7 +101,7 @@ impl Tokens {
         keys
     }
 
-    /// What a token says, if it is one of this cluster's and has not ended.
+    /// Decrypts a token, if this cluster issued it and it has not expired.
     pub(super) fn open(
         &self,
         token: &str,
@@ -206,7 +205,7 @@ mod tests {
         assert_eq!(session.renewed(LIFE_MS / 2 - 1), None);
         let renewed = session.renewed(LIFE_MS / 2 + 1).unwrap();
         assert_eq!((renewed.id, renewed.ends_on_ms), (session.id, LIFE_MS / 2 + 1 + LIFE_MS));
-        // What it came from ends it.
+        // A session ends when its credential expires.
         let issued = Issued { roles: Default::default(), ends_on_ms: LIFE_MS + 5 };
         let limited = SessionToken { credential: Credential::Issuer(issued), ..session };
         let renewed = limited.renewed(LIFE_MS - 1).unwrap();

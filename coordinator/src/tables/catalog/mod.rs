@@ -104,7 +104,7 @@ pub(crate) struct Receipt {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Conflict {
-    /// Another commit came first. A commit of several tables says to which.
+    /// Another commit came first. For a commit of several tables, this names the table.
     StaleBase(Option<TableId>),
     /// These jobs of a group have ended. The others can commit without them.
     JobsEnded(Vec<JobId>),
@@ -114,6 +114,6 @@ pub(crate) enum Conflict {
 pub(crate) enum Rejection {
     /// The job was aborted, or the transaction rolled back, for this reason.
     Ended(Error),
-    /// The commit was refused, or failed before it was sent.
+    /// The commit was rejected, or failed before it was sent.
     Failed(Error),
 }

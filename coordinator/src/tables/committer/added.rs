@@ -1,7 +1,8 @@
-//! The data files that a snapshot adds, from the workers' reports to their manifests.
+//! Turns the data files that workers report into the manifests of a snapshot.
 //!
-//! They stay JSON until their manifest is written. Parsed, the statistics of a wide table take several times the memory.
-//! So each is parsed twice: first to check it, so that a job with a bad report fails alone where several commit together.
+//! The files stay in JSON form until their manifest is written, because the parsed statistics of a wide table take several
+//! times as much memory. Each is therefore parsed twice. The first pass validates it, so that in a group commit only the job
+//! with a bad report fails.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,10 +18,10 @@ use super::manifests::{files_per_manifest, spec_of, write_manifest};
 use super::snapshot::{Change, NewSnapshot};
 use super::{Committer, failed};
 
-/// Manifests written at a time.
+/// Manifests written concurrently.
 const CONCURRENCY: usize = 4;
 
-/// Data files of one schema and partition spec, each of which can be parsed.
+/// Validated data files that share a schema and a partition spec.
 #[derive(Debug)]
 pub(super) struct AddedFiles {
     layout: Arc<Layout>,
@@ -44,7 +45,7 @@ impl Layout {
 }
 
 impl AddedFiles {
-    /// Checks and counts what workers reported.
+    /// Validates and counts the files that workers reported.
     pub(super) async fn check(
         json: Vec<Arc<str>>,
         metadata: &TableMetadata,
@@ -82,7 +83,7 @@ impl AddedFiles {
         &self.change
     }
 
-    /// Takes in files that were written with the same schema and spec.
+    /// Adds files that were written with the same schema and spec.
     pub(super) fn extend(&mut self, others: Self) {
         self.json.extend(others.json);
         self.change.added_too(&others.change);
@@ -90,7 +91,7 @@ impl AddedFiles {
 }
 
 impl Committer {
-    /// Manifests that add the files.
+    /// Writes the manifests that add the files.
     pub(super) async fn write_added(
         &self,
         metadata: &TableMetadata,
@@ -105,7 +106,7 @@ impl Committer {
                     self.manifest_writer(metadata, Some(snapshot), schema, spec, ManifestContentType::Data)?;
                 let filled = off_the_runtime(move || {
                     for json in &chunk {
-                        // A negative number means: the snapshot's own, inherited.
+                        // A negative sequence number means that it is inherited from the snapshot.
                         writer
                             .add_file(layout.parse(json)?, -1)
                             .map_err(|e| failed("adding a data file", e))?;
@@ -115,7 +116,7 @@ impl Committer {
                 write_manifest(filled.await?).await
             }
         };
-        // The futures are made before the stream: one that makes them as it goes is not `Send`.
+        // Collect the futures first: a stream that creates them lazily is not `Send`.
         let writes: Vec<_> = files.json.chunks(files_per_manifest(schema)).map(write).collect();
         stream::iter(writes).buffered(CONCURRENCY).try_collect().await
     }

@@ -1,4 +1,4 @@
-//! Versions that change columns or properties and no rows.
+//! Plans changes to a table's columns or properties, which change no rows.
 
 use std::collections::HashMap;
 
@@ -15,10 +15,10 @@ use stevedore_types::{Error, Result};
 use super::pending::schema_updates;
 use super::{Committer, PendingCommit, check_writable};
 
-/// Statements that change rows carry columns of their own beside those of the table, under names that begin so.
+/// The prefix of the internal columns that row-changing statements carry alongside the table's columns.
 const OWN_PREFIX: &str = "__target_";
 
-/// Refuses a name that no column of a table may have.
+/// Rejects reserved column names.
 ///
 /// # Errors
 /// Invalid input that names the column.
@@ -33,8 +33,8 @@ pub fn check_column_name(name: &str) -> Result<()> {
     .hint("give the column another name"))
 }
 
-/// Refuses a name for a column (a new one, or that of `id`) which a field of the table's partitioning has: the
-/// specification gives each name one meaning.
+/// Rejects a name for a column (a new one, or the column `id`) that a partition field already has. The Iceberg specification
+/// gives each name only one meaning.
 ///
 /// # Errors
 /// Invalid input that names the partition field.
@@ -43,7 +43,7 @@ pub(super) fn check_partition_names(metadata: &TableMetadata, id: Option<i32>, n
         field.name != name || (field.transform == Transform::Identity && Some(field.source_id) == id)
     };
     let default = metadata.default_partition_spec().fields().iter();
-    // A name that a column had before may come back beside a partitioning that is no longer used.
+    // A former column name may be reused even if a partition spec that is no longer in use has that name.
     let was_there = metadata.schemas_iter().any(|schema| schema.field_by_name(name).is_some());
     let former = metadata.partition_specs_iter().flat_map(|spec| spec.fields()).filter(|_| !was_there);
     let Some(field) = default.chain(former).find(|field| !is_free(field)) else { return Ok(()) };
@@ -57,12 +57,12 @@ pub(super) fn check_partition_names(metadata: &TableMetadata, id: Option<i32>, n
     .hint("give the column another name; a COPY can name the columns that it loads"))
 }
 
-/// The schema of a table with columns added at its end, and the properties that go with them. Pure:
-/// the same metadata, columns and ids reserved before give the same field ids.
+/// Returns the table's schema with columns appended, and their properties. Deterministic: the same metadata, columns and
+/// previously reserved ids produce the same field ids.
 ///
 /// # Errors
-/// Already exists for a name that is taken; invalid input for that of a partition field, and for a NOT NULL column,
-/// which the rows that are there already could not satisfy.
+/// Already exists if a name is taken; invalid input for the name of a partition field, and for a NOT NULL column, which
+/// existing rows could not satisfy.
 fn plan_new_columns(
     metadata: &TableMetadata,
     columns: &[Column],
@@ -98,7 +98,7 @@ fn plan_new_columns(
     Ok((rebuilt(current, fields)?, properties))
 }
 
-/// A schema with other fields under the same id, its identifier fields kept where they still exist.
+/// A schema with the same id and different fields. Identifier fields are kept if they still exist.
 pub(super) fn rebuilt(current: &Schema, fields: Vec<NestedFieldRef>) -> Result<Schema> {
     let identifiers: Vec<i32> =
         current.identifier_field_ids().filter(|id| fields.iter().any(|field| field.id == *id)).collect();
@@ -111,10 +111,10 @@ pub(super) fn rebuilt(current: &Schema, fields: Vec<NestedFieldRef>) -> Result<S
 }
 
 impl Committer {
-    /// ALTER TABLE ADD COLUMN. Field ids up to `last_reserved_id` are those of loads that bring columns.
+    /// ALTER TABLE ADD COLUMN. Field ids up to `last_reserved_id` are reserved by loads that add columns.
     ///
     /// # Errors
-    /// Already exists for a name that is taken; invalid input for a NOT NULL column of a table with rows; storage.
+    /// Already exists if a name is taken; invalid input for a NOT NULL column in a table with rows; storage.
     pub(crate) async fn plan_add_columns(
         &self,
         metadata: &TableMetadata,
@@ -144,7 +144,7 @@ impl Committer {
             return Err(Error::invalid(format!("the table is partitioned by column '{name}'")));
         }
         let schema = rebuilt(metadata.current_schema(), fields)?;
-        // Its exact type stays: snapshots that have the column can still be read.
+        // Keep the property with its exact type, because snapshots that have the column can still be read.
         let removed = [default_property(field.id)];
         self.change_schema(metadata, schema, HashMap::new(), &removed).await
     }
@@ -176,8 +176,7 @@ impl Committer {
     /// ALTER TABLE MODIFY COLUMN.
     ///
     /// # Errors
-    /// Not found; invalid input for a type that the values which are there are not values of, for NOT NULL
-    /// where they may be NULL.
+    /// Not found; invalid input for a type that cannot represent the existing values, or for NOT NULL if they may be NULL.
     pub(crate) async fn plan_modify_columns(
         &self,
         metadata: &TableMetadata,

@@ -1,4 +1,4 @@
-//! Adding data files to a table, the first time and again on newer metadata.
+//! Plans appends of data files to a table, both initially and when rebasing onto newer metadata.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -27,15 +27,15 @@ pub struct Append {
     pub spec_id: i32,
     /// The job that wrote them.
     pub job_id: String,
-    /// The try at committing it.
+    /// Identifies this commit attempt.
     pub commit_id: String,
-    /// Now, by the leader's clock.
+    /// The current time, by the leader's clock.
     pub now_ms: UnixMillis,
-    /// More for the snapshot's summary.
+    /// Additional properties for the snapshot's summary.
     pub summary: BTreeMap<String, String>,
-    /// Columns that come with the rows. The data files were written with `schema_id` and these.
+    /// New columns that are added with the rows. The data files were written with `schema_id` plus these columns.
     pub evolution: Option<Evolution>,
-    /// What the table's folder is to say of loaded files.
+    /// The content of the commit's load record.
     pub loads: Loads,
 }
 
@@ -49,11 +49,11 @@ pub(crate) struct GroupAppend {
 }
 
 impl Committer {
-    /// A version with the data files added. On newer metadata this is the rebase. Without data files
-    /// there is still a snapshot, so that the job finds its commit.
+    /// Plans a version with the data files added. On newer metadata, this is the rebase. A snapshot is created even without
+    /// data files, so that the job can find its commit.
     ///
     /// # Errors
-    /// Conflict where the files no longer fit the table's columns or partitioning; storage.
+    /// Conflict if the files no longer fit the table's columns or partitioning; storage.
     pub(crate) async fn plan_append(
         &self,
         metadata: &TableMetadataRef,
@@ -65,10 +65,11 @@ impl Committer {
         self.finish_append(base, &[append], snapshot, files.change().clone(), added).await
     }
 
-    /// One version with the data files of all, which bring no columns. Those that no longer fit are left out.
+    /// Plans one version with the data files of several appends, none of which adds columns. Appends that no longer fit are
+    /// skipped.
     ///
     /// # Errors
-    /// Storage; the table's format cannot be written.
+    /// Storage; the table's format version cannot be written.
     pub(crate) async fn plan_group_append(
         &self,
         metadata: &TableMetadataRef,
@@ -106,7 +107,7 @@ impl Committer {
         Ok(GroupAppend { pending: Some(pending), rejected })
     }
 
-    /// The version whose new manifests are `added`.
+    /// Builds the version whose new manifests are `added`.
     async fn finish_append(
         &self,
         base: Base,
@@ -118,12 +119,12 @@ impl Committer {
         let written = added.iter().map(|manifest| manifest.manifest_path.clone()).collect();
         let mut manifests = self.live_manifests(&base.metadata).await?;
         self.merge_beside(&base.metadata, &snapshot, &mut manifests);
-        // The newest first, as other engines write them: scans of recent rows find them early.
+        // Newest first, as other engines write them, so that scans find recent rows early.
         let manifests = added.into_iter().chain(manifests).collect();
         self.finish_snapshot(base, appends, snapshot, Operation::Append, change, manifests, written).await
     }
 
-    /// The metadata to build on, and the files as they are in it.
+    /// Returns the metadata to build on, and the data files as validated against it.
     pub(super) async fn prepare_base(
         &self,
         metadata: &TableMetadataRef,
@@ -177,7 +178,7 @@ pub(super) struct Base {
     pub(super) totals: Totals,
 }
 
-/// The table with the columns that come with the rows, and their files.
+/// Returns the metadata with the append's new columns, the updates that add them, and the validated data files.
 async fn fit(
     current: &TableMetadataRef,
     append: &Append,
@@ -202,8 +203,8 @@ async fn fit(
     Ok((metadata, updates, files))
 }
 
-/// Whether files written with one schema can be read with another: every column that both have keeps
-/// its type (or a promotion of it), and columns that only the current one has may be NULL.
+/// Checks that files written with one schema can be read with another. Every shared column must keep its type or be
+/// promoted, and columns that only the current schema has must be nullable.
 fn check_fits(written: &Schema, current: &Schema) -> Result<()> {
     if written.schema_id() == current.schema_id() {
         return Ok(());

@@ -6,7 +6,7 @@ use stevedore_types::Result;
 
 use super::{Committer, failed, load_record};
 
-/// Files checked at a time.
+/// Files checked concurrently.
 const CONCURRENCY: usize = 32;
 
 impl Committer {

@@ -1,4 +1,4 @@
-//! The first version of a table.
+//! Creates the first version of a table.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ use super::{Committer, failed};
 /// One field of PARTITION BY.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionField {
-    /// The column, in any case.
+    /// The column's name, matched case-insensitively.
     pub column: String,
     /// `Transform::from_str` reads `identity`, `year`, `bucket[16]`, `truncate[4]`, …
     pub transform: Transform,
@@ -23,20 +23,19 @@ pub struct PartitionField {
 /// A table to create.
 #[derive(Debug, Clone)]
 pub struct NewTable {
-    /// The table's folder, absolute, nobody else's.
+    /// The absolute location of the table's directory, which it shares with nothing else.
     pub location: String,
     /// The columns; their ids are assigned here.
     pub schema: TableSchema,
     pub partition_by: Vec<PartitionField>,
-    /// Table properties beside those of the columns.
+    /// Table properties other than those of the columns.
     pub properties: HashMap<String, String>,
 }
 
-/// A table that exists as files and waits for the command that names it.
+/// A table whose files are written, but that is not in the catalog yet.
 #[derive(Debug, Clone)]
 pub struct Created {
     pub metadata: TableMetadata,
-    /// Where that stands.
     pub metadata_location: String,
     /// Its columns with their final field ids.
     pub schema: TableSchema,
@@ -46,7 +45,7 @@ impl Committer {
     /// Writes the first metadata of a table.
     ///
     /// # Errors
-    /// Invalid input where the columns or the partitioning make no table; storage.
+    /// Invalid input if the columns or the partitioning are not valid; storage.
     pub async fn create_table(&self, new: &NewTable) -> Result<Created> {
         let metadata = new_metadata(new)?;
         let schema = TableSchema::from_metadata(&metadata)?;
@@ -57,7 +56,7 @@ impl Committer {
     }
 }
 
-/// Each commit leaves a metadata file behind: so many are named by the next ones, older ones are deleted.
+/// Each commit leaves a metadata file behind. These properties limit how many the metadata log lists; older ones are deleted.
 pub(super) fn log_properties() -> HashMap<String, String> {
     let properties = [
         ("write.metadata.delete-after-commit.enabled", "true"),
@@ -98,7 +97,7 @@ fn new_metadata(new: &NewTable) -> Result<TableMetadata> {
         names.push(name.clone());
         spec = spec.add_partition_field(source.id, name, field.transform).map_err(invalid)?;
     }
-    // The builder assigns field ids anew, so the properties that are keyed by them come after it.
+    // The builder reassigns field ids, so the properties that are keyed by field id are set afterwards.
     let builder = TableMetadataBuilder::new(
         schema,
         spec.build(),

@@ -1,8 +1,8 @@
-//! Columns that come with rows: added in the same version as the rows, by the field ids that were reserved for them.
+//! Schema evolution: adds a load's new columns in the same version as its rows, under the field ids reserved for them.
 //!
-//! Pure. Whether a column is added, is there already (another load brought it under the same id) or no longer
-//! fits is decided by ids and names of the metadata at hand, so a rebase is the same call on newer metadata. Must
-//! never give a field id to a column other than the one it was reserved for.
+//! Pure logic. The ids and names in the given metadata determine whether a column is added, already exists (another load
+//! added it under the same id) or no longer fits. A rebase is therefore the same call on newer metadata. A field id is never
+//! given to a column other than the one that it was reserved for.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ pub struct Evolution {
     pub columns: Vec<Column>,
 }
 
-/// A schema with columns at its end, under the ids that they have; and the properties that go with them.
+/// Returns a schema with the columns appended under their existing ids, and the properties for those columns.
 ///
 /// # Errors
-/// Invalid input where they make no valid table.
+/// Invalid input if the result is not a valid table.
 pub fn with_columns(schema: &Schema, columns: &[Column]) -> Result<(Schema, HashMap<String, String>)> {
     let fields = schema.as_struct().fields().iter().cloned().chain(columns.iter().map(reserved_field));
     let types = |column: &Column| {
@@ -37,26 +37,26 @@ pub fn with_columns(schema: &Schema, columns: &[Column]) -> Result<(Schema, Hash
     Ok((rebuilt(schema, fields.collect())?, properties))
 }
 
-/// The field of a column whose nested fields have the ids after its own, as they were reserved.
+/// The field of a column. Its nested fields get the ids that follow its own, as they were reserved.
 fn reserved_field(column: &Column) -> NestedFieldRef {
     new_iceberg_field(column, column.id, &mut column.id.clone())
 }
 
 impl Evolution {
-    /// Refuses columns that are named as a field of the table's partitioning, before rows are written for them.
+    /// Rejects columns that have the name of a partition field, before any rows are written for them.
     ///
     /// # Errors
-    /// Invalid input that names column and partition field.
+    /// Invalid input that names the column and the partition field.
     pub fn check_names(&self, metadata: &TableMetadata) -> Result<()> {
         self.columns
             .iter()
             .try_for_each(|column| check_partition_names(metadata, Some(column.id), &column.name))
     }
 
-    /// The updates that add the columns, and the schema that files have which were written with `base` and them.
+    /// Returns the updates that add the columns, and the schema of files that were written with `base` plus these columns.
     ///
     /// # Errors
-    /// Conflict where a column can no longer be added: its name is taken, or it was dropped, or has another type.
+    /// Conflict if a column can no longer be added: its name is taken, it was dropped, or its type has changed.
     pub(super) fn updates(
         &self,
         current: &TableMetadata,
@@ -91,7 +91,7 @@ impl Evolution {
             }
             return Ok(false);
         }
-        // Its values of other files must not come back under these ones.
+        // Adding a dropped field id again would bring back its old values from other files.
         if current.schemas_iter().any(|schema| schema.field_by_id(*id).is_some()) {
             return Err(Error::conflict(format!("column '{name}' was dropped while the rows were written")));
         }

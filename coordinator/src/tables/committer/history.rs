@@ -1,4 +1,4 @@
-//! A table's history: which snapshots go, the version without them, and the files that only these had.
+//! Snapshot expiry: selects the snapshots that expire, plans the version without them, and finds the files that only they used.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -13,9 +13,9 @@ use super::manifests::CONCURRENCY;
 use super::sweep::file_name;
 use super::{Committer, HINT, PendingCommit, check_writable, failed};
 
-/// A stream that lags holds so many times the history that is kept without it.
+/// A lagging stream extends the table's retention by up to this factor.
 const HELD: usize = 10;
-/// Also where next to no history is kept: so many snapshots, and for so long.
+/// The minimum snapshot count and time for which streams hold history, even if the table retains almost none.
 const MIN_HELD: usize = 5_000;
 const MIN_HELD_MS: i64 = 5 * 24 * 3_600_000;
 
@@ -30,25 +30,25 @@ pub(crate) fn last_expiry_ms(metadata: &TableMetadata) -> Option<UnixMillis> {
 /// How much of a table's history is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
-    /// A snapshot is kept for so long after another one took its place.
+    /// How long a snapshot is kept after it was replaced.
     pub age_ms: i64,
-    /// The newest ones are kept, however old they are.
+    /// This many of the newest snapshots are kept, regardless of age.
     pub at_least: usize,
-    /// Older ones go, however new they are: each metadata file lists all of them.
+    /// Snapshots beyond this count expire regardless of age, because every metadata file lists all of them.
     pub at_most: usize,
 }
 
-/// The times that decide which snapshots go.
+/// The times that determine which snapshots expire.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
     pub now_ms: UnixMillis,
-    /// What was replaced before is read by nobody any more.
+    /// Snapshots that were replaced before this time have no readers left.
     pub unread_ms: UnixMillis,
 }
 
 impl Retention {
-    /// The snapshots that go. `offsets` are those of the table's streams, each of which needs what came after it.
-    /// Snapshots that a tag or branch retains are not among them.
+    /// The snapshots to expire. `offsets` are those of the table's streams, each of which needs the snapshots after its offset.
+    /// Snapshots that a tag or branch retains are excluded.
     pub fn expired(&self, metadata: &TableMetadata, moment: Moment, offsets: &[Option<i64>]) -> Vec<i64> {
         let read_from = offsets.iter().filter_map(|offset| sequence_of(metadata, *offset)).min();
         let mut expired = Vec::new();
@@ -94,7 +94,7 @@ impl Retention {
     }
 }
 
-/// Where a stream begins; before the first snapshot where it has no offset.
+/// The sequence number at which a stream starts. Without an offset, it starts before the first snapshot.
 fn sequence_of(metadata: &TableMetadata, offset: Option<i64>) -> Option<i64> {
     match offset {
         Some(id) => metadata.snapshot_by_id(id).map(|snapshot| snapshot.sequence_number()),
@@ -102,7 +102,7 @@ fn sequence_of(metadata: &TableMetadata, offset: Option<i64>) -> Option<i64> {
     }
 }
 
-/// The snapshots with their places, and when another one took theirs.
+/// The snapshots, each with its position and the time at which it was replaced.
 fn newest_first(metadata: &TableMetadata) -> Vec<(usize, &SnapshotRef, UnixMillis)> {
     let mut snapshots: Vec<&SnapshotRef> = metadata.snapshots().collect();
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.sequence_number()));
@@ -123,20 +123,20 @@ fn newest_first(metadata: &TableMetadata) -> Vec<(usize, &SnapshotRef, UnixMilli
         .collect()
 }
 
-/// Files that snapshots had which are gone, and no other one has.
+/// Files that only expired snapshots referred to.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ExpiredFiles {
-    /// Manifests and their lists.
+    /// Manifests and manifest lists.
     pub metadata: Vec<String>,
     /// Data and delete files.
     pub data: Vec<String>,
 }
 
 impl Committer {
-    /// A version without some snapshots. Its log of earlier versions is as long as those of new tables.
+    /// Plans a version without the given snapshots. Its metadata log gets the same length limit as that of a new table.
     ///
     /// # Errors
-    /// Storage; the table's format cannot be written.
+    /// Storage; the table's format version cannot be written.
     pub(crate) async fn plan_expire(
         &self,
         metadata: &TableMetadata,
@@ -153,10 +153,10 @@ impl Committer {
         Ok(PendingCommit::new(metadata, updates, self.totals(metadata).await?))
     }
 
-    /// What some snapshots of a version had that the others have not.
+    /// The files that the given snapshots refer to and no other snapshot of the version does.
     ///
-    /// A file that left a table does not come back, so that a snapshot can share files only with those that stay next
-    /// to it. Where the history has branches or gaps, all are compared.
+    /// A file that was removed from a table never returns, so it is enough to compare a snapshot with its nearest retained
+    /// neighbors. If the history has branches or gaps, all snapshots are compared.
     pub async fn only_in(&self, metadata: &TableMetadata, snapshots: &[i64]) -> Result<ExpiredFiles> {
         let gone: HashSet<i64> = snapshots.iter().copied().collect();
         let mut line: Vec<&SnapshotRef> = metadata.snapshots().collect();
@@ -197,7 +197,7 @@ impl Committer {
         })
     }
 
-    /// The names of all files that a version of a table refers to, without their folders.
+    /// The names of all files that a version of a table refers to, without their directories.
     pub async fn named_files(&self, metadata_location: &str) -> Result<HashSet<String>> {
         let metadata = self.load(metadata_location).await?;
         let snapshots: Vec<&SnapshotRef> = metadata.snapshots().collect();
@@ -216,7 +216,7 @@ impl Committer {
         Ok(names)
     }
 
-    /// The bytes of a file.
+    /// The size of a file, in bytes.
     pub async fn size_of(&self, location: &str) -> Result<u64> {
         let size = async { self.file_io.new_input(location)?.metadata().await };
         Ok(size.await.map_err(|e| failed(&format!("reading the size of {location}"), e))?.size)
@@ -236,7 +236,7 @@ impl Committer {
         Ok(manifests)
     }
 
-    /// The locations of all live files of manifests.
+    /// Visits the location of every live file in the manifests.
     async fn each_file<'a>(
         &'a self,
         manifests: impl IntoIterator<Item = &'a ManifestFile>,
@@ -263,7 +263,7 @@ mod tests {
 
     use super::*;
 
-    /// A table whose snapshots 1, 2, 3, … came a second after one another.
+    /// A table whose snapshots 1, 2, 3, … were committed one second apart.
     fn table(snapshots: i64) -> (TableMetadata, UnixMillis) {
         let field = NestedField::optional(1, "a", Type::Primitive(PrimitiveType::Int));
         let schema = Schema::builder().with_fields([field.into()]).build().unwrap();
@@ -299,7 +299,7 @@ mod tests {
         let now_ms = begun_ms + 20_000;
         let all_read = Moment { now_ms, unread_ms: now_ms };
         let retention = Retention { age_ms: 12_000, at_least: 2, at_most: 6 };
-        // Snapshot n was replaced n + 1 s after the beginning: six of them more than 12 s ago.
+        // Snapshot n was replaced n + 1 s after the start, so six of them were replaced more than 12 s ago.
         assert_eq!(sorted(retention.expired(&metadata, all_read, &[])), [1, 2, 3, 4, 5, 6]);
         let long = Retention { age_ms: 60_000, ..retention };
         assert_eq!(sorted(long.expired(&metadata, all_read, &[])), [1, 2, 3, 4]);

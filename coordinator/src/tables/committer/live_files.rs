@@ -1,4 +1,4 @@
-//! The data files of a table's current snapshot, as far as a compaction could make them cheaper to read.
+//! Finds the data files of a table's current snapshot that compaction could make cheaper to read.
 
 use std::sync::Arc;
 
@@ -13,17 +13,15 @@ use super::manifests::with_content;
 /// A data file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveFile {
-    /// Where it is.
     pub location: String,
-    /// Its size.
     pub bytes: u64,
     /// Its partition spec and partition.
     pub partition: (i32, Struct),
-    /// Its rows, deleted ones too.
+    /// Includes deleted rows.
     pub rows: u64,
-    /// The delete files that are read with it.
+    /// The number of delete files that apply to it.
     pub delete_files: u64,
-    /// Their rows.
+    /// The number of rows in those delete files.
     pub deletes: u64,
 }
 
@@ -46,7 +44,7 @@ impl LiveFile {
 }
 
 impl Committer {
-    /// The data files that are below a size or have delete files, up to about a number of them.
+    /// The data files that are below a size or have delete files, up to an approximate limit.
     pub async fn compaction_candidates(
         &self,
         metadata: &TableMetadataRef,

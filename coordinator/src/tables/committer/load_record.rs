@@ -1,8 +1,8 @@
-//! What a table's folder says of the files that were loaded into it, so that its ledger can be made again.
+//! Load records: files in a table's directory that list what was loaded into it, so that its ledger can be rebuilt.
 //!
-//! Each commit that loads files, or moves streams, leaves a record beside the table: lines of JSON, compressed, under a
-//! name that begins with the time. A property of the table names the newest one, and each names the one before it. So
-//! whoever has a version of the table has all that was loaded into it, as far back as records are kept.
+//! Each commit that loads files or advances streams writes a record next to the table. A record is compressed JSON lines, and
+//! its name begins with the time. A table property names the newest record, and each record names the previous one. Any
+//! version of the table therefore leads to its whole load history, as far back as records are kept.
 
 use std::fmt::Display;
 use std::io::{BufRead, BufReader, BufWriter, Cursor, Write};
@@ -21,18 +21,18 @@ use super::{Append, Committer, failed};
 
 /// The table property that names the newest record.
 const NEWEST: &str = "stevedore.loads";
-/// The folder of the records, in the table's.
+/// The records' subdirectory within the table's directory.
 const FOLDER: &str = "loads";
 
-/// What a commit has to say of files.
+/// What a commit records about loaded files.
 #[derive(Debug, Clone, Default)]
 pub enum Loads {
-    /// Nothing: it loads none.
+    /// The commit loads no files.
     #[default]
     None,
     /// The lines of a job, compressed.
     Of(Bytes),
-    /// What was loaded before may be loaded again: TRUNCATE.
+    /// TRUNCATE: files that were loaded earlier may be loaded again.
     Forgotten,
 }
 
@@ -40,29 +40,28 @@ pub enum Loads {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Line {
-    /// The record before this one. The first line, where there is one.
+    /// Names the previous record. If present, this is the first line.
     After(String),
-    /// Nothing that was loaded before counts any more.
+    /// Earlier loads no longer count.
     Forgotten,
     /// The files that follow were loaded by this job.
     Job {
-        /// The job.
         id: JobId,
-        /// Where its files are.
+        /// The store that holds its files.
         store: Option<StoreIdentity>,
         /// When it was about to commit.
         on_ms: UnixMillis,
     },
     /// A loaded file.
     File(LoadedFile),
-    /// A stream that the job has moved.
+    /// A stream that the job has advanced.
     Stream(StreamMove),
 }
 
-/// A file, as a record has it.
+/// A file's entry in a record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadedFile {
-    /// Its number within the job.
+    /// Its index within the job.
     #[serde(rename = "n")]
     pub index: FileIndex,
     /// The path within the store.
@@ -86,23 +85,21 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// Lines on their way into a record.
+/// Encodes and compresses the lines of a record.
 pub struct LineWriter(BufWriter<zstd::Encoder<'static, Vec<u8>>>);
 
 impl LineWriter {
-    /// Nothing yet.
     pub fn new() -> Result<Self> {
         Ok(Self(BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?)))
     }
 
-    /// Adds a line.
     pub fn add(&mut self, line: &Line) -> Result<()> {
         serde_json::to_writer(&mut self.0, line)
             .map_err(|e| Error::internal(format!("a record of loaded files cannot be encoded: {e}")))?;
         Ok(self.0.write_all(b"\n")?)
     }
 
-    /// What they are in a record.
+    /// Returns the compressed lines.
     pub fn finish(self) -> Result<Bytes> {
         Ok(self.0.into_inner().map_err(std::io::Error::from)?.finish()?.into())
     }
@@ -113,18 +110,18 @@ pub fn newest(metadata: &TableMetadata) -> Option<&str> {
     metadata.properties().get(NEWEST).map(String::as_str)
 }
 
-/// When a record was written, by its name.
+/// When a record was written, parsed from its name.
 pub fn written_ms(name: &str) -> Option<UnixMillis> {
     name.split_once('-')?.0.parse().ok()
 }
 
-/// The same by its path; `None` for any other file of a table.
+/// Like [`written_ms`], but takes a path. Returns `None` for any other file of a table.
 pub fn written_ms_of_path(path: &str) -> Option<UnixMillis> {
     let (folder, name) = path.rsplit_once('/')?;
     if folder.ends_with(&format!("/{FOLDER}")) { written_ms(name) } else { None }
 }
 
-/// The record that a commit is to leave, and the property of the table that names it.
+/// The record that a commit will write, and the table property that names it.
 pub(super) struct NewRecord {
     location: String,
     bytes: Bytes,
@@ -132,7 +129,7 @@ pub(super) struct NewRecord {
 }
 
 impl NewRecord {
-    /// None where the commit has nothing to say.
+    /// Returns `None` if the commit has nothing to record.
     pub(super) fn of(
         metadata: &TableMetadata,
         appends: &[&Append],
@@ -160,7 +157,7 @@ impl NewRecord {
     }
 }
 
-/// The folder of a table's records.
+/// The directory of a table's records.
 pub(crate) fn folder(metadata: &TableMetadata) -> String {
     format!("{}/{FOLDER}", metadata.location().trim_end_matches('/'))
 }
@@ -180,17 +177,17 @@ pub(crate) fn lines(location: String, bytes: Bytes) -> Result<impl Iterator<Item
 }
 
 impl Committer {
-    /// Writes a record; answers where it is.
+    /// Writes a record, and returns its location.
     pub(super) async fn write_record(&self, record: &NewRecord) -> Result<String> {
         let write = async { self.file_io().new_output(&record.location)?.write(record.bytes.clone()).await };
         write.await.map_err(|e| failed(&format!("writing {}", record.location), e))?;
         Ok(record.location.clone())
     }
 
-    /// The lines of a record; `None`: it is gone.
+    /// The lines of a record; `None` if it no longer exists.
     ///
     /// # Errors
-    /// Storage; bad data, also of each line.
+    /// Storage; bad data, which each line can also return.
     pub async fn read_record(
         &self,
         metadata: &TableMetadata,

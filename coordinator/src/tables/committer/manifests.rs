@@ -1,4 +1,4 @@
-//! Reading and writing manifests and their lists.
+//! Reads and writes manifests and manifest lists.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ use uuid::Uuid;
 use super::snapshot::NewSnapshot;
 use super::{Committer, failed};
 
-/// Files times columns. Parsed, their statistics take some 10 MB.
+/// Files times columns. When parsed, this many statistics take about 10 MB.
 const STATISTICS_PER_MANIFEST: usize = 20_000;
-/// Manifests read at a time.
+/// Manifests read concurrently.
 pub(super) const CONCURRENCY: usize = 8;
 
-/// How many files a new manifest holds at most, so that planning a scan can read manifests in parallel. Fewer where each file
-/// has the statistics of many columns: a manifest is whole in memory while it is written or read.
+/// The maximum number of files in a new manifest, so that scan planning can read manifests in parallel. The limit is lower
+/// if each file has statistics for many columns, because a manifest is held entirely in memory while it is written or read.
 pub(super) fn files_per_manifest(schema: &Schema) -> usize {
     (STATISTICS_PER_MANIFEST / schema.field_id_to_name_map().len().max(1)).clamp(200, 2000)
 }
@@ -49,7 +49,7 @@ impl Committer {
         Ok(list.map_err(|e| failed(&format!("reading manifest list {location}"), e))?.to_vec())
     }
 
-    /// The live delete files among manifests.
+    /// The live delete files in the manifests.
     pub(super) async fn delete_files(&self, manifests: &[ManifestFile]) -> Result<Vec<TableFile>> {
         let mut loaded = self.load_manifests(with_content(manifests, ManifestContentType::Deletes));
         let mut deletes = Vec::new();
@@ -66,7 +66,7 @@ impl Committer {
             .map_err(|e| failed(&format!("reading manifest {}", manifest.manifest_path), e))
     }
 
-    /// Reads manifests, several at a time, in their order.
+    /// Reads manifests concurrently, and returns them in order.
     pub(super) fn load_manifests<'a>(
         &'a self,
         files: impl IntoIterator<Item = &'a ManifestFile>,
@@ -76,7 +76,7 @@ impl Committer {
         stream::iter(loads).buffered(CONCURRENCY).boxed()
     }
 
-    /// A writer for a manifest of a snapshot; none: of one that is yet to be.
+    /// A manifest writer for a snapshot. `None` means a future snapshot.
     pub(super) fn manifest_writer(
         &self,
         metadata: &TableMetadata,
@@ -103,7 +103,7 @@ impl Committer {
         snapshot: &NewSnapshot,
         mut manifests: Vec<ManifestFile>,
     ) -> Result<String> {
-        // The writer would do it too, but not in the list that is kept for the next commit.
+        // The writer also assigns these sequence numbers, but not in the list that is cached for the next commit.
         for manifest in manifests.iter_mut().filter(|manifest| manifest.added_snapshot_id == snapshot.id) {
             for number in [&mut manifest.sequence_number, &mut manifest.min_sequence_number] {
                 if *number == UNASSIGNED_SEQUENCE_NUMBER {
@@ -130,7 +130,7 @@ pub(super) fn with_content(manifests: &[ManifestFile], content: ManifestContentT
     manifests.iter().filter(|manifest| manifest.content == content).collect()
 }
 
-/// Off the core threads: the library encodes all entries before it first waits for the store.
+/// Runs off the runtime's core threads, because the library encodes all entries before it first yields.
 pub(super) async fn write_manifest(writer: ManifestWriter) -> Result<ManifestFile> {
     let mut writing = Box::pin(writer.write_manifest_file());
     let encoding = tokio::task::spawn_blocking(move || (writing.as_mut().now_or_never(), writing));

@@ -1,8 +1,8 @@
-//! Merging the small manifests that pile up, beside the commits that make them.
+//! Merges accumulated small manifests in the background.
 //!
-//! No commit waits for a merge: it is written while others go on, and the next commit that still finds all manifests
-//! that it stands for takes it up in their place. What such a commit holds is the same either way. A merge that nothing
-//! can take up any more, since rows were changed meanwhile, is deleted if no version ever had it.
+//! No commit waits for a merge. The merged manifest is written while commits continue. The next commit that still has all of
+//! its source manifests adopts it in their place; the commit's content is the same either way. If rows change in the meantime
+//! so that no commit can adopt a merge, it is deleted, provided that no version ever used it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
@@ -21,12 +21,12 @@ use super::{Committer, failed};
 
 /// Manifests below this size are merged when there are many of them.
 const SMALL_MANIFEST: i64 = 8 << 20;
-/// How many small manifests pile up before they are merged.
+/// The number of small manifests that triggers a merge.
 pub(super) const SMALL_MANIFESTS_MAX: usize = 100;
-/// A merge is taken up so soon or not at all: later a sweep may have taken its file for one that was lost.
+/// A merge must be adopted within this time or not at all. After that, orphan file cleanup may have deleted its file.
 const TAKEN_UP_WITHIN: Duration = Duration::from_secs(30 * 60);
 
-/// The merges of tables, by their UUID.
+/// Merges by table UUID.
 #[derive(Debug, Default)]
 pub(super) struct Merges(Mutex<HashMap<Uuid, Merge>>);
 
@@ -36,25 +36,25 @@ enum Merge {
     Done(Vec<Merged>),
 }
 
-/// A manifest with the files of others.
+/// A manifest that contains the files of several others.
 #[derive(Debug)]
 struct Merged {
     replaced: HashSet<String>,
     manifest: ManifestFile,
     began: Instant,
-    /// Some version has it, which may be the table's.
+    /// Some version refers to it, and that version may have been committed.
     is_used: bool,
 }
 
 impl Merged {
-    /// Whether it can take the place of the others now.
+    /// Whether it can still replace its source manifests.
     fn fits(&self, live: &HashSet<&str>, now: Instant) -> bool {
         now.duration_since(self.began) < TAKEN_UP_WITHIN
             && self.replaced.iter().all(|path| live.contains(path.as_str()))
     }
 }
 
-/// Small manifests of the same partitioning, where there are too many of them.
+/// Groups small manifests by partition spec, if there are too many of them.
 fn groups(manifests: &[ManifestFile]) -> BTreeMap<i32, Vec<ManifestFile>> {
     let mut small: BTreeMap<i32, Vec<ManifestFile>> = BTreeMap::new();
     for manifest in manifests {
@@ -66,7 +66,7 @@ fn groups(manifests: &[ManifestFile]) -> BTreeMap<i32, Vec<ManifestFile>> {
     small
 }
 
-/// Packs manifests, in order, into groups of about the size from which a manifest is left alone.
+/// Packs manifests, in order, into groups of about the size above which a manifest is no longer merged.
 fn bins(manifests: Vec<ManifestFile>) -> Vec<Vec<ManifestFile>> {
     let mut bins: Vec<Vec<ManifestFile>> = Vec::new();
     let mut size = i64::MAX;
@@ -84,8 +84,7 @@ fn bins(manifests: Vec<ManifestFile>) -> Vec<Vec<ManifestFile>> {
 }
 
 impl Committer {
-    /// Takes up what has been merged of the manifests that a new snapshot takes over, and has those merged that have
-    /// piled up.
+    /// Applies finished merges to the manifests that a new snapshot inherits, and starts a merge if small ones have accumulated.
     pub(super) fn merge_beside(
         &self,
         metadata: &TableMetadata,
@@ -116,7 +115,7 @@ impl Committer {
             return;
         }
         let mut due = groups(manifests);
-        // A partitioning by a column that is gone cannot be bound to the current schema.
+        // A partition spec that uses a dropped column cannot be bound to the current schema.
         let is_bound = |spec: &PartitionSpec| spec.partition_type(metadata.current_schema()).is_ok();
         due.retain(|spec, _| spec_of(metadata, *spec).is_ok_and(is_bound));
         if due.is_empty() {
@@ -125,7 +124,7 @@ impl Committer {
         merges.insert(table, Merge::Running);
         let (committer, metadata) = (self.clone(), metadata.clone());
         tokio::spawn(async move {
-            // After a panic, too, the next commit must be able to start a merge.
+            // The next commit must be able to start a merge even after a panic.
             let merged = AssertUnwindSafe(committer.merge(&metadata, due)).catch_unwind().await;
             let merged = merged.unwrap_or_else(|_| Err(Error::internal("the merge panicked")));
             let mut merges = committer.merges.0.lock();

@@ -59,32 +59,30 @@ pub use unused::UnusedJournal;
 #[allow(deprecated)]
 pub use crate::compat::{Together, find_commit};
 
-/// The summary key that names the jobs, separated by commas, where a snapshot has the rows of several.
+/// The summary key for the comma-separated job ids, if a snapshot has the rows of several jobs.
 pub const JOB_IDS: &str = "stevedore.job-ids";
 
-/// The summary key that says how many of the rows that a snapshot added are new, where it also has rows in the
-/// place of others.
+/// The summary key for how many of a snapshot's added rows are new, if it also has rows that replace others.
 pub const INSERTED_ROWS: &str = "stevedore.inserted-rows";
-/// The summary key that names the try at committing that job.
+/// The summary key that identifies the job's commit attempt.
 pub const COMMIT_ID: &str = "stevedore.commit-id";
 
-/// The summary key that names the transaction that made a snapshot: other ones see it only once that has committed.
+/// The summary key for the transaction that created a snapshot. Other transactions see the snapshot only once it has committed.
 pub const TRANSACTION_ID: &str = "stevedore.transaction-id";
 
-/// The file in a table's metadata folder that leads to the current version: it holds the name of that, without
-/// [`METADATA_SUFFIX`].
+/// The file in a table's metadata directory that points to the current version. It contains that version's file name,
+/// without [`METADATA_SUFFIX`].
 pub const HINT: &str = "version-hint.text";
-/// What the names of metadata files end with.
 pub const METADATA_SUFFIX: &str = ".metadata.json";
-/// Files deleted at a time.
+/// Files deleted concurrently.
 const DELETES: usize = 16;
 /// Memory for parsed metadata.
 const CACHE_BYTES: u64 = 128 << 20;
 
-/// A version of a table that is written and waits for its flip.
+/// A version of a table that is written, but not committed yet.
 #[derive(Debug, Clone)]
 pub struct Prepared {
-    /// The location to flip to.
+    /// The metadata location to commit.
     pub metadata_location: String,
     pub table_uuid: String,
     /// The current snapshot of the new version, if it has one.
@@ -97,18 +95,18 @@ pub struct Prepared {
     pub base_schema_id: i32,
     /// Its current schema.
     pub schema_id: i32,
-    /// The last field id that was handed out in it.
+    /// The last field id that it has assigned.
     pub last_column_id: i32,
     /// Its default partition spec.
     pub spec_id: i32,
     /// Everything that was written for this version, the metadata file last.
     pub written: Vec<String>,
-    /// Metadata files of older versions, which this one no longer names.
+    /// Metadata files of older versions that this one no longer refers to.
     pub outdated: Vec<String>,
 }
 
 impl Prepared {
-    /// What it holds, as the catalog records it.
+    /// The table's contents, in the form that the catalog records.
     pub fn contents(&self) -> TableContents {
         TableContents {
             snapshot_id: self.snapshot_id,
@@ -128,7 +126,6 @@ pub struct Committer {
 }
 
 impl Committer {
-    /// A committer over a warehouse.
     pub fn new(file_io: FileIO) -> Self {
         Self {
             file_io,
@@ -143,15 +140,15 @@ impl Committer {
         &self.file_io
     }
 
-    /// The metadata at a location. Metadata files never change, so they are cached by location.
+    /// Loads the metadata at a location. Metadata files never change, so they are cached by location.
     ///
     /// # Errors
-    /// Storage (retryable) where it cannot be read; internal where it is no table metadata.
+    /// Storage (retryable) if it cannot be read; internal if it is not valid table metadata.
     pub async fn load(&self, metadata_location: &str) -> Result<TableMetadataRef> {
         self.read(metadata_location, History::Whole).await
     }
 
-    /// The same for who needs no history, and builds no version on it: that is far less to parse.
+    /// Like [`Committer::load`], but with far less parsing, for callers that need no history and build no version on the result.
     ///
     /// # Errors
     /// As [`Committer::load`].
@@ -178,7 +175,7 @@ impl Committer {
         stream::iter(deletions).buffer_unordered(DELETES).collect::<()>().await;
     }
 
-    /// Has the folder of a table lead readers to a version of it, as DuckDB, PyIceberg and others look for it.
+    /// Writes the version hint, which DuckDB, PyIceberg and others use to find the current version in a table's directory.
     pub async fn write_hint(&self, metadata_location: &str) -> Result<()> {
         let Some((folder, name)) = metadata_location.rsplit_once('/') else { return Ok(()) };
         let version = name.trim_end_matches(METADATA_SUFFIX).to_owned();
@@ -224,7 +221,7 @@ impl Committer {
         Ok(prepared)
     }
 
-    /// Writes metadata; answers it as readers will find it, and where it is.
+    /// Writes metadata. Returns it as readers will see it, and its location.
     async fn write_metadata(
         &self,
         metadata: TableMetadata,
@@ -238,7 +235,7 @@ impl Committer {
             CompressionCodec::None => {
                 async { self.file_io.new_output(location.to_string())?.write(bytes.into()).await }.await
             }
-            // As a property of the table asks.
+            // A table property requests compression.
             _ => metadata.write_to(&self.file_io, location).await,
         };
         written.map_err(|e| failed(&format!("writing table metadata {location}"), e))?;
@@ -246,7 +243,7 @@ impl Committer {
     }
 }
 
-/// The location of the version after `current`. It is in the same directory, whatever `write.metadata.path` says: the
+/// The location of the version after `current`. It is in the same directory regardless of `write.metadata.path`, because the
 /// version hint, orphan file cleanup and restore look only there.
 fn next_location(current: &str, metadata: &TableMetadata) -> iceberg::Result<MetadataLocation> {
     let next = current.parse::<MetadataLocation>()?.with_next_version().try_with_new_metadata(metadata)?;
@@ -254,7 +251,7 @@ fn next_location(current: &str, metadata: &TableMetadata) -> iceberg::Result<Met
     format!("{directory}/{}", sweep::file_name(&next.to_string())).parse()
 }
 
-/// Tables of other format versions are read, not written.
+/// Tables of other format versions are read-only.
 fn check_writable(metadata: &TableMetadata) -> Result<()> {
     match metadata.format_version() {
         FormatVersion::V2 => Ok(()),
@@ -263,8 +260,8 @@ fn check_writable(metadata: &TableMetadata) -> Result<()> {
     }
 }
 
-/// An error of the iceberg crate, with what was being done. Its storage errors carry no kind that
-/// tells a missing network from a missing file, so all of them may be tried again.
+/// Converts an error of the iceberg crate, adding what was being done. Its storage errors do not distinguish a network
+/// failure from a missing file, so all of them are retryable.
 fn failed(what: &str, error: iceberg::Error) -> Error {
     let error = match error.kind() {
         iceberg::ErrorKind::DataInvalid => Error::internal(format!("iceberg: {error}")),

@@ -1,4 +1,4 @@
-//! Table options that say how a table is written and looked after.
+//! Table options that control how a table is written and maintained.
 
 use std::collections::BTreeMap;
 
@@ -7,30 +7,30 @@ use stevedore_types::{Error, Result};
 use super::Retention;
 use crate::config::Scheduling;
 
-/// The size that data files aim at.
+/// The target size of data files.
 pub const TARGET_FILE_SIZE: &str = "target_file_size";
-/// How long a snapshot is kept after another one took its place.
+/// How long a snapshot is kept after it was replaced.
 pub const RETENTION_HOURS: &str = "data_retention_period_in_hours";
-/// How many snapshots are kept at most.
+/// The maximum number of snapshots to keep.
 pub const MAX_SNAPSHOTS: &str = "data_retention_num_snapshots_to_keep";
-/// Whether the table is looked after by itself.
+/// Whether the table is maintained automatically.
 pub const AUTO_OPTIMIZE: &str = "auto_optimize";
-/// How new an encoding the files of the table may use.
+/// Limits how recent the encodings in the table's files may be.
 pub const SERIALIZATION_POLICY: &str = "storage_serialization_policy";
-/// Its value for encodings that every reader knows.
+/// The policy that allows only encodings that every reader supports.
 pub const COMPATIBLE: &str = "compatible";
-/// Whether loads encode Parquet columns again that would be much larger if they were copied.
+/// Whether loads re-encode Parquet columns that would be much larger if they were copied.
 pub const RECOMPRESS: &str = "recompress";
-/// Whether loads bring columns that the table lacks.
+/// Whether loads add columns that the table lacks.
 pub const SCHEMA_EVOLUTION: &str = "enable_schema_evolution";
 
 const HOUR_MS: i64 = 3_600_000;
 const DEFAULT_HOURS: i64 = 5 * 24;
 const DEFAULT_MAX_SNAPSHOTS: usize = 500;
-/// The newest ones are kept, however old they are.
+/// This many of the newest snapshots are kept, regardless of age.
 const MIN_KEPT_SNAPSHOTS: usize = 100;
 
-/// The size that data files of a table aim at.
+/// The target size of a table's data files.
 pub fn target_file_bytes(options: &BTreeMap<String, String>, scheduling: &Scheduling) -> u64 {
     number(options, TARGET_FILE_SIZE).unwrap_or(scheduling.target_file_bytes)
 }
@@ -45,12 +45,12 @@ pub fn retention(options: &BTreeMap<String, String>) -> Retention {
     }
 }
 
-/// Whether a table is looked after by itself.
+/// Whether a table is maintained automatically.
 pub fn is_automatic(options: &BTreeMap<String, String>) -> bool {
     options.get(AUTO_OPTIMIZE).is_none_or(|value| value != "false")
 }
 
-/// Whether loads bring the columns that their files have and the table lacks.
+/// Whether loads add the columns that their files have and the table lacks.
 pub fn takes_new_columns(options: &BTreeMap<String, String>) -> bool {
     options.get(SCHEMA_EVOLUTION).is_some_and(|value| value == "true")
 }
@@ -59,10 +59,10 @@ fn number<T: std::str::FromStr>(options: &BTreeMap<String, String>, name: &str) 
     options.get(name)?.parse().ok()
 }
 
-/// The options of CREATE TABLE and ALTER TABLE SET OPTIONS, checked.
+/// Validates the options of CREATE TABLE and ALTER TABLE SET OPTIONS.
 ///
 /// # Errors
-/// Invalid input that names the option and what is allowed.
+/// Invalid input that names the option and its allowed values.
 pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>> {
     let mut checked = BTreeMap::new();
     for (name, value) in options {
@@ -98,7 +98,7 @@ pub fn checked(options: &[(String, String)]) -> Result<BTreeMap<String, String>>
     Ok(checked)
 }
 
-/// Checks the value of an option that says how a table is looked after.
+/// Validates the value of a maintenance option.
 fn check(name: &str, value: &str) -> Result<()> {
     let allowed = match name {
         RETENTION_HOURS => 0..=87_600,

@@ -1,4 +1,4 @@
-//! Versions that empty a table, and may fill it again in the same snapshot.
+//! Plans versions that empty a table, and optionally refill it in the same snapshot.
 
 use futures::TryStreamExt;
 use iceberg::spec::{Operation, TableMetadataRef};
@@ -9,8 +9,8 @@ use super::snapshot::NewSnapshot;
 use super::{Append, Committer, Loads, PendingCommit};
 
 impl Committer {
-    /// A version whose only rows are those of the data files: INSERT OVERWRITE, and TRUNCATE where
-    /// there are none. The snapshot lists the files that went, as deleted.
+    /// Plans a version that contains only the given data files: INSERT OVERWRITE, or TRUNCATE if there are none. The snapshot
+    /// lists the removed files as deleted.
     ///
     /// # Errors
     /// As [`Committer::plan_append`].
@@ -21,7 +21,7 @@ impl Committer {
     ) -> Result<PendingCommit> {
         let (base, files) = self.prepare_base(metadata, append).await?;
         let live = self.live_manifests(&base.metadata).await?;
-        // No row is taken over.
+        // No rows are carried over.
         let snapshot = NewSnapshot::new(&base.metadata, append.now_ms).keeping_lineage();
         let mut written = Vec::new();
         let mut change = files.change().clone();

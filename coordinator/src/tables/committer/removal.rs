@@ -1,7 +1,7 @@
-//! The manifests of a snapshot that takes files out of a table.
+//! Writes the manifests of a snapshot that removes files from a table.
 //!
-//! However many manifests lose files, few are written, since other commits wait meanwhile. The record of what was
-//! deleted stands in manifests of its own, which readers and the next snapshot leave out unread.
+//! Other commits wait during this, so few manifests are written, however many lose files. The entries of deleted files go
+//! into separate manifests, which readers and the next snapshot skip without reading.
 
 use iceberg::spec::{
     Manifest, ManifestContentType, ManifestEntry, ManifestFile, ManifestWriter, SchemaRef, TableMetadata,
@@ -12,13 +12,13 @@ use super::manifests::{files_per_manifest, spec_of, write_manifest};
 use super::snapshot::{Change, NewSnapshot};
 use super::{Committer, failed};
 
-/// What entries have in common that share a manifest.
+/// What the entries of one manifest must have in common.
 #[derive(PartialEq)]
 struct Kind {
     is_deleted: bool,
     content: ManifestContentType,
     spec_id: i32,
-    /// That of their old manifest: the files may have columns that are gone by now.
+    /// The schema of their old manifest, since the files may have columns that were dropped later.
     schema: SchemaRef,
 }
 
@@ -28,7 +28,6 @@ struct OpenManifest {
     files: usize,
 }
 
-/// See the module.
 pub(super) struct Removal<'a> {
     committer: &'a Committer,
     metadata: &'a TableMetadata,
@@ -39,7 +38,7 @@ pub(super) struct Removal<'a> {
 }
 
 impl<'a> Removal<'a> {
-    /// The files that go are counted in `change`.
+    /// Removed files are counted in `change`.
     pub(super) fn new(
         committer: &'a Committer,
         metadata: &'a TableMetadata,
@@ -49,7 +48,7 @@ impl<'a> Removal<'a> {
         Self { committer, metadata, snapshot, change, open: Vec::new(), written: Vec::new() }
     }
 
-    /// Takes over the files of a manifest, if any of them goes. Otherwise it answers false, and the manifest stays.
+    /// Takes over a manifest's entries if any of its files is removed. Otherwise returns false, and the manifest is kept.
     pub(super) async fn replaces(
         &mut self,
         file: &ManifestFile,
@@ -111,7 +110,7 @@ impl<'a> Removal<'a> {
         Ok(())
     }
 
-    /// The manifests that take the place of those that were replaced.
+    /// Returns the replacement manifests.
     pub(super) async fn finish(mut self) -> Result<Vec<ManifestFile>> {
         let writes: Vec<_> = self.open.into_iter().map(|open| write_manifest(open.writer)).collect();
         self.written.extend(futures::future::try_join_all(writes).await?);

@@ -1,5 +1,4 @@
-//! Versions in which some data files stand for others: DELETE, UPDATE and MERGE INTO, by copy on write, and small files
-//! that were written together.
+//! Plans versions in which data files replace others: copy-on-write DELETE, UPDATE and MERGE INTO, and compaction.
 
 use std::collections::HashSet;
 
@@ -13,10 +12,10 @@ use super::removal::Removal;
 use super::snapshot::NewSnapshot;
 use super::{Append, Committer, PendingCommit};
 
-/// Whether the rows of files that take the place of others are those that were there.
+/// Whether the replacement files have the same rows as the files that they replace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RewrittenRows {
-    /// All of them, as they were.
+    /// All rows are unchanged.
     Same,
     /// A statement has changed some.
     Changed,
@@ -28,13 +27,13 @@ fn moved() -> Error {
 }
 
 impl Committer {
-    /// A version with the data files added and those at `removed` gone, whose rows the former hold as the
-    /// statement left them. What the latter held is known from the snapshot `base`: the table may have got
-    /// other files since, but these must be as they were.
+    /// Plans a version in which the new data files replace those in `removed`. The new files hold the rows as the statement left
+    /// them. The removed files were read in the snapshot `base`. The table may have gained other files since, but these must be
+    /// unchanged.
     ///
     /// # Errors
-    /// Conflict where a file of `removed` is gone, or rows were deleted beside the data files, since `base`;
-    /// as [`Committer::plan_append`].
+    /// Conflict if, since `base`, a file in `removed` is gone or rows were deleted through delete files; as
+    /// [`Committer::plan_append`].
     pub(crate) async fn plan_rewrite(
         &self,
         metadata: &TableMetadataRef,
@@ -66,8 +65,9 @@ impl Committer {
         self.finish_snapshot(table, &[append], snapshot, operation, change, manifests, written).await
     }
 
-    /// The table's manifests without some data files, which were read at sequence number `seen`, and without the delete
-    /// files that apply to no other. Answers those that were written for it, and those that stay.
+    /// Removes data files that were read at sequence number `seen` from the table's manifests, along with delete files that
+    /// apply
+    /// to no other data file. Returns the newly written manifests, and those that are kept.
     async fn without(
         &self,
         metadata: &TableMetadata,

@@ -18,7 +18,7 @@ use super::{Append, COMMIT_ID, Committer, JOB_ID, JOB_IDS};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
     pub data_files: u64,
-    /// Rows, before deletes that other engines keep beside them.
+    /// Rows, before applying the delete files that other engines write.
     pub records: u64,
     /// Bytes of data and delete files.
     pub bytes: u64,
@@ -30,7 +30,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// From a snapshot's summary, if it has all of it.
+    /// Reads the totals from a snapshot's summary, if it has all of them.
     fn from_summary(summary: &HashMap<String, String>) -> Option<Self> {
         let number = |key: &str| summary.get(key)?.parse().ok();
         Some(Self {
@@ -58,7 +58,7 @@ impl Change {
         self.partitions.insert(file.partition().clone());
     }
 
-    /// Takes in a change that removes nothing.
+    /// Adds another change, which must remove nothing.
     pub(super) fn added_too(&mut self, other: &Self) {
         self.added = other.apply(self.added);
         self.partitions.extend(other.partitions.iter().cloned());
@@ -101,7 +101,7 @@ fn count(totals: &mut Totals, file: &DataFile) {
     }
 }
 
-/// A snapshot to be.
+/// A snapshot that is being built.
 #[derive(Debug)]
 pub(super) struct NewSnapshot {
     pub(super) id: i64,
@@ -130,7 +130,7 @@ impl NewSnapshot {
         }
     }
 
-    /// The same, for one whose files say of each row that they took over which one it is.
+    /// Marks the snapshot as preserving row lineage: its files record the identity of every row that they carry over.
     pub(super) fn keeping_lineage(self) -> Self {
         Self { keeps_lineage: true, ..self }
     }
@@ -201,10 +201,10 @@ impl NewSnapshot {
     }
 }
 
-/// A builder for a version that adds no snapshot; `location` is that of the version before.
+/// A builder for a version that adds no snapshot. `location` is that of the previous version.
 ///
-/// The library dates such a version by this machine's clock, and refuses it if the table is ahead of that. Only a new
-/// snapshot gives it another date, so one is added and removed again.
+/// The library timestamps such a version with this machine's clock, and rejects it if the table is ahead of that clock. Only a
+/// new snapshot can set a different timestamp, so one is added and removed again.
 pub(super) fn next_version(
     metadata: &TableMetadata,
     location: Option<&str>,
@@ -225,11 +225,10 @@ pub(super) fn next_version(
 }
 
 impl Committer {
-    /// What the table holds: from the summary of its current snapshot, or counted where another
-    /// engine left that out.
+    /// The table's totals. They come from the summary of its current snapshot, or are counted if another engine omitted them.
     ///
     /// # Errors
-    /// Storage, where manifests must be read and cannot be.
+    /// Storage if manifests are needed and cannot be read.
     pub async fn totals(&self, metadata: &TableMetadata) -> Result<Totals> {
         let Some(snapshot) = metadata.current_snapshot() else {
             return Ok(Totals::default());

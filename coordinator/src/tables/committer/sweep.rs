@@ -1,9 +1,9 @@
-//! Which data files of an ended job nobody needs.
+//! Deletes the unneeded data files of an ended job.
 //!
-//! Comes in: the warehouse, the table folder that the job wrote to, the data files that its commit added
-//! (none, where it did not commit). Goes out: the deletion of every other file of the job's. That the job
-//! has ended is the caller's to know, from a linearizable read; age never decides here. Files that
-//! another engine or another job wrote are never touched, whatever refers to them.
+//! Takes the warehouse, the table directory that the job wrote to, and the data files that its commit added (none if it did
+//! not commit). Deletes every other file of the job. The caller must verify with a linearizable read that the job has ended;
+//! a file's age is never used for that. Files that another engine or another job wrote are never touched, whatever refers to
+//! them.
 
 use std::collections::HashSet;
 
@@ -14,7 +14,7 @@ use stevedore_types::ids::JobId;
 use stevedore_types::{Error, Result};
 use tokio::task::JoinSet;
 
-/// Deletions at a time.
+/// Concurrent deletions.
 const DELETES: usize = 16;
 
 /// The last segment of a path or URI.
@@ -22,17 +22,17 @@ pub fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// Deletes the data files below `table` (relative to the warehouse) that `job` wrote and whose names are not
-/// among `kept`; answers how many. Data files are named `<job>-<slice>-<attempt>-…`.
+/// Deletes the data files under `table` (relative to the warehouse) that `job` wrote and whose names are not in `kept`.
+/// Returns the number deleted. Data files are named `<job>-<slice>-<attempt>-…`.
 ///
 /// # Errors
-/// Storage; what was deleted until then stays deleted.
+/// Storage; earlier deletions are not undone.
 pub async fn sweep_job(warehouse: &Store, table: &str, job: JobId, kept: &HashSet<String>) -> Result<u64> {
     let prefix = format!("{table}/data/{job}-");
     delete(warehouse, &prefix, |path| !kept.contains(file_name(path))).await
 }
 
-/// Deletes the whole folder of a table that never was: that of a CREATE TABLE AS that did not commit.
+/// Deletes the whole directory of a table that was never created, because its CREATE TABLE AS did not commit.
 pub async fn sweep_table(warehouse: &Store, table: &str) -> Result<u64> {
     if table.is_empty() || table.ends_with('/') {
         return Err(Error::internal(format!("'{table}' is not a table directory")));
@@ -40,7 +40,7 @@ pub async fn sweep_table(warehouse: &Store, table: &str) -> Result<u64> {
     delete(warehouse, &format!("{table}/"), |_| true).await
 }
 
-/// The files below a folder that were written before a time.
+/// The files under a directory that were written before `before_ms`.
 pub async fn files_before(warehouse: &Store, folder: &str, before_ms: UnixMillis) -> Result<Vec<String>> {
     if folder.is_empty() || folder.ends_with('/') {
         return Err(Error::internal(format!("'{folder}' is not a table directory")));
@@ -58,7 +58,7 @@ pub async fn files_before(warehouse: &Store, folder: &str, before_ms: UnixMillis
 /// Deletes files by their paths in the warehouse.
 ///
 /// # Errors
-/// Storage; what was deleted until then stays deleted.
+/// Storage; earlier deletions are not undone.
 pub async fn delete_files(warehouse: &Store, paths: &[String]) -> Result<()> {
     let deletions: Vec<_> = paths.iter().map(|path| warehouse.delete(path)).collect();
     futures::stream::iter(deletions).buffer_unordered(DELETES).try_collect().await

@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, deprecated)]
-//! Versions on a local folder, read back through iceberg's own scan planning.
+//! Writes versions to a local directory, and reads them back through iceberg's own scan planning.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -167,7 +167,7 @@ async fn each_version_leads_to_all_that_was_loaded_into_it() {
     let won = committer.append_together(&created.metadata_location, &together).await.unwrap();
     let won = won.prepared.unwrap().metadata_location;
     let rebased = committer.append(&won, &load("a", "a.csv")).await.unwrap().metadata_location;
-    // One that loads nothing leaves the record as it is.
+    // A commit that loads nothing leaves the record unchanged.
     let last = committer.append(&rebased, &append(metadata, "e", vec![])).await.unwrap().metadata_location;
 
     let told = async |location: &str| {
@@ -188,7 +188,7 @@ async fn each_version_leads_to_all_that_was_loaded_into_it() {
     assert_eq!(told(&won).await, ["b.csv", "d.csv"]);
     let emptied = committer.truncate(&last, "f", "f-1", 1).await.unwrap().metadata_location;
     assert_eq!(told(&emptied).await, ["Forgotten"]);
-    // What was given up leaves nothing behind.
+    // A discarded version leaves no files behind.
     committer.discard(&lost).await;
     let gone = committer.file_io().new_input(&lost.written[0]).unwrap();
     assert!(!gone.exists().await.unwrap());
@@ -286,7 +286,7 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     let first = append(metadata, "job-1", files(&[("a", 3), ("b", 4), ("c", 5)]));
     let first = committer.append(&created.metadata_location, &first).await.unwrap();
     let base = first.snapshot_id;
-    // Others add a file meanwhile: that is no conflict.
+    // A concurrent append is not a conflict.
     let added = append(metadata, "job-2", files(&[("d", 6)]));
     let added = committer.append(&first.metadata_location, &added).await.unwrap();
 
@@ -304,7 +304,7 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     for (key, value) in [("deleted-data-files", "2"), ("deleted-records", "7"), ("added-records", "2")] {
         assert_eq!(summary.additional_properties[key], value, "{key}");
     }
-    // What stays keeps its history.
+    // Files that remain keep their history.
     let manifests = committer.live_manifests(&read).await.unwrap();
     assert_eq!(manifests.len(), 3);
     let mut entries = Vec::new();
@@ -315,7 +315,7 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     let c = entries.iter().find(|entry| entry.file_path() == at("c")).unwrap();
     assert_eq!((c.sequence_number(), c.snapshot_id()), (Some(1), base));
 
-    // What was read is gone by now, or the snapshot is: nothing is prepared.
+    // A file that was read, or the base snapshot, no longer exists, so nothing is prepared.
     let late = append(metadata, "job-4", files(&[("b3", 1)]));
     for (removed, base) in [(vec![at("c"), at("b")], base), (vec![at("c")], Some(1))] {
         let error = committer
@@ -326,7 +326,7 @@ async fn files_are_replaced_by_others_unless_they_changed_since_they_were_read()
     }
     assert_eq!(warehouse.planned(&changed.metadata_location).await, expected);
 
-    // No file comes in the place of one that lost all its rows; and a change of nothing takes nothing away.
+    // A file that lost all its rows is not replaced, and an empty change removes nothing.
     let nothing = append(metadata, "job-5", Vec::new());
     let base = changed.snapshot_id;
     let deleted = committer
@@ -476,11 +476,11 @@ async fn small_manifests_are_merged_and_their_files_keep_their_history() {
     let created = warehouse.create(vec![]).await;
     let mut location = created.metadata_location.clone();
     let mut commits = 0;
-    // Commits go on while a merge is written; the first one after it takes it up.
+    // Commits continue while a merge is written, and the first commit after it adopts it.
     let (metadata, manifests) = loop {
         let files = vec![data_file(&created.metadata, &format!("{commits:03}.parquet"), 1, None)];
         let append = append(&created.metadata, &format!("job-{commits}"), files);
-        // Of two versions on the same one, only the second is kept: what it took up is there for both.
+        // Of two versions with the same base, only the second is kept. An adopted merge must remain available to both.
         let lost = committer.append(&location, &append).await.unwrap();
         committer.discard(&lost).await;
         location = committer.append(&location, &append).await.unwrap().metadata_location;
@@ -624,12 +624,12 @@ async fn new_columns_commit_together_with_rows() {
         (created.metadata.current_schema_id(), 50)
     );
 
-    // On a version that another load made with the same column there is nothing to add.
+    // If another load has already added the same column, there is nothing to add.
     let again = committer.append(&prepared.metadata_location, &rows).await.unwrap();
     assert_eq!((again.base_schema_id, again.schema_id), (prepared.schema_id, prepared.schema_id));
     assert_eq!(warehouse.planned(&again.metadata_location).await.len(), 2);
 
-    // Beside a column of another name it is added as well, under its own id.
+    // If a column with another name was added, this one is added too, under its own id.
     let other =
         committer.add_columns(&created.metadata_location, &[column("theirs", "INT")], 50).await.unwrap();
     let beside = committer.append(&other.metadata_location, &rows).await.unwrap();
@@ -652,14 +652,14 @@ async fn new_columns_that_no_longer_fit_are_a_conflict() {
         assert_eq!(error.kind(), stevedore_types::ErrorKind::Conflict);
         assert!(error.to_string().contains(why), "{error}");
     };
-    // The name is taken, in whatever case, under another id.
+    // The name is taken under another id, ignoring case.
     let taken = committer.add_columns(at, &[column("EXTRA", "INT")], 50).await.unwrap();
     refused(&taken.metadata_location, "column 'EXTRA' was added").await;
-    // It was there under its id and is dropped: its old values must not come back.
+    // The column existed under its id and was dropped, so its old values must not come back.
     let there = committer.append(at, &rows).await.unwrap();
     let dropped = committer.drop_column(&there.metadata_location, "extra").await.unwrap();
     refused(&dropped.metadata_location, "column 'extra' was dropped").await;
-    // Renamed and widened it is the same column.
+    // After a rename and a wider type, it is still the same column.
     let renamed = committer.rename_column(&there.metadata_location, "extra", "more").await.unwrap();
     committer.append(&renamed.metadata_location, &rows).await.unwrap();
 }

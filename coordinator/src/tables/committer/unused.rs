@@ -1,7 +1,7 @@
-//! Files that no version of a table needs any more, kept until nobody can still be reading them.
+//! Delays the deletion of files that no table version needs any more, until no reader can still be using them.
 //!
-//! Each coordinator remembers those that its own commits left, also on its disk: what it has not deleted when it ends, it
-//! deletes when it comes back. What is forgotten nevertheless is found by the sweep of a table's folder.
+//! Each coordinator tracks the files that its own commits made unused, in memory and on disk. Files that it has not deleted
+//! when it stops are deleted after it restarts. Orphan file cleanup finds any that are missed.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -15,9 +15,9 @@ use tokio::io::AsyncWriteExt;
 use super::Committer;
 use super::history::Moment;
 
-/// Files that are remembered.
+/// The maximum number of tracked files.
 const MAX_FILES: usize = 1 << 20;
-/// So many lines of what was deleted meanwhile are no reason to write the journal anew.
+/// This many obsolete lines are tolerated before the journal is rewritten.
 const FEW_LINES: usize = 1_000;
 
 /// The files, oldest first.
@@ -35,14 +35,14 @@ struct Batch {
 }
 
 impl Batch {
-    /// Whether the time for which they are kept in any case is over.
+    /// Whether their minimum retention time has passed.
     fn is_over(&self, now_ms: UnixMillis) -> bool {
         self.since_ms + self.keep_ms <= now_ms
     }
 }
 
 impl Committer {
-    /// Has files deleted that are no version's from now on, after `keep_ms` at the earliest.
+    /// Schedules files that have become unused for deletion, after `keep_ms` at the earliest.
     pub fn note_unused(&self, since_ms: UnixMillis, keep_ms: i64, locations: Vec<String>) {
         let mut noted = self.unused.0.lock();
         let count: usize = noted.iter().map(|batch| batch.locations.len()).sum();
@@ -51,19 +51,19 @@ impl Committer {
         }
     }
 
-    /// The locations below `folder` that are already scheduled for deletion.
+    /// The locations under `folder` that are already scheduled for deletion.
     pub(crate) fn scheduled_for_deletion(&self, folder: &str) -> HashSet<String> {
         let noted = self.unused.0.lock();
         let locations = noted.iter().flat_map(|batch| &batch.locations);
         locations.filter(|location| location.starts_with(folder)).cloned().collect()
     }
 
-    /// Whether there are files that may go as soon as nobody reads them.
+    /// Whether any files can be deleted as soon as they have no readers.
     pub fn has_unused(&self, now_ms: UnixMillis) -> bool {
         self.unused.0.lock().iter().any(|batch| batch.is_over(now_ms))
     }
 
-    /// Deletes those that nobody reads any more; answers how many. Best effort: what stays is swept.
+    /// Deletes the files that have no readers left, and returns their number. Best effort: orphan file cleanup deletes the rest.
     pub async fn delete_unused(&self, moment: Moment) -> u64 {
         let due: Vec<String> = {
             let mut noted = self.unused.0.lock();
@@ -78,9 +78,9 @@ impl Committer {
     }
 }
 
-/// What a coordinator remembers of them on its disk: a line of JSON for each time that it noted some.
+/// The on-disk journal of a coordinator's unused files, with one line of JSON per batch.
 ///
-/// Names are given once, so that a line which outlived its files does no harm.
+/// File names are never reused, so a line that outlives its files is harmless.
 #[derive(Debug)]
 pub struct UnusedJournal {
     path: PathBuf,
@@ -88,7 +88,8 @@ pub struct UnusedJournal {
 }
 
 impl UnusedJournal {
-    /// Has a committer remember what an earlier process had noted. Where that cannot be read, the sweep finds it.
+    /// Loads the entries of an earlier process into a committer. If the journal cannot be read, orphan file cleanup finds its
+    /// files.
     pub async fn open(path: PathBuf, committer: &Committer) -> Self {
         let text = tokio::fs::read(&path).await.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
@@ -97,18 +98,18 @@ impl UnusedJournal {
             Vec::new()
         });
         let lines: Vec<&[u8]> = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).collect();
-        // The last one may have been cut off.
+        // The last line may be truncated.
         let batches = lines.iter().filter_map(|line| serde_json::from_slice::<Batch>(line).ok());
         let batches = batches.map(|batch| Batch { is_saved: true, ..batch });
         committer.unused.0.lock().extend(batches);
-        // Whatever the end of the file is, the next lines begin in a new one.
+        // The file may end in a partial line, so the next save rewrites it.
         Self { path, lines: if text.is_empty() { 0 } else { usize::MAX } }
     }
 
-    /// Writes down what was noted since the last call.
+    /// Saves the batches that were added since the last call.
     ///
     /// # Errors
-    /// Of the disk; then all is written again the next time.
+    /// Disk errors, after which the next call rewrites the whole journal.
     pub async fn save(&mut self, committer: &Committer) -> io::Result<()> {
         let (mut text, mut added) = (Vec::new(), 0);
         let is_anew = {
@@ -164,7 +165,7 @@ mod tests {
         journal.save(&first).await.unwrap();
         first.note_unused(5, 0, vec!["/none/b".to_owned(), "/none/c".to_owned()]);
         journal.save(&first).await.unwrap();
-        // The process ends within a line.
+        // The process stops in the middle of a line.
         let mut text = tokio::fs::read(&path).await.unwrap();
         text.extend(b"{\"since_ms\":7,\"lo");
         tokio::fs::write(&path, text).await.unwrap();

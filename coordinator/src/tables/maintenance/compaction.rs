@@ -1,8 +1,8 @@
-//! Which files of a table are written together, and the job that does it.
+//! Selects the files of a table to compact, and starts the compaction job.
 //!
-//! A query opens every file of a table, so that many small ones cost more than their bytes. Files of a partition are
-//! gathered from the smallest on, and never together with one that is far larger than they are: then a row is written
-//! again only a few times, however many commits there are. A file of any size is written again for its delete files.
+//! A query opens every file of a table, so many small files cost more than their size suggests. The files of a partition are
+//! grouped from the smallest up, and never with a file that is far larger than they are. A row is therefore rewritten only a
+//! few times, however many commits there are. A file of any size can be rewritten to apply its delete files.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -21,41 +21,41 @@ use crate::jobs::planner::plan::{JobPlan, MutationPlan, QueryPlan, RelationPlan,
 use crate::tables::committer::{LiveFile, options};
 use crate::tables::locks;
 
-/// So many small files are worth a job that nobody has asked for.
+/// The minimum number of small files for an automatic compaction.
 pub(super) const FEWEST: usize = 16;
-/// Or so many, where they fill a file.
+/// The minimum number if together they fill a target file.
 const FEWEST_FILLING: usize = 4;
-/// A data file is worth writing again with so many delete files, or where these have a row for each so many of its own.
+/// A data file is worth rewriting if it has this many delete files, or one deleted row per `ROWS_A_DELETE` rows.
 const DELETE_FILES: u64 = 8;
 const ROWS_A_DELETE: u64 = 10;
-/// So many bytes are written in a moment: statements that change rows wait for that.
+/// A compaction of up to this many bytes is quick, so statements that change rows wait for it.
 const QUICK: u64 = 16 << 20;
-/// Below this size rows cost so little that they may be written again at any time, bytes.
+/// Files below this size in bytes are cheap enough to rewrite at any time.
 const TINY: u64 = 1 << 20;
-/// Files that one slice writes together.
+/// The maximum number of files that one slice merges.
 const MAX_FILES: usize = 1_000;
-/// Slices of a job.
+/// The limit per job.
 const MAX_SLICES: usize = 16;
-/// Files that are looked at.
+/// The maximum number of files to examine.
 const MAX_EXAMINED: usize = 200_000;
 /// The relation that a job reads.
 const TARGET: &str = "__rel_0";
 
-/// How much is worth doing.
+/// How aggressively to compact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompactionMode {
-    /// What brings more than it costs.
+    /// Only where the benefit exceeds the cost.
     Auto,
-    /// All that makes fewer files.
+    /// Wherever it reduces the number of files.
     Full,
 }
 
-/// Files that one slice writes together.
+/// The files that one slice merges.
 #[derive(Default)]
 struct Bundle {
     files: Vec<LiveFile>,
     bytes: u64,
-    /// The next file had no room in it.
+    /// The next file did not fit.
     is_full: bool,
 }
 
@@ -79,7 +79,7 @@ impl Bundle {
         self.files.len() >= fewest || self.files.iter().any(is_burdened)
     }
 
-    /// What a query reads less for each byte that is written; to open a file counts as reading a tiny one.
+    /// The bytes that a query saves per byte written. Opening a file counts as reading a tiny one.
     fn gain(&self) -> f64 {
         let saved = |file: &LiveFile| {
             let deleted = file.deletes.min(file.rows) as f64 / file.rows.max(1) as f64;
@@ -89,7 +89,7 @@ impl Bundle {
     }
 }
 
-/// The files of each slice, those first that bring most for what they cost.
+/// The files of each slice, ordered by benefit per cost, best first.
 fn bundles(files: Vec<LiveFile>, target: u64, zeal: CompactionMode) -> Vec<Vec<LiveFile>> {
     let mut partitions: HashMap<(i32, Struct), Vec<LiveFile>> = HashMap::new();
     for file in files {
@@ -124,7 +124,7 @@ pub struct Candidates {
 }
 
 impl Candidates {
-    /// Looks at a table.
+    /// Finds a table's candidates.
     pub async fn of(context: &Context, table: &Table) -> Result<Self> {
         let metadata = context.committer.load(&table.metadata_location).await?;
         let target = options::target_file_bytes(&table.options, &context.scheduling);
@@ -132,25 +132,24 @@ impl Candidates {
         Ok(Self { files, target })
     }
 
-    /// How many there are.
     pub fn count(&self) -> u64 {
         self.files.len() as u64
     }
 
-    /// What one job can do of what there is to do.
+    /// Plans as much of the work as one job can do.
     pub fn compaction(&self, zeal: CompactionMode) -> Compaction {
         Compaction { bundles: bundles(self.files.clone(), self.target, zeal) }
     }
 }
 
-/// What is to be written together.
+/// The files to compact in one job.
 pub struct Compaction {
     /// The files of each slice.
     bundles: Vec<Vec<LiveFile>>,
 }
 
 impl Compaction {
-    /// How many files go, and their bytes.
+    /// The number and total size of the files that are replaced.
     pub fn size(&self) -> (u64, u64) {
         let files = self.bundles.iter().flatten();
         files.fold((0, 0), |(count, bytes), file| (count + 1, bytes + file.bytes))
@@ -161,12 +160,12 @@ impl Compaction {
         self.bundles.iter().flatten().filter(|file| file.delete_files > 0).count() as u64
     }
 
-    /// Whether the job that did it has left the table better. Workers that are short of memory write small files.
+    /// Whether the compaction job improved the table. It may not have, since workers that are short of memory write small files.
     pub fn has_paid(&self, job: &Job) -> bool {
         job.data_files < self.size().0 || self.with_deletes() > 0
     }
 
-    /// Leaves out what is not done in a moment, unless nothing is.
+    /// Trims the compaction to what can be done quickly, unless that would leave nothing.
     fn shorten(&mut self) {
         let (mut quick, mut bytes) = (Vec::new(), 0);
         for bundle in &self.bundles {
@@ -183,19 +182,19 @@ impl Compaction {
     }
 }
 
-/// What became of a compaction that nobody asked for.
+/// The outcome of an automatic compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     NothingToDo,
     Done,
-    /// To a statement that changes rows, or to another compaction.
+    /// It yielded to a statement that changes rows, or to another compaction.
     GaveWay,
-    /// Or it made the table no better.
+    /// It failed, or did not improve the table.
     Failed,
 }
 
-/// Does what pays. A short compaction takes its turn among the statements that change rows, so that a table which is
-/// changed all the time is looked after too; a long one gives way to them.
+/// Runs a compaction if it is worthwhile. A short one holds the same lock as statements that change rows, so that even a
+/// constantly changing table is compacted. A long one yields to those statements.
 pub(super) async fn in_background(
     context: &Context,
     id: TableId,
@@ -229,7 +228,7 @@ pub(super) async fn in_background(
     })
 }
 
-/// The group that has workers for it.
+/// Chooses a group that has workers, preferably the default group.
 async fn group(context: &Context) -> Result<WorkerGroup> {
     let workers = context.directory.listed().await?;
     let groups: Vec<WorkerGroup> = workers.iter().map(group_of).collect();
@@ -237,10 +236,10 @@ async fn group(context: &Context) -> Result<WorkerGroup> {
     Ok(first.cloned().unwrap_or_default())
 }
 
-/// Creates the job; none, where there is nothing to do, or one is at it.
+/// Creates the job. Returns `None` if there is nothing to do, or another job is already at work on the table.
 ///
 /// # Errors
-/// Storage; refusals.
+/// Storage; rejected commands.
 pub async fn start(
     context: &Context,
     table: &Table,
@@ -339,7 +338,7 @@ mod tests {
     fn partitions_stay_apart_and_the_best_bargain_comes_first() {
         let mut all = files(1, vec![10 << 20; FEWEST]);
         all.extend(files(2, vec![100; FEWEST * 2]));
-        // The last four files of 10 MB fill no file yet.
+        // The last four files of 10 MB do not fill a target file yet.
         let thrifty = bundles(all.clone(), 64 << 20, CompactionMode::Auto);
         assert_eq!(thrifty.iter().map(Vec::len).collect::<Vec<_>>(), [FEWEST * 2, 6, 6]);
         let thorough = bundles(all, 64 << 20, CompactionMode::Full);

@@ -1,7 +1,7 @@
-//! What the warehouse says of the tables in it: names and options, which stand in the catalog alone.
+//! Table descriptions: copies in the warehouse of table names and options, which otherwise exist only in the catalog.
 //!
-//! A small file for each table, outside of its folder, kept up by the leader. Whoever restores a backup finds tables there
-//! that are newer than it, new names of old ones, and which were dropped.
+//! The leader maintains one small file per table, outside the table's directory. A restore uses them to find the tables that
+//! were created, renamed or dropped after the backup.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
 const FOLDER: &str = "_stevedore/tables";
-/// Files read at a time.
+/// Files read concurrently.
 const READS: usize = 16;
 
-/// A table, as the warehouse knows it.
+/// A table's description in the warehouse.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// The UUID in its metadata.
@@ -30,12 +30,11 @@ pub struct Description {
     pub transient: bool,
     /// Table options.
     pub options: BTreeMap<String, String>,
-    /// Whether it was dropped.
     pub is_dropped: bool,
 }
 
 impl Description {
-    /// Of a table of the catalog.
+    /// Describes a table in the catalog.
     pub fn of(table: &Table, database: &str) -> Self {
         let folder = table.metadata_location.rsplit_once('/').map(|(folder, _)| folder);
         Self {
@@ -50,14 +49,14 @@ impl Description {
         }
     }
 
-    /// Leaves it in the warehouse.
+    /// Writes the description to the warehouse.
     pub async fn write(&self, warehouse: &Store) -> Result<()> {
         let json = serde_json::to_vec_pretty(self)
             .map_err(|e| Error::internal(format!("a table's description cannot be encoded: {e}")))?;
         warehouse.put(&format!("{FOLDER}/{}.json", self.uuid), json.into()).await
     }
 
-    /// All that the warehouse has.
+    /// Reads all descriptions in the warehouse.
     ///
     /// # Errors
     /// Storage; bad data.

@@ -1,4 +1,4 @@
-//! Snapshots that go, and the files that only they had.
+//! Expires snapshots, and deletes the files that only they used.
 
 use async_trait::async_trait;
 use iceberg::spec::TableMetadataRef;
@@ -13,10 +13,10 @@ use crate::tables::catalog::{Effects, TableChanges};
 use crate::tables::commit::{Attempt, CommitRunner, Finished, Locking, Operation};
 use crate::tables::committer::{ExpiredFiles, Moment, last_expiry_ms, load_record, options, sweep};
 
-/// A statement is planned on a version of a table, and begins to read it so long after at the latest.
+/// The maximum time between planning a statement on a table version and starting to read that version.
 const PLANNING_MS: i64 = 30_000;
 
-/// Since when what was replaced may still be read: by queries and jobs that began before, by open transactions.
+/// Determines since when replaced snapshots may still be read, by earlier queries and jobs or by open transactions.
 pub async fn moment(context: &Context) -> Result<Moment> {
     let now_ms = context.replica.now_ms();
     let view = context.replica.read().await?;
@@ -33,7 +33,7 @@ pub async fn moment(context: &Context) -> Result<Moment> {
     drop(view);
     for worker in context.directory.listed().await? {
         if worker.feature_level == 0 {
-            // An older version, which does not say what it reads.
+            // A worker of an older version does not report what it reads.
             return Ok(Moment { now_ms, unread_ms: 0 });
         }
         let oldest = i64::try_from(worker.oldest_read_ms).unwrap_or(i64::MAX);
@@ -42,7 +42,7 @@ pub async fn moment(context: &Context) -> Result<Moment> {
     Ok(Moment { now_ms, unread_ms: unread_ms - PLANNING_MS })
 }
 
-/// Where the streams on a table are.
+/// The offsets of a table's streams.
 fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
     let mut offsets = Vec::new();
     for database in catalog::databases(view)? {
@@ -52,7 +52,7 @@ fn offsets(view: &dyn ReadView, table: &Table) -> Result<Vec<Option<i64>>> {
     Ok(offsets)
 }
 
-/// The snapshots of a table that are kept no longer.
+/// The snapshots of a table that are past retention.
 pub async fn expired(context: &Context, table: &Table, moment: Moment) -> Result<Vec<i64>> {
     let metadata = context.committer.load(&table.metadata_location).await?;
     let offsets = offsets(&*context.replica.local(), table)?;
@@ -73,10 +73,10 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
         .ok_or_else(|| Error::unavailable("the coordinator is shutting down"))
 }
 
-/// Takes snapshots out of a table's history; answers the files that only they had, which are nobody's then.
+/// Removes snapshots from a table's history. Returns the files that only they used, which are now unreferenced.
 ///
 /// # Errors
-/// Conflict, where the table changes too often or an open transaction has changed its rows; storage.
+/// Conflict if the table changes too often, or an open transaction has changed its rows; storage.
 pub async fn expire(context: &Context, table: &Table, snapshots: &[i64]) -> Result<ExpiredFiles> {
     let mut expiry = Expiry { context, table, chosen: snapshots, planned: None };
     let finished = CommitRunner::new(context, Locking::Table(table.id)).run(&mut expiry).await?;
@@ -143,8 +143,8 @@ pub(crate) async fn delete_orphans(context: &Context, table: &Table, paths: &[St
     sweep::delete_files(store, paths).await
 }
 
-/// Files in a table's folder that no version of it names: what writers left that were lost. Only those are among them
-/// that are older than any writer takes, and none that a live job or an open transaction may have written.
+/// Finds the files in a table's directory that no version refers to, which lost writers left behind. Only includes files
+/// that are older than any write can take, and none that a live job or an open transaction may have written.
 pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
     let older_than_ms = context.replica.now_ms() - context.scheduling.orphans_after_ms;
     let store = context.stores.warehouse().store();
@@ -160,7 +160,7 @@ pub async fn orphans(context: &Context, table: &Table) -> Result<Vec<String>> {
     }
     let live: Vec<String> =
         jobs::live_jobs_of_table(&*view, table.id)?.iter().map(ToString::to_string).collect();
-    // The table as it is after the list was made: what it names now is kept, whatever it named then.
+    // Read the table after the listing, so that everything it refers to now is kept, whatever it referred to before.
     let Some(current) = catalog::table_by_id(&*view, table.id)? else { return Ok(Vec::new()) };
     drop(view);
     let named = context.committer.named_files(&current.metadata_location).await?;

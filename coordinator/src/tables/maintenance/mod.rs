@@ -1,9 +1,9 @@
-//! Tables that stay healthy by themselves: small files written together, old snapshots and their files gone.
+//! Automatic table maintenance: compacts small files, expires old snapshots, and deletes their files.
 //!
-//! The leader looks at each table whose metadata changed, and at all of them from time to time. What it finds due
-//! becomes a job (`compaction`) or a small commit (`history`); neither makes a statement fail or run again: loads get the
-//! workers first, and a job that changes rows makes a compaction give way. Beside the metadata a hint is kept that leads
-//! readers of a table's folder to its current version.
+//! The leader checks each table whose metadata has changed, and all tables periodically. Work that is due becomes a job
+//! (`compaction`) or a small commit (`history`). Neither makes a statement fail or run again: loads get the workers first, and a
+//! compaction yields to a job that changes rows. Maintenance also updates the version hint, which points readers of a
+//! table's directory to its current version.
 
 pub mod compaction;
 pub mod descriptions;
@@ -30,27 +30,27 @@ use crate::cluster::supervisor::propagate_panic;
 use crate::context::Context;
 use crate::tables::committer::{Moment, Totals, UnusedJournal, options};
 
-/// How often the tables that changed are looked at.
+/// How often changed tables are checked.
 const EVERY: Duration = Duration::from_secs(1);
-/// How often all are.
+/// How often all tables are checked.
 const ALL_EVERY_MS: i64 = 3_600_000;
-/// Between two compactions of a table, unless its files pile up.
+/// The minimum interval between compactions of a table, unless its files pile up.
 const COMPACT_EVERY_MS: i64 = 10_000;
-/// So often the time after a failed one doubles.
+/// How many times the interval doubles after failed compactions.
 const MAX_DOUBLINGS: u32 = 8;
-/// So many files more than after the last look are a pile.
+/// Files have piled up if there are this many more than at the last check.
 const PILE: u64 = 200;
-/// Snapshots go in lots of this size, so that not every commit is followed by another one.
+/// Snapshots expire in batches of this size, so that not every commit triggers another commit.
 const LOT: usize = 50;
-/// Between two lots that are smaller.
+/// The interval after which a smaller batch expires anyway.
 const EXPIRE_EVERY_MS: i64 = 600_000;
-/// Between two searches of a table's folder for files that no version names.
+/// The interval between searches of a table's directory for orphan files.
 const SWEEP_EVERY_MS: i64 = 24 * 3_600_000;
-/// Tables looked at together.
+/// Tables checked concurrently.
 const CONCURRENCY: usize = 4;
 
-/// Deletes what tables no longer need once nobody reads it: each coordinator what its own commits have left, which it
-/// remembers in a journal.
+/// Deletes files that tables no longer need, once they have no readers. Each coordinator deletes the files that its own
+/// commits made unused, which it tracks in a journal.
 pub(crate) async fn delete_unused(
     context: Context,
     journal: PathBuf,
@@ -81,26 +81,26 @@ pub(crate) async fn delete_unused(
     }
 }
 
-/// The upkeep of one term of leadership.
+/// The maintenance state for one term as leader.
 pub(crate) struct TableMaintenance {
     context: Context,
     seen: Mutex<HashMap<TableId, Seen>>,
 }
 
-/// What was found at a table the last time.
+/// What the last check of a table found.
 #[derive(Debug, Default)]
 struct Seen {
-    /// The version that the hint leads to.
+    /// The version that the hint points to.
     hinted: String,
-    /// What the warehouse says of it.
+    /// The table's description in the warehouse.
     described: Option<Description>,
-    /// Data and delete files when there was last nothing to compact.
+    /// The number of data and delete files when there was last nothing to compact.
     files: u64,
     delete_files: u64,
     compacted_ms: i64,
-    /// The compaction under way, and the table as it found it.
+    /// The running compaction, and the table's totals when it started.
     compaction: Option<(AbortOnDropHandle<Outcome>, Totals)>,
-    /// How many failed one after the other, and whether the last one gave way.
+    /// The number of consecutive failed compactions, and whether the last one yielded.
     failures: u32,
     gave_way: bool,
     expired_ms: i64,
@@ -133,7 +133,7 @@ impl TableMaintenance {
                         all_at_ms = now_ms + ALL_EVERY_MS;
                         changed.extend(self.all_tables().unwrap_or_default());
                     }
-                    // Nothing is lost by a round that ends with the term.
+                    // It is safe to cancel a round when the term ends.
                     tokio::select! {
                         () = term.cancelled() => return,
                         () = self.round(&mut changed) => {}
@@ -152,10 +152,10 @@ impl TableMaintenance {
         Ok(ids)
     }
 
-    /// Looks at the tables that changed; those at which something is to be done later stay among them.
+    /// Checks the changed tables. Those with work that is due later stay in `changed`.
     async fn round(&self, changed: &mut BTreeSet<TableId>) {
         pause_point("maintenance").await;
-        // Coordinators that know nothing of upkeep may yet come to lead.
+        // At level 0, a coordinator that does not support maintenance may still become leader.
         if changed.is_empty() || self.context.replica.level().unwrap_or_default() == 0 {
             return;
         }
@@ -179,7 +179,7 @@ impl TableMaintenance {
         }
     }
 
-    /// Does what is due at a table; answers whether something will be soon.
+    /// Does the work that is due for a table. Returns whether more will be due soon.
     async fn look(&self, id: TableId, moment: Moment) -> Result<bool> {
         let view = self.context.replica.local();
         let Some(table) = catalog::table_by_id(&*view, id)? else {
@@ -230,7 +230,7 @@ impl TableMaintenance {
         let expired = history::expired(context, table, moment).await?;
         let is_due = expired.len() >= LOT || seen.expired_ms + EXPIRE_EVERY_MS <= moment.now_ms;
         if expired.is_empty() || !is_due {
-            // Some may wait only for their readers.
+            // Some snapshots may only be waiting for their readers to finish.
             return history::has_excess(context, table, moment.now_ms).await;
         }
         seen.expired_ms = moment.now_ms;
@@ -246,7 +246,7 @@ impl TableMaintenance {
         Ok(true)
     }
 
-    /// Deletes what writers left in the table's folder that were lost.
+    /// Deletes the orphan files that lost writers left in the table's directory.
     async fn sweep(&self, table: &Table, seen: &mut Seen, now_ms: i64) -> Result<()> {
         if seen.swept_ms == 0 {
             seen.swept_ms = now_ms;

@@ -1,4 +1,4 @@
-//! A simulated week of ticks over leader changes, stale leaders and a night without any.
+//! Simulates a week of ticks, with leader changes, stale leaders and a night without a leader.
 
 #![allow(clippy::unwrap_used)]
 
@@ -103,8 +103,8 @@ fn a_week_of_ticks_over_leader_changes_is_run_tick_by_tick() {
     let week = 7 * 24 * HOUR;
     for minute in 1..=week / MINUTE {
         let now = MONDAY + minute * MINUTE;
-        // A leader proposes from what it knows. Every few minutes an older one, which does not know yet that it
-        // is none any more, proposes from an old view as well, before or after.
+        // The leader proposes from its own view. Every few minutes, a former leader that does not yet know it was deposed also
+        // proposes from a stale view, either before or after it.
         let mut ticks = Cluster::ticks(&cluster.state, now);
         if minute % 3 == 0 {
             let late = Cluster::ticks(&stale, now);
@@ -159,7 +159,7 @@ fn an_overrun_starts_the_next_run_at_once_and_keeps_the_grid() {
         }
     };
     take(&mut cluster, 1_000);
-    // It takes a second and a half: the tick at 2,000 waits, and runs at once when the run has ended.
+    // The run takes 1.5 seconds, so the tick at 2,000 waits, and fires as soon as the run has ended.
     take(&mut cluster, 2_000);
     assert_eq!(cluster.runs("t").len(), 1);
     cluster.end_all(MONDAY + 2_500);

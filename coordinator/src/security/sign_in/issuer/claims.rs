@@ -1,4 +1,4 @@
-//! What a token says, and what is wrong with one.
+//! Validates a token, and extracts its claims.
 
 use std::collections::BTreeSet;
 
@@ -10,25 +10,25 @@ use stevedore_types::Error;
 use super::Issued;
 use crate::config::IssuerConfig;
 
-/// The longest token, bytes: it stands in a header.
+/// The maximum length of a token, in bytes. It has to fit in a header.
 const MAX_TOKEN: usize = 16 << 10;
-/// How much the clocks of issuer and coordinator may differ, seconds.
+/// The allowed clock skew between the issuer and the coordinator, in seconds.
 const LEEWAY: u64 = 30;
-/// What a token must say of itself.
+/// The claims that every token must have.
 const REQUIRED: [&str; 3] = ["exp", "iss", "aud"];
 
-/// What a good token says.
+/// The claims of a valid token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) user: String,
     pub(super) issued: Issued,
 }
 
-/// Why a token is refused.
+/// Why a token is rejected.
 #[derive(Debug)]
 pub(super) struct TokenError {
     pub(super) error: Error,
-    /// The issuer has made it, so nobody is guessing: it has expired, or is for another service.
+    /// The issuer did sign the token, so this is not a guessing attempt. For example, it has expired, or is for another service.
     pub(super) is_genuine: bool,
 }
 
@@ -46,7 +46,7 @@ fn unreadable() -> Error {
     Error::unauthenticated("the token cannot be read: it is not a JWT with an algorithm such as RS256 or ES256")
 }
 
-/// A claim by its own name, or by a path: `realm_access.roles`.
+/// Looks up a claim by its exact name, or by a path such as `realm_access.roles`.
 fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| {
         let (first, rest) = name.split_once('.')?;
@@ -54,7 +54,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     })
 }
 
-/// The user whom a token names, whoever has made it; empty: none.
+/// The user that a token names, without verifying the token; empty if it names none.
 pub(super) fn claimed_user(token: &str, config: &IssuerConfig) -> String {
     if token.len() > MAX_TOKEN {
         return String::new();
@@ -64,7 +64,7 @@ pub(super) fn claimed_user(token: &str, config: &IssuerConfig) -> String {
     user.unwrap_or_default().chars().take(100).collect()
 }
 
-/// What a token says of its signature. One of another issuer goes no further: its keys are not looked for.
+/// Parses a token's header. A token from another issuer is rejected here, before any keys are looked up.
 pub(super) fn header(token: &str, config: &IssuerConfig) -> Result<Header, Error> {
     if token.len() > MAX_TOKEN {
         return Err(Error::unauthenticated(format!(
@@ -86,7 +86,7 @@ pub(super) fn header(token: &str, config: &IssuerConfig) -> Result<Header, Error
     }
 }
 
-/// What a token says, if one of these keys has signed it and it holds now, here.
+/// Returns a token's claims, if one of these keys signed it and it is currently valid for this service.
 pub(super) fn signed(
     token: &str,
     header: &Header,
@@ -137,7 +137,7 @@ fn read(claims: &Map<String, Value>, config: &IssuerConfig) -> Result<Claims, Er
                 "the token names no user: it has no string claim '{name}'"
             ))
         })?;
-    // Some issuers write it as a text, and some never say it.
+    // Some issuers send this claim as a string, and some omit it.
     let is_unverified = claims
         .get("email_verified")
         .is_some_and(|said| said.as_bool() == Some(false) || said.as_str() == Some("false"));
@@ -200,7 +200,7 @@ mod tests {
         i64::try_from(jsonwebtoken::get_current_timestamp()).unwrap()
     }
 
-    /// Good claims with some of them replaced.
+    /// Valid claims, with some of them replaced.
     fn claims(changes: Value) -> Value {
         let mut claims = json!({
             "iss": ISSUER, "aud": ["account", "stevedore"], "exp": now() + 60, "email": "ada@example.com",

@@ -1,5 +1,5 @@
-//! The issuer's keys, as they were last fetched. They serve while the issuer is away, and are fetched again when a token
-//! names one that is not among them, and when they are old.
+//! A cache of the issuer's keys. Cached keys are used while the issuer is unreachable. They are fetched again when they are
+//! old, or when a token names an unknown key.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use stevedore_types::{Error, Result};
 
 use super::source::{KeySource, PublicKey};
 
-/// Keys of this age are fetched again: the issuer may have withdrawn one.
+/// Keys are fetched again at this age, because the issuer may have withdrawn one.
 const OLD_AFTER_MS: i64 = 3_600_000;
-/// Between two fetches. Doubled each time that nothing new has come, since anybody can name a key that does not exist.
+/// The pause between fetches. It doubles whenever a fetch finds nothing new, since anyone can name a key that does not exist.
 const PAUSE_MS: RangeInclusive<i64> = 1_000..=60_000;
 
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ struct Known {
 pub(super) struct Keys {
     source: KeySource,
     known: Mutex<Known>,
-    /// Held by whoever fetches them.
+    /// Held during a fetch.
     fetching: tokio::sync::Mutex<()>,
 }
 
@@ -44,10 +44,10 @@ impl Keys {
         known.keys.iter().filter(|key| key.fits(header)).map(|key| key.key.clone()).collect()
     }
 
-    /// The keys that a token with this header may be signed with; at least one.
+    /// The keys that may have signed a token with this header; at least one.
     ///
     /// # Errors
-    /// Unauthenticated, if the issuer has none; unavailable, if it cannot be asked.
+    /// Unauthenticated if the issuer has no such key; unavailable if it cannot be reached.
     pub(super) async fn of(
         self: &Arc<Self>,
         header: &Header,
@@ -59,7 +59,7 @@ impl Keys {
             return Ok(found);
         }
         let turn = self.fetching.lock().await;
-        // Others may have fetched them while this call waited.
+        // Another call may have fetched them while this one waited.
         if self.fitting(header).is_empty() {
             self.fetch(now_ms).await;
         }
@@ -77,14 +77,14 @@ impl Keys {
         }
     }
 
-    /// The fitting keys after a new fetch, unless there was one a moment ago.
+    /// Returns the matching keys after a new fetch. The fetch is skipped if there was one very recently.
     pub(super) async fn fetched_again(&self, header: &Header, now_ms: UnixMillis) -> Vec<DecodingKey> {
         let _turn = self.fetching.lock().await;
         self.fetch(now_ms).await;
         self.fitting(header)
     }
 
-    /// Fetches old keys again before they serve. Nobody waits for an issuer that was away a moment ago.
+    /// Refreshes old keys before they are used. The caller does not wait if the issuer was recently unreachable.
     async fn refresh_if_old(self: &Arc<Self>, now_ms: UnixMillis) {
         let was_just_away = {
             let known = self.known.lock();
@@ -94,7 +94,7 @@ impl Keys {
             known.is_away && now_ms - known.tried_ms < 2 * *PAUSE_MS.end()
         };
         let keys = self.clone();
-        // In a task of its own, so that a caller who goes away does not end it.
+        // Runs in a separate task, so that it continues if the caller is cancelled.
         let fetching = tokio::spawn(async move {
             let seen_ms = keys.known.lock().tried_ms;
             let _turn = keys.fetching.lock().await;
@@ -108,11 +108,11 @@ impl Keys {
         }
     }
 
-    /// Fetches the keys, unless that was done a moment ago.
+    /// Fetches the keys, unless that was done very recently.
     async fn fetch(&self, now_ms: UnixMillis) {
         {
             let mut known = self.known.lock();
-            // A clock that was set back does not stop it.
+            // A clock that was set back does not block the fetch.
             if (0..known.pause_ms).contains(&(now_ms - known.tried_ms)) {
                 return;
             }
@@ -174,7 +174,7 @@ mod tests {
         let unknown = keys.of(&header("b"), 999).await.unwrap_err();
         assert_eq!(unknown.kind(), ErrorKind::Unauthenticated);
         assert_eq!(keys.of(&header("b"), 1_000).await.unwrap().len(), 1);
-        // Names that nobody has make the pauses longer.
+        // Unknown key ids make the pauses longer.
         file.write(&["a", "b", "c"]);
         for (now_ms, is_found) in [(1_999, false), (2_000, true)] {
             assert_eq!(keys.of(&header("c"), now_ms).await.is_ok(), is_found, "{now_ms}");
@@ -205,7 +205,7 @@ mod tests {
         assert_eq!(unknown.kind(), ErrorKind::Unavailable);
         keys.of(&header("a"), OLD_AFTER_MS).await.unwrap();
         file.write(&["b"]);
-        // Not even once more, however long nobody has asked.
+        // A withdrawn key is not accepted even once, however long the cache was idle.
         let withdrawn = keys.of(&header("a"), 2 * OLD_AFTER_MS).await.unwrap_err();
         assert_eq!(withdrawn.kind(), ErrorKind::Unauthenticated);
     }

@@ -1,9 +1,9 @@
-//! Single sign-on: users who show a token of an issuer that the operator trusts (OpenID Connect).
+//! Single sign-on with tokens from an issuer that the operator trusts (OpenID Connect).
 //!
-//! Comes in: a signed token (JWT), as bearer or in place of a password. Goes out: the user whom it names, and the roles that
-//! its groups stand for. Users are those of the cluster: an administrator has created them without a password. So what
-//! they own, their tasks and their grants are like those of anybody else; roles of the issuer last as long as the token,
-//! or the session that began with it.
+//! Takes a signed token (JWT), sent as a bearer token or instead of a password. Returns the user that it names, and the roles
+//! that its groups map to. These are ordinary cluster users, which an administrator has created without a password, so their
+//! objects, tasks and grants work like any other user's. Roles from the issuer last as long as the token, or the session that
+//! began with it.
 
 mod claims;
 mod keys;
@@ -25,23 +25,23 @@ use self::source::KeySource;
 use super::{Caller, Credential, SignIn, enabled};
 use crate::config::IssuerConfig;
 
-/// What an issuer has said of a user.
+/// What an issuer has asserted about a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
-    /// Roles that his groups stand for.
+    /// The roles that the user's groups map to.
     pub(super) roles: BTreeSet<String>,
-    /// When it holds no more.
+    /// When the assertion expires.
     pub(super) ends_on_ms: UnixMillis,
 }
 
-/// Whose tokens are taken, and how they are checked.
+/// The trusted issuer, and the means to verify its tokens.
 pub struct Issuer {
     config: IssuerConfig,
     keys: Arc<Keys>,
 }
 
 impl Issuer {
-    /// Reads the files that the configuration names. The issuer itself is asked when the first token comes.
+    /// Reads the files that the configuration names. The issuer itself is not contacted until the first token arrives.
     ///
     /// # Errors
     /// Invalid input; not found.
@@ -51,7 +51,7 @@ impl Issuer {
         Ok(Self { config, keys })
     }
 
-    /// What a token says, if it is a good one.
+    /// Verifies a token, and returns its claims.
     async fn check(&self, token: &str, now_ms: UnixMillis) -> std::result::Result<Claims, TokenError> {
         let header = claims::header(token, &self.config)?;
         let keys = self.keys.of(&header, now_ms).await?;
@@ -66,13 +66,13 @@ impl Issuer {
     }
 }
 
-/// Whether a text is made as tokens of issuers are: three parts, of which the first is a JSON object in base64.
+/// Whether a string looks like a JWT: three parts, the first of which is a JSON object in base64.
 pub(super) fn is_token(text: &str) -> bool {
     text.starts_with("ey") && text.bytes().filter(|byte| *byte == b'.').count() == 2
 }
 
 impl SignIn {
-    /// The user whom a token names. `named` is whom the call names beside it.
+    /// Authenticates the user that a token names. `named` is the user name that the call sent with it.
     pub(super) async fn of_issuer(
         &self,
         token: &str,
@@ -94,7 +94,7 @@ impl SignIn {
                     let user = claims::claimed_user(token, &issuer.config);
                     tracing::warn!(user = %user.escape_debug(), ?from, %error, "a token was rejected");
                     if !is_genuine {
-                        // No user's name has a colon: whoever guesses at a user's password is counted apart.
+                        // User names cannot contain a colon, so these attempts are counted separately from password guesses.
                         tokio::time::sleep(self.attempts.begin(&format!("token:{user}"), from, now_ms)?)
                             .await;
                     }

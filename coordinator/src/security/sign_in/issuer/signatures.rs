@@ -1,4 +1,4 @@
-//! Signatures of tokens, checked by the library that TLS rests on too. Nothing is signed here.
+//! Verifies token signatures with the same cryptography library that TLS uses. Nothing is signed here.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwkUtils, JwtSigner, JwtVerifier};
 use jsonwebtoken::errors::{ErrorKind, Result};
@@ -14,7 +14,7 @@ static PROVIDER: CryptoProvider = CryptoProvider {
     jwk_utils: JwkUtils::new_unimplemented(),
 };
 
-/// Tells the library of tokens who checks signatures, once in a process.
+/// Installs this verifier in the JWT library, once per process.
 pub(super) fn install() {
     PROVIDER.install_default().ok();
 }
@@ -32,7 +32,7 @@ struct Signature {
     key: DecodingKey,
 }
 
-/// For keys of RSA. Those with less than 2048 bits are refused.
+/// For RSA keys. Keys shorter than 2048 bits are rejected.
 fn rsa(algorithm: Algorithm) -> Option<&'static RsaParameters> {
     match algorithm {
         Algorithm::RS256 => Some(&signature::RSA_PKCS1_2048_8192_SHA256),
@@ -45,7 +45,7 @@ fn rsa(algorithm: Algorithm) -> Option<&'static RsaParameters> {
     }
 }
 
-/// For keys that are a point of a curve.
+/// For elliptic curve keys.
 fn curve(algorithm: Algorithm) -> Option<&'static dyn VerificationAlgorithm> {
     match algorithm {
         Algorithm::ES256 => Some(&signature::ECDSA_P256_SHA256_FIXED),

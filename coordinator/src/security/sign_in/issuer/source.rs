@@ -1,4 +1,4 @@
-//! Where the keys of an issuer come from: its discovery document, or a file.
+//! Loads an issuer's keys through its discovery document, or from a file.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,22 +13,21 @@ use url::{Host, Url};
 
 use crate::config::IssuerConfig;
 
-/// The longest answer that is read, bytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
-/// For a whole answer: somebody waits to be let in.
+/// Covers the whole response. It is short because a user is waiting to sign in.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A key that an issuer publishes.
 #[derive(Debug, Clone)]
 pub(super) struct PublicKey {
     pub(super) id: Option<String>,
-    /// The only algorithm that it is for; none: all that it can.
+    /// The only algorithm that the key may be used with. `None` allows all that it supports.
     algorithm: Option<Algorithm>,
     pub(super) key: DecodingKey,
 }
 
 impl PublicKey {
-    /// None: it is no key for signatures that anybody may check.
+    /// Returns `None` if the JWK is not a public key for verifying signatures.
     fn of(jwk: serde_json::Value) -> Option<Self> {
         let jwk: Jwk = serde_json::from_value(jwk).ok()?;
         let is_for_signatures =
@@ -42,7 +41,7 @@ impl PublicKey {
         (is_for_signatures && is_public).then_some(Self { id: jwk.common.key_id, algorithm, key })
     }
 
-    /// Whether a token with this header may be signed with it.
+    /// Whether this key may have signed a token with this header.
     pub(super) fn fits(&self, header: &Header) -> bool {
         (header.kid.is_none() || header.kid == self.id)
             && self.algorithm.is_none_or(|algorithm| algorithm == header.alg)
@@ -71,7 +70,7 @@ fn parsed(url: &str) -> Result<Url> {
     Url::parse(url).map_err(|e| Error::invalid(format!("invalid issuer URL '{url}': {e}")))
 }
 
-/// Refuses URLs whose answers others could change on their way.
+/// Rejects URLs whose responses could be modified in transit.
 fn check_transport(url: &Url) -> Result<()> {
     let is_loopback = match url.host() {
         Some(Host::Domain(name)) => name == "localhost",
@@ -90,7 +89,7 @@ fn check_transport(url: &Url) -> Result<()> {
 impl KeySource {
     pub(super) fn new(config: &IssuerConfig) -> Result<Self> {
         if let Some(file) = &config.jwks_file {
-            // A mistake in it is told now, and not by the first user.
+            // Report errors in the file at startup, rather than at the first sign-in.
             let text = std::fs::read(file).map_err(Error::from);
             text.and_then(|text| keys_in(&text)).map_err(|error| in_file(error, file))?;
             return Ok(Self::File(file.clone()));
@@ -98,7 +97,7 @@ impl KeySource {
         let discovery = format!("{}/.well-known/openid-configuration", config.url.trim_end_matches('/'));
         let discovery = parsed(&discovery)?;
         check_transport(&discovery)?;
-        // The operator names it, so it may be in a private network.
+        // The operator configures this URL, so it may be in a private network.
         let egress = EgressPolicy { allow_private_network: true };
         let client = match &config.ca {
             Some(file) => std::fs::read(file)
@@ -110,7 +109,7 @@ impl KeySource {
         Ok(Self::Issuer { client, name: config.url.clone(), discovery })
     }
 
-    /// The keys as they are now.
+    /// Fetches the current keys.
     pub(super) async fn keys(&self) -> Result<Vec<PublicKey>> {
         match self {
             Self::File(file) => {
