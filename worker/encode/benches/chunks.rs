@@ -1,4 +1,5 @@
-//! A column of each common kind, written by our writer and by the Parquet library's, and dealt out to partitions.
+//! Benchmarks writing a column of each common kind with our writer and with the Parquet library's, and scattering it to
+//! partitions.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use std::hint::black_box;
@@ -44,7 +45,7 @@ fn chunks(criterion: &mut Criterion) {
                 writer.finish().unwrap()
             });
         });
-        // As many rows at a time as a writer of ten columns gathers for so many partitions.
+        // The row counts are what a ten-column writer buffers for that many partitions.
         for (parts, at_a_time) in [(30, 16 << 10), (1000, 64 << 10)] {
             let part_of = [numbers().take(at_a_time).map(|n| n as u32 % parts).collect()];
             group.bench_function(format!("scatter to {parts}"), |bencher| {

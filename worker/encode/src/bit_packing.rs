@@ -1,13 +1,13 @@
-//! Parquet's ways to write small integers: bit-packed, and the hybrid of that with runs.
+//! Parquet's encodings for small integers: bit packing and the RLE/bit-packing hybrid.
 
 use arrow::datatypes::ToByteSlice;
 
-/// Values that are packed together, and the shortest run.
+/// The number of values packed together, which is also the minimum run length.
 pub(crate) const GROUP: usize = 32;
-/// Groups under one header, which so has one byte.
+/// The number of groups under one header, chosen so that the header fits in one byte.
 const GROUPS_PER_RUN: usize = 15;
 
-/// ULEB128.
+/// Writes a ULEB128 varint.
 pub(crate) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -20,10 +20,10 @@ pub(crate) fn write_zigzag(value: i64, out: &mut Vec<u8>) {
     write_varint((value << 1 ^ value >> 63).cast_unsigned(), out);
 }
 
-/// Writes values that have no more than `width` bits, the first one in the lowest.
+/// Packs values of at most `width` bits, with the first value in the lowest bits.
 pub(crate) fn pack<T: Copy + Into<u64>>(values: &[T; GROUP], width: u32, out: &mut Vec<u8>) {
     let mut words = [0; GROUP];
-    // With a constant width the loop becomes shifts without a branch.
+    // With a constant width, the loop compiles to branch-free shifts.
     macro_rules! by_width {
         ($($width:literal)*) => {
             match width {
@@ -55,12 +55,12 @@ pub(crate) fn write_run(value: u32, length: usize, width: u32, out: &mut Vec<u8>
     out.extend_from_slice(&value.to_le_bytes()[..width.div_ceil(8) as usize]);
 }
 
-/// Says that so many values follow, packed.
+/// Writes the header of a bit-packed run.
 fn write_packed_header(values: usize, out: &mut Vec<u8>) {
     write_varint((values.div_ceil(8) as u64) << 1 | 1, out);
 }
 
-/// Writes a bitmap as values of one bit.
+/// Writes a bitmap as one-bit values.
 pub(crate) fn write_bitmap(bitmap: &[u8], out: &mut Vec<u8>) {
     for bytes in bitmap.chunks(GROUPS_PER_RUN * GROUP / 8) {
         write_packed_header(8 * bytes.len(), out);
@@ -68,7 +68,7 @@ pub(crate) fn write_bitmap(bitmap: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Writes the values of a page as places in a dictionary of so many entries.
+/// Writes a page's values as indexes into a dictionary with `entries` entries.
 pub(crate) fn write_indexes(mut indexes: &[u32], entries: usize, out: &mut Vec<u8>) {
     let width = entries.max(2).next_power_of_two().ilog2();
     out.push(width as u8);

@@ -1,4 +1,4 @@
-//! The values of BOOLEAN pages: Arrow's bits are Parquet's.
+//! Encodes the values of BOOLEAN pages. Arrow and Parquet use the same bit layout.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The values of BYTE_ARRAY pages: text and binary.
+//! Encodes the values of BYTE_ARRAY pages: strings and binary.
 
 use std::hash::{BuildHasher, Hasher};
 use std::hint::black_box;
@@ -17,23 +17,24 @@ use crate::compress::Content;
 use crate::flat::{DICTIONARY_BYTES, PAGE_BYTES, Values, each_valid};
 use crate::sample::LeafEncoding;
 
-/// Values of so many bytes on average are long text.
+/// Values with this average size count as long text.
 const LONG_BYTES: usize = 256;
-/// Its pages are larger: the compressor has to learn its words anew in each.
+/// Long text gets larger pages, because the compressor must relearn its vocabulary in each page.
 const LONG_PAGE_BYTES: usize = 1 << 20;
 
 pub(crate) struct ByteArrays {
     dictionary: Dictionary,
-    /// Whether the page under way has `indexes`; else it has `plain`.
+    /// Whether the current page uses `indexes` rather than `plain`.
     indexed: bool,
     indexes: Vec<u32>,
     plain: Vec<u8>,
-    /// Bytes of the dictionary before the page under way.
+    /// The size of the dictionary before the current page.
     known_bytes: usize,
-    /// Of the whole chunk.
+    /// Counted over the whole chunk.
     values: usize,
     value_bytes: usize,
-    /// The entries of the last array that had a dictionary, and their places in ours; [`FREE`] until a row has them.
+    /// The entries of the last dictionary array, and their indexes in our dictionary. An index is [`FREE`] until a row uses the
+    /// entry.
     source: Option<ArrayRef>,
     source_places: Vec<u32>,
 }
@@ -102,7 +103,7 @@ impl ByteArrays {
         taken
     }
 
-    /// The same of text in a dictionary: each of its entries is looked up once.
+    /// Takes dictionary-encoded strings, looking up each entry only once.
     fn take_entries(
         &mut self,
         array: &DictionaryArray<UInt32Type>,
@@ -110,7 +111,7 @@ impl ByteArrays {
         room: usize,
         facts: &mut ColumnStats,
     ) -> usize {
-        /// Rows between two looks at the room.
+        /// The number of rows between checks of the remaining capacity.
         const STEP: usize = 256;
         let entries = array.values().as_string::<i32>();
         if !self.source.as_ref().is_some_and(|source| Arc::ptr_eq(source, array.values())) {
@@ -163,7 +164,7 @@ impl Values for ByteArrays {
         }
     }
 
-    /// New entries count, so that the dictionary grows by no more than a page beyond its limit.
+    /// Includes new dictionary entries, so that the dictionary exceeds its limit by at most one page.
     fn page_bytes(&self) -> usize {
         self.plain.len() + 2 * self.indexes.len() + self.dictionary.plain.len() - self.known_bytes
     }
@@ -174,7 +175,7 @@ impl Values for ByteArrays {
 
     fn end_page(&mut self, page: &mut Vec<u8>, _: &mut ColumnStats) -> (Encoding, Content) {
         if !self.indexed {
-            // A buffer that doubled would take the room of two raw pages.
+            // A buffer that doubled would take the memory of two uncompressed pages.
             page.reserve_exact(self.plain.len());
             page.append(&mut self.plain);
             return (Encoding::PLAIN, if self.is_long_text() { Content::LongText } else { Content::Text });
@@ -209,16 +210,16 @@ impl Values for ByteArrays {
 
 #[derive(Default)]
 struct Dictionary {
-    /// The entries as their page has them.
+    /// The entries as stored in the dictionary page.
     plain: Vec<u8>,
     entries: usize,
     table: Table,
     hasher: RandomState,
 }
 
-/// Open addressing, and so sparse that the first slot is nearly always the right one.
+/// An open-addressing hash table, sparse enough that the first probe nearly always succeeds.
 struct Table {
-    /// Places of entries, or [`FREE`]; a power of two of them.
+    /// Entry indexes, or [`FREE`]. The length is a power of two.
     slots: Vec<u32>,
     entries: Vec<Entry>,
 }
@@ -233,8 +234,8 @@ impl Default for Table {
 }
 
 impl Table {
-    /// Reads it from front to back, if so many lookups would meet all of it. Since the column's last rows it has left the CPU's
-    /// caches, and each lookup would wait for its own line.
+    /// Reads the table sequentially if `lookups` lookups would touch all of it. It has left the CPU caches since the column's
+    /// previous rows, so each lookup would otherwise be a cache miss.
     fn warm_for(&self, lookups: usize) {
         const LINE_BYTES: usize = 64;
         if size_of_val(self.slots.as_slice()) <= lookups * LINE_BYTES {
@@ -244,7 +245,7 @@ impl Table {
         }
     }
 
-    /// The first slot for a hash that is free, or whose entry is the wanted one.
+    /// Returns the first slot for `hash` that is free or holds the wanted entry.
     #[inline(always)]
     fn slot(&self, hash: u64, is_wanted: impl Fn(&Entry) -> bool) -> usize {
         let mask = self.slots.len() - 1;
@@ -258,7 +259,7 @@ impl Table {
     }
 }
 
-/// Most values that repeat are short: they are hashed and compared as three words, whatever their length.
+/// Most repeated values are short. They are hashed and compared as three words, whatever their length.
 type Head = [u64; 3];
 
 struct Entry {
@@ -291,7 +292,7 @@ fn hash(hasher: &RandomState, head: Head, value: &[u8]) -> u64 {
 }
 
 impl Dictionary {
-    /// The place of a value; only a new one can widen the bounds.
+    /// Returns the index of a value. Only a new value can widen the bounds.
     #[inline(always)]
     fn place<'a>(&mut self, value: Padded<'a>, extremes: &mut Extremes<'a>) -> u32 {
         let (head, bytes) = (value.head(), value.bytes());

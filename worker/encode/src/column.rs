@@ -1,4 +1,4 @@
-//! The columns of a file, and the writer for one of them in one row group.
+//! The column layout of a file, and the writer for one column of one row group.
 
 use std::fmt;
 
@@ -18,22 +18,22 @@ use crate::library::leaf_writers;
 use crate::pages::Pages;
 use crate::sample::Choices;
 
-/// What the pages under way of all columns hold together, where the bounds of a page allow it.
+/// The total size of the open pages of all columns, subject to the minimum and maximum page size.
 const OPEN_PAGES_BYTES: usize = 8 << 20;
 const MIN_PAGE_BYTES: usize = 64 << 10;
-/// The library has a compressor for each leaf, which grows up to this with its pages, and does not count it.
+/// The library keeps a compressor for each leaf and does not count its memory, which grows with the pages up to this size.
 const COMPRESSOR_BYTES: usize = 512 << 10;
 
 /// How pages are written.
 #[derive(Debug, Clone, Copy)]
 pub struct PageOptions {
-    /// Only in encodings for which [`is_compatible`].
+    /// Use only encodings that satisfy [`is_compatible`].
     pub compatible: bool,
-    /// With zstd; else as they are.
+    /// Compress with zstd. Otherwise pages are uncompressed.
     pub compressed: bool,
 }
 
-/// Whether every reader knows an encoding: those of the first Parquet writers.
+/// Whether every reader supports an encoding. These are the encodings of the first Parquet writers.
 pub fn is_compatible(encoding: Encoding) -> bool {
     #[expect(deprecated, reason = "old writers name it for their levels")]
     let levels = encoding == Encoding::BIT_PACKED;
@@ -44,17 +44,17 @@ pub fn is_compatible(encoding: Encoding) -> bool {
         )
 }
 
-/// Whether values of a type are text for a column, in a dictionary that writers take as it is.
+/// Whether `values` is a dictionary-encoded form of a string column that writers accept directly.
 pub fn is_text_in_dictionary(values: &DataType, column: &DataType) -> bool {
     matches!((values, column), (DataType::Dictionary(keys, entries), DataType::Utf8) if **keys == DataType::UInt32 && **entries == *column)
 }
 
-/// The columns of files, and how they are written.
+/// The columns of a file and their write options.
 #[derive(Debug)]
 pub struct FileLayout {
     schema: SchemaRef,
     parquet_schema: SchemaDescriptor,
-    /// By column.
+    /// The leaves of each column.
     leaves: Vec<Vec<ColumnDescPtr>>,
     choices: Vec<Choices>,
     compatible: bool,
@@ -63,16 +63,16 @@ pub struct FileLayout {
 
 impl FileLayout {
     /// # Errors
-    /// Unsupported, for columns that Parquet cannot hold.
+    /// Returns an unsupported error for columns that Parquet cannot store.
     pub fn new(schema: SchemaRef, options: PageOptions) -> Result<Self> {
         let parquet_schema = ArrowSchemaConverter::new().convert(&schema).map_err(unsupported)?;
         Self::with_parquet_schema(schema, parquet_schema, options)
     }
 
-    /// For files whose leaves have other physical types or annotations than the Parquet library would choose.
+    /// For files whose leaves have different physical types or annotations than the Parquet library would choose.
     ///
     /// # Errors
-    /// Internal, if the schemas differ in their number of columns.
+    /// Returns an internal error if the schemas have different numbers of columns.
     pub fn with_parquet_schema(
         schema: SchemaRef,
         parquet_schema: SchemaDescriptor,
@@ -93,7 +93,7 @@ impl FileLayout {
         Ok(Self { schema, parquet_schema, leaves, choices, compatible: options.compatible, compression })
     }
 
-    /// The types that writers take.
+    /// The Arrow schema that writers accept.
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
     }
@@ -103,10 +103,10 @@ impl FileLayout {
         &self.parquet_schema
     }
 
-    /// Begins the chunks of a column, in the encodings that suit `sample`. The sample is not written.
+    /// Starts the chunks of a column, with encodings chosen from `sample`. The sample is not written.
     ///
     /// # Errors
-    /// Internal, for a column that the file does not have.
+    /// Returns an internal error if the file has no such column.
     pub fn begin(&self, column: usize, sample: &[ArrayRef]) -> Result<ColumnWriter> {
         let missing = || Error::internal(format!("the file has no column {column}"));
         let field = self.schema.fields().get(column).ok_or_else(missing)?.clone();
@@ -129,7 +129,7 @@ impl FileLayout {
     }
 }
 
-/// Encodes one column of one row group. CPU work.
+/// Encodes one column of one row group. CPU-bound.
 pub struct ColumnWriter {
     field: FieldRef,
     leaves: Leaves,
@@ -147,10 +147,10 @@ impl fmt::Debug for ColumnWriter {
 }
 
 impl ColumnWriter {
-    /// Takes the next values: of the column's type, or [`is_text_in_dictionary`].
+    /// Writes the next values. They must have the column's type or satisfy [`is_text_in_dictionary`].
     ///
     /// # Errors
-    /// Internal, for values that are not of the column.
+    /// Returns an internal error for values that do not match the column.
     pub fn write(&mut self, array: &ArrayRef) -> Result<()> {
         let (values, column) = (array.data_type(), self.field.data_type());
         let written = match &mut self.leaves {
@@ -165,7 +165,7 @@ impl ColumnWriter {
         written.map_err(|e| failed(&self.field, &e))
     }
 
-    /// What the values so far will take in the file, about.
+    /// The approximate size in the file of the values written so far.
     pub fn encoded_bytes(&self) -> usize {
         match &self.leaves {
             Leaves::Flat(flat) => flat.encoded_bytes(),
@@ -175,7 +175,7 @@ impl ColumnWriter {
         }
     }
 
-    /// What they take in memory.
+    /// The memory used by the values written so far.
     pub fn memory_bytes(&self) -> usize {
         match &self.leaves {
             Leaves::Flat(flat) => flat.memory_bytes(),
@@ -186,10 +186,10 @@ impl ColumnWriter {
         }
     }
 
-    /// Ends the column; its chunks come in the order of the leaves.
+    /// Finishes the column and returns its chunks in leaf order.
     ///
     /// # Errors
-    /// Internal, where a page cannot be written.
+    /// Returns an internal error if a page cannot be written.
     pub fn finish(self) -> Result<Vec<EncodedChunk>> {
         let chunks = match self.leaves {
             Leaves::Flat(flat) => flat.finish().map(|chunk| vec![chunk]),

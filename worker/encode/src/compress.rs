@@ -7,12 +7,12 @@ use zstd::zstd_safe::{CParameter, Strategy};
 /// Higher levels cost more time than the space is worth.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 
-/// What a page holds, which determines how the compressor searches for matches.
+/// The kind of data in a page, which determines how the compressor searches for matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Often equal in five or six bytes, and seldom in seven.
+    /// Numbers often match in five or six bytes, but seldom in seven.
     Numbers,
-    /// Few long matches are faster and smaller than many short ones.
+    /// A few long matches are faster and smaller than many short ones.
     Text,
     /// A second hash table finds longer matches, which pays for its cost.
     LongText,
@@ -25,7 +25,7 @@ pub(crate) struct Compressor {
 }
 
 impl Compressor {
-    /// The memory that grows with pages.
+    /// The part of the memory that grows with the page size.
     pub(crate) fn output_bytes(&self) -> usize {
         self.output.capacity()
     }

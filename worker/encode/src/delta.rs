@@ -1,4 +1,4 @@
-//! DELTA_BINARY_PACKED: integers as the differences of neighbours.
+//! DELTA_BINARY_PACKED: integers stored as deltas between neighbours.
 
 use arrow::array::ArrowNativeTypeOp;
 
@@ -7,7 +7,7 @@ use crate::bit_packing::{GROUP, pack, write_varint, write_zigzag};
 const MINIBLOCKS: usize = 4;
 const BLOCK: usize = MINIBLOCKS * GROUP;
 
-/// Differences wrap within the type, as readers' sums do: none has more bits than a value.
+/// Deltas wrap around within the type, as readers' sums do, so a delta never needs more bits than a value.
 pub(crate) fn write_deltas<T: ArrowNativeTypeOp + Into<i64>>(values: &[T], out: &mut Vec<u8>) {
     for number in [BLOCK, MINIBLOCKS, values.len()] {
         write_varint(number as u64, out);

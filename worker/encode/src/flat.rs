@@ -1,4 +1,4 @@
-//! The chunk of a flat column: where its pages end, and which of their rows are NULL.
+//! Writes the chunk of a flat column: decides page boundaries and records which rows are NULL.
 
 use std::ops::Range;
 
@@ -19,33 +19,33 @@ use crate::sample::LeafEncoding;
 use crate::workspace::{lend_buffer, return_buffer};
 
 const PAGE_ROWS: usize = 32 << 10;
-/// So much stays in the CPU's cache while it is compressed.
+/// A page of this size stays in the CPU cache while it is compressed.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
-/// Pages are plain once the dictionary has grown beyond this.
+/// Pages fall back to plain encoding once the dictionary exceeds this size.
 pub(crate) const DICTIONARY_BYTES: usize = 1 << 20;
 
-/// The values of the page under way, and the chunk's dictionary.
+/// The values of the current page, and the chunk's dictionary.
 pub(crate) trait Values: Send {
-    /// Takes the first of `rows`, at least one and about as many as fill `room` bytes; says how many. NULLs have no value.
+    /// Takes a prefix of `rows` that fills about `room` bytes, at least one row, and returns its length. NULLs add no value.
     fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, facts: &mut ColumnStats) -> usize;
 
-    /// Bytes of the values that were taken, before they are encoded.
+    /// The size of the buffered values before encoding.
     fn page_bytes(&self) -> usize;
 
-    /// How many of them make a page, where there is the memory.
+    /// The size of a full page, if memory allows.
     fn full_page_bytes(&self) -> usize {
         PAGE_BYTES
     }
 
-    /// Appends the values that were taken, encoded, and forgets them.
+    /// Encodes the buffered values, appends them to `page` and clears the buffer.
     fn end_page(&mut self, page: &mut Vec<u8>, facts: &mut ColumnStats) -> (Encoding, Content);
 
-    /// The entries in plain encoding and their number, where pages refer to a dictionary.
+    /// The plain-encoded entries and their count, if any page references the dictionary.
     fn dictionary(&self) -> Option<(&[u8], usize)> {
         None
     }
 
-    /// Of all pages, without their lengths. Readers make room by it.
+    /// The total value bytes of all pages, excluding length prefixes. Readers use it to preallocate.
     fn byte_array_bytes(&self) -> Option<usize> {
         None
     }
@@ -53,7 +53,7 @@ pub(crate) trait Values: Send {
     fn memory_bytes(&self) -> usize;
 }
 
-/// Visits those of `rows` that are not NULL.
+/// Visits the non-NULL rows in `rows`.
 #[inline(always)]
 pub(crate) fn each_valid(array: &dyn Array, rows: Range<usize>, mut visit: impl FnMut(usize)) {
     match array.nulls().filter(|nulls| nulls.null_count() > 0) {
@@ -72,14 +72,14 @@ pub(crate) struct FlatWriter {
     column: ColumnDescPtr,
     page_bytes: usize,
     values: Box<dyn Values>,
-    /// For each row of the page under way whether it has a value.
+    /// The validity bitmap of the current page.
     valid: BooleanBufferBuilder,
     facts: ColumnStats,
     pages: Pages,
 }
 
 impl FlatWriter {
-    /// `None` for the types that are left to the library.
+    /// Returns `None` for types that the library writes.
     pub(crate) fn new(
         ty: &DataType,
         column: &ColumnDescPtr,
@@ -133,7 +133,7 @@ impl FlatWriter {
         Ok(())
     }
 
-    /// Bytes that the page under way still takes.
+    /// The remaining capacity of the current page in bytes.
     fn room(&self) -> usize {
         self.page_bytes.min(self.values.full_page_bytes()).saturating_sub(self.values.page_bytes())
     }
@@ -156,7 +156,7 @@ impl FlatWriter {
         added
     }
 
-    /// The open page counts uncompressed.
+    /// The open page is counted at its uncompressed size.
     pub(crate) fn encoded_bytes(&self) -> usize {
         self.pages.bytes()
             + self.values.page_bytes()

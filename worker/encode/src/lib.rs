@@ -1,11 +1,11 @@
-//! From Arrow arrays to the column chunks of Parquet files.
+//! Encodes Arrow arrays as Parquet column chunks.
 //!
-//! Comes in: the values of one column of one row group, array by array. Goes out: its chunks with their statistics, ready
-//! to be appended to a file. Flat columns of the common types are written here: each page is built once, in buffers and with
-//! a compressor that all columns share. Nested and rare types go through the Parquet library's writers. Before that,
-//! [`scatter()`] deals rows out to the files of their partitions, and a [`Packer`] where each gets only a few.
+//! Takes the values of one column of one row group, array by array. Returns its chunks with their statistics, ready to be
+//! appended to a file. This crate writes flat columns of the common types itself: it builds each page once, with buffers and
+//! compressors that all columns share. Nested and rare types use the Parquet library's writers. Before encoding, [`scatter()`]
+//! distributes rows to the files of their partitions. A [`Packer`] does so when each partition gets only a few rows.
 //!
-//! Must never: do I/O, or hold more of a column than its compressed pages, its dictionary and one page of values.
+//! Never does I/O. Never holds more of a column than its compressed pages, its dictionary and one page of values.
 
 mod bit_packing;
 mod booleans;

@@ -12,7 +12,7 @@ use parquet::schema::types::{ColumnDescPtr, Type, TypePtr};
 
 use crate::sample::LeafEncoding;
 
-/// `stored` is the column as the file has it. Leaves that are not named have a dictionary while it stays small.
+/// `stored` is the column's type in the file. Leaves without a chosen encoding use a dictionary while it stays small.
 pub(crate) fn leaf_writers<'a>(
     field: &FieldRef,
     stored: &TypePtr,
@@ -22,12 +22,12 @@ pub(crate) fn leaf_writers<'a>(
     let mut properties = WriterProperties::builder()
         .set_compression(compression)
         .set_statistics_enabled(EnabledStatistics::Chunk)
-        // Other chunks come without; all of a file's have one, or none has.
+        // Our own chunks have no offset index, and either all chunks of a file have one or none does.
         .set_offset_index_disabled(true);
     for (leaf, encoding) in leaves {
         let encoding = match (encoding, leaf.physical_type()) {
             (LeafEncoding::Dictionary, _) => continue,
-            // Wide decimals have no such encoding.
+            // Wide decimals do not support delta encoding.
             (LeafEncoding::Delta, PhysicalType::INT32 | PhysicalType::INT64) => Encoding::DELTA_BINARY_PACKED,
             (LeafEncoding::Plain | LeafEncoding::Delta, _) => Encoding::PLAIN,
         };
@@ -36,7 +36,7 @@ pub(crate) fn leaf_writers<'a>(
             .set_column_dictionary_enabled(path.clone(), false)
             .set_column_encoding(path.clone(), encoding);
     }
-    // A file of this column alone gives the writers of its leaves; nothing is written to it.
+    // The leaf writers come from a dummy file with only this column. Nothing is written to that file.
     let root = Type::group_type_builder("alone").with_fields(vec![stored.clone()]).build()?;
     let file = SerializedFileWriter::new(std::io::sink(), Arc::new(root), Arc::new(properties.build()))?;
     ArrowRowGroupWriterFactory::new(&file, Arc::new(Schema::new(vec![field.clone()])))

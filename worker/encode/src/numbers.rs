@@ -1,4 +1,4 @@
-//! The values of INT32, INT64, FLOAT and DOUBLE pages.
+//! Encodes the values of INT32, INT64, FLOAT and DOUBLE pages.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -18,12 +18,12 @@ use crate::sample::LeafEncoding;
 const _: () = assert!(cfg!(target_endian = "little"), "plain encoding requires a little-endian target");
 
 pub(crate) trait Number: ArrowNativeType {
-    /// Tells NaNs apart, and the two zeros.
+    /// The bit pattern, which distinguishes different NaNs and the two zeros.
     fn bits(self) -> u64;
-    /// Of a decimal whose precision the type holds.
+    /// Converts a decimal whose precision fits this type.
     fn of_decimal(value: i128) -> Self;
     fn widen_bounds(values: &[Self], facts: &mut ColumnStats);
-    /// Writes integers as differences; floats have no such encoding.
+    /// Writes integers with delta encoding. Floats do not support it.
     fn write_deltas(values: &[Self], page: &mut Vec<u8>) -> Encoding {
         write_plain(values, page)
     }
@@ -64,7 +64,7 @@ macro_rules! floats {
 }
 floats!(f32: floats; f64: doubles);
 
-/// Appends those of `rows` that are not NULL. The array holds values as wide as `T`, or decimals.
+/// Appends the non-NULL values in `rows`. The array must hold decimals or values as wide as `T`.
 pub(crate) fn gather<T: Number>(array: &dyn Array, rows: Range<usize>, out: &mut Vec<T>) {
     if let Some(decimals) = array.as_primitive_opt::<Decimal128Type>() {
         let values = decimals.values();
@@ -82,7 +82,7 @@ pub(crate) struct Numbers<T> {
     encoding: LeafEncoding,
     values: Vec<T>,
     entries: Vec<T>,
-    /// Places of the entries, by their bits.
+    /// Entry indexes by bit pattern.
     places: HashMap<u64, u32, RandomState>,
 }
 

@@ -11,18 +11,18 @@ use stevedore_types::{Error, Result};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// Packs rows in the types that a table stores. All of it is CPU work.
+/// Packs rows of the types that a table stores. All methods are CPU-bound.
 #[derive(Debug)]
 pub struct Packer {
     schema: SchemaRef,
-    /// Of the columns, without maps.
+    /// The column types, with maps replaced by lists.
     types: Vec<DataType>,
     converter: RowConverter,
 }
 
 impl Packer {
     /// # Errors
-    /// For types that no table stores.
+    /// Fails for types that tables do not store.
     pub fn new(schema: SchemaRef) -> Result<Self> {
         let types: Vec<DataType> =
             schema.fields().iter().map(|field| without_maps(field.data_type())).collect();
@@ -30,10 +30,10 @@ impl Packer {
         Ok(Self { schema, types, converter })
     }
 
-    /// The rows of each of so many parts. `part_of` has the part of each row, batch by batch.
+    /// Returns the packed rows of each of `parts` parts. `part_of` gives the part of each row, batch by batch.
     ///
     /// # Errors
-    /// Resource exhausted, for a row of 4 GiB.
+    /// Returns a resource-exhausted error for a row of 4 GiB or more.
     pub fn deal(&self, batches: &[RecordBatch], part_of: &[Vec<u32>], parts: usize) -> Result<Vec<Vec<u8>>> {
         let batches = batches.iter().map(|batch| self.rows(batch)).collect::<Result<Vec<_>>>()?;
         let rows = || batches.iter().flat_map(Rows::iter).zip(part_of.iter().flatten());
@@ -44,10 +44,10 @@ impl Packer {
         Ok(packed)
     }
 
-    /// The rows of parts that were put one after the other.
+    /// Unpacks the rows of one or more concatenated parts.
     ///
     /// # Errors
-    /// Internal, where the bytes end within a row.
+    /// Returns an internal error if the bytes end in the middle of a row.
     pub fn unpack(&self, mut packed: &[u8]) -> Result<RecordBatch> {
         let (parser, mut rows) = (self.converter.parser(), Vec::new());
         while let Some((length, rest)) = packed.split_first_chunk::<LENGTH_BYTES>() {
@@ -83,7 +83,7 @@ fn without_maps(ty: &DataType) -> DataType {
     }
 }
 
-/// The same buffers as types that are laid out alike.
+/// Reinterprets the columns as types with the same memory layout.
 fn as_types<'a>(columns: &[ArrayRef], types: impl Iterator<Item = &'a DataType>) -> Result<Vec<ArrayRef>> {
     let column = |(column, ty): (&ArrayRef, _)| match column.data_type() == ty {
         true => Ok(column.clone()),

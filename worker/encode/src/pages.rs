@@ -1,4 +1,4 @@
-//! The pages of a chunk, and what the footer says of them.
+//! The pages of a chunk and their footer metadata.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use crate::bit_packing::write_zigzag;
 use crate::compress::Content;
 use crate::workspace::with_compressor;
 
-/// More than the header of a page without statistics takes.
+/// An upper bound on the size of a page header without statistics.
 const HEADER_BYTES: usize = 40;
 
 #[derive(Clone, Copy)]
@@ -25,9 +25,9 @@ struct PageHeader {
 }
 
 impl PageHeader {
-    /// The page with its header in Thrift's compact protocol, and the length of the header. Data pages are of version 1.
+    /// Returns the page preceded by its header (Thrift compact protocol), and the header's length. Data pages are version 1.
     fn prepend(self, body_bytes: usize, stored: &[u8]) -> io::Result<(Bytes, usize)> {
-        /// A field begins with a byte for how far its id is from the one before, and for its type.
+        /// A field starts with one byte that holds its id delta and its type.
         const NEXT_INTEGER: u8 = 0x15;
         const STRUCT_5_AFTER_3: u8 = 0x2C;
         const STRUCT_7_AFTER_3: u8 = 0x4C;
@@ -83,7 +83,7 @@ impl Pages {
         self.bytes
     }
 
-    /// `body` has the levels and the values.
+    /// `body` contains the levels and the values.
     pub(crate) fn add_data(
         &mut self,
         body: &[u8],
@@ -106,7 +106,7 @@ impl Pages {
         Ok(())
     }
 
-    /// Compresses and counts a page.
+    /// Compresses a page and adds it to the totals.
     fn page(&mut self, header: PageHeader, body: &[u8], content: Content) -> io::Result<Bytes> {
         let (page, header_bytes) = match self.compression {
             Compression::UNCOMPRESSED => header.prepend(body.len(), body)?,

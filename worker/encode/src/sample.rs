@@ -1,9 +1,8 @@
-//! Which encoding suits a column, judged by a sample of the first rows of a row group.
+//! Chooses a column's encoding from a sample of the first rows of a row group.
 //!
-//! A dictionary of values that hardly repeat costs a hash for each value, and then falls back to plain
-//! pages anyway. Integers that lie near their neighbours (keys, times) are smaller as differences
-//! (DELTA_BINARY_PACKED of the Parquet specification), and cheaper than plain pages through a compressor.
-//! Floats would often be smaller and faster as BYTE_STREAM_SPLIT, but Trino 434 cannot read that.
+//! A dictionary of mostly distinct values costs a hash per value and then falls back to plain pages anyway. Integers that are
+//! close to their neighbours (keys, times) are smaller as deltas (DELTA_BINARY_PACKED), which is also cheaper than compressing
+//! plain pages. Floats would often be smaller and faster as BYTE_STREAM_SPLIT, but Trino 434 cannot read that.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -17,31 +16,31 @@ use parking_lot::Mutex;
 use crate::bit_packing::GROUP;
 use crate::numbers::{Number, gather};
 
-/// Values looked at.
+/// The number of values sampled.
 const SAMPLE: usize = 4096;
-/// Chunks of no more rows are small; so many of them are encoded by one sample.
+/// Chunks with at most this many rows are small. `CHUNKS_A_CHOICE` small chunks share one sample.
 const SMALL_ROWS: usize = 2 * SAMPLE;
 const CHUNKS_A_CHOICE: usize = 16;
-/// At most so many of a hundred values may differ: strings are long, so a dictionary pays earlier (and
-/// Parquet gives it up by itself when it grows large); numbers are as short as its indexes.
+/// The maximum percentage of distinct values for a dictionary. Strings are long, so a dictionary pays off sooner, and it is
+/// abandoned automatically if it grows large. Numbers are as short as dictionary indexes.
 const DISTINCT_STRINGS: usize = 80;
 const DISTINCT_NUMBERS: usize = 25;
 
-/// Differences in this many of a hundred bytes of the plain values are worth it.
+/// Delta encoding is used if it takes at most this percentage of the plain size.
 const DELTA_BYTES: usize = 75;
 
 /// How the values of a leaf column are encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeafEncoding {
     Plain,
-    /// Until it grows large, then plain.
+    /// A dictionary until it grows large, then plain.
     Dictionary,
-    /// Differences of neighbours, bit-packed.
+    /// Bit-packed deltas between neighbours.
     Delta,
 }
 
-/// The last choice for one column, in all files of a writer. A sample of a small chunk costs as much as encoding it, so
-/// small chunks of a similar size share one.
+/// The latest choice for one column, shared by all files of a writer. Sampling a small chunk costs as much as encoding it, so
+/// small chunks of similar size share a sample.
 #[derive(Debug, Default)]
 pub(crate) struct Choices(Mutex<Option<Choice>>);
 
@@ -53,7 +52,7 @@ struct Choice {
 }
 
 impl Choices {
-    /// For each leaf of the column, in order, what suits it. `compatible`: plain and dictionary encoding only.
+    /// Chooses an encoding for each leaf of the column, in order. `compatible` allows only plain and dictionary encoding.
     pub(crate) fn choose(&self, arrays: &[ArrayRef], compatible: bool) -> Vec<LeafEncoding> {
         let rows: usize = arrays.iter().map(|array| array.len()).sum();
         if rows > SMALL_ROWS {
@@ -95,7 +94,7 @@ fn leaf_encodings(arrays: &[ArrayRef], compatible: bool) -> Vec<LeafEncoding> {
     }
 }
 
-/// Runs from all over the rows: neighbours say how values repeat, distance that they do not drift.
+/// Takes a run from each array. Adjacent values show repetition, and distant runs show whether the values drift.
 fn sample_of(arrays: &[ArrayRef]) -> Vec<ArrayRef> {
     let values = arrays.iter().map(|array| array.len() - array.null_count()).sum::<usize>().max(SAMPLE);
     arrays.iter().map(|array| array.slice(0, (array.len() * SAMPLE).div_ceil(values))).collect()
@@ -137,7 +136,7 @@ fn leaf_encoding(ty: &DataType, sample: &[ArrayRef], compatible: bool) -> LeafEn
     }
 }
 
-/// Whether no more than so many of a hundred values differ.
+/// Whether at most `percent` percent of the values are distinct.
 fn repeat<T: Hash + Eq>(mut values: impl ExactSizeIterator<Item = T>, percent: usize) -> bool {
     let most = values.len() * percent / 100;
     let mut distinct = HashSet::with_capacity_and_hasher(most + 1, RandomState::default());
@@ -185,7 +184,7 @@ mod tests {
             assert_eq!(choices.choose(&column(1500, 1500), false), [LeafEncoding::Dictionary]);
         }
         assert_eq!(choices.choose(&column(1500, 1500), false), [LeafEncoding::Delta]);
-        // Chunks of another size, and large ones, have a sample of their own.
+        // Large chunks, and chunks of a different size, get their own sample.
         assert_eq!(choices.choose(&column(5000, 3), false), [LeafEncoding::Dictionary]);
         assert_eq!(choices.choose(&column(9000, 9000), false), [LeafEncoding::Delta]);
     }

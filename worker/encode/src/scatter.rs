@@ -1,7 +1,7 @@
-//! Deals rows out to parts, such as the partitions of a table, and keeps their order.
+//! Distributes rows to parts, such as the partitions of a table, preserving their order.
 //!
-//! Each column is read once from front to back, and every value is appended to its part. Picking each part's rows instead
-//! would pull the whole column through the CPU's caches for every part.
+//! Each column is read once sequentially, and every value is appended to its part. Gathering each part's rows instead would
+//! pull the whole column through the CPU caches once per part.
 
 use std::cell::LazyCell;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use arrow::compute::interleave;
 use arrow::datatypes::{ArrowNativeType, DataType};
 use stevedore_types::{Error, Result};
 
-/// One batch for each of so many parts. `part_of` has the part of each row, batch by batch.
+/// Returns one batch for each of `parts` parts. `part_of` gives the part of each row, batch by batch.
 ///
 /// # Errors
-/// Resource exhausted, where a part would have 2 GiB of text in a column.
+/// Returns a resource-exhausted error if a part would have 2 GiB of string data in one column.
 pub fn scatter(batches: &[RecordBatch], part_of: &[Vec<u32>], parts: usize) -> Result<Vec<RecordBatch>> {
     let Some(schema) = batches.first().map(RecordBatch::schema) else { return Ok(Vec::new()) };
     let mut dealer = Partitioner { part_of, rows: vec![0; parts] };
@@ -38,7 +38,7 @@ pub fn scatter(batches: &[RecordBatch], part_of: &[Vec<u32>], parts: usize) -> R
 
 struct Partitioner<'a> {
     part_of: &'a [Vec<u32>],
-    /// By part.
+    /// The row count of each part.
     rows: Vec<usize>,
 }
 

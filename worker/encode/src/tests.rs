@@ -1,4 +1,4 @@
-//! What is written here is read by the Parquet library, and has the statistics that the library would have written.
+//! Checks that the Parquet library can read our output, and that our statistics equal the ones it would write.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::*;
 
 const OPTIMIZED: PageOptions = PageOptions { compatible: false, compressed: true };
 
-/// Writes rows in arrays of `step`, of which the first is the sample, and checks what is read back.
+/// Writes rows in arrays of `step` rows, using the first array as the sample, and checks what is read back.
 fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGroupMetaData {
     let layout = FileLayout::new(batch.schema(), options).unwrap();
     let library = || ArrowWriter::try_new(Vec::new(), batch.schema(), None).unwrap();
@@ -30,7 +30,7 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
     let mut group = file.next_row_group().unwrap();
     for (place, column) in batch.columns().iter().enumerate() {
         let starts = (0..column.len()).step_by(step);
-        // Text comes as it is, in a dictionary of the whole column, and in one of its own.
+        // Strings are passed as plain arrays, with a dictionary for the whole column, and with a dictionary per array.
         let in_dictionary = |texts: &ArrayRef| match texts.data_type() {
             DataType::Utf8 => {
                 cast(texts, &DataType::Dictionary(Box::new(DataType::UInt32), Box::new(DataType::Utf8)))
@@ -73,7 +73,7 @@ fn round_trip(batch: &RecordBatch, step: usize, options: PageOptions) -> RowGrou
     ours
 }
 
-/// A column of each type, made of the same numbers.
+/// Builds a column of each type from the same numbers.
 fn columns_of(numbers: &[i64]) -> Vec<ArrayRef> {
     let each = || numbers.iter().copied();
     let decimal = |precision: u8| -> ArrayRef {
@@ -107,8 +107,8 @@ fn batch_of(columns: impl IntoIterator<Item = ArrayRef>) -> RecordBatch {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
-    /// Stretches of rows differ in the bits of their values, in their runs and in their NULLs, so that each encoding
-    /// also meets values that it was not chosen for.
+    /// Stretches of rows differ in bit width, run length and NULLs, so each encoding also gets values that it was not chosen
+    /// for.
     #[test]
     fn values_and_statistics_are_those_that_the_library_writes(
         stretches in proptest::collection::vec(

@@ -1,10 +1,10 @@
-//! Compressors and buffers, lent for one page at a time. There are as many as were in use at once.
+//! Pools of compressors and buffers, borrowed for one page at a time. Each pool grows to the peak number in use.
 
 use parking_lot::Mutex;
 
 use crate::compress::Compressor;
 
-/// What a large value has grown beyond this is not kept.
+/// A buffer or compressor that a large value has grown beyond this size is not returned to the pool.
 const KEPT_BYTES: usize = 3 << 20;
 
 static COMPRESSORS: Mutex<Vec<Compressor>> = Mutex::new(Vec::new());
@@ -20,7 +20,7 @@ pub(crate) fn with_compressor<T>(work: impl FnOnce(&mut Compressor) -> T) -> T {
     done
 }
 
-/// An empty one.
+/// Borrows an empty buffer.
 pub(crate) fn lend_buffer() -> Vec<u8> {
     BUFFERS.lock().pop().unwrap_or_default()
 }

@@ -1,7 +1,7 @@
-//! DataFusion's errors as ours, and back.
+//! Converts between DataFusion's errors and ours.
 //!
-//! Comes in: an error from planning or running a query. Goes out: a kind and a text that a user of the
-//! dialect understands, in one line. An error of ours that travelled through DataFusion comes out unchanged.
+//! Takes an error from planning or running a query. Returns an error kind and a one-line message in terms of our SQL dialect.
+//! Our own errors pass through DataFusion unchanged.
 
 use std::path::Path;
 
@@ -15,12 +15,12 @@ use stevedore_types::{Error, ErrorKind};
 use super::scans::stage_scan::MAX_POSITION;
 use crate::health::unwritable;
 
-/// Wraps an error of ours so that it survives the way through DataFusion.
+/// Wraps one of our errors so that it passes through DataFusion intact.
 pub fn to_datafusion(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// The error of ours that a DataFusion error stands for.
+/// Converts a DataFusion error to ours.
 pub fn from_datafusion(error: &DataFusionError) -> Error {
     match error {
         DataFusionError::External(inner) => match inner.downcast_ref::<Error>() {
@@ -73,7 +73,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
     }
 }
 
-/// What went wrong with the files that a running query spills to: it has no others that are not read through our stores.
+/// Recognizes a failure of a running query's spill files. They are the only files that it does not access through our stores.
 pub(super) fn of_spilling(error: &DataFusionError, folder: &Path) -> Option<Error> {
     match error.find_root() {
         DataFusionError::IoError(error) => Some(unwritable(folder, error)),
@@ -85,7 +85,7 @@ pub(super) fn of_spilling(error: &DataFusionError, folder: &Path) -> Option<Erro
     }
 }
 
-/// The error of ours that iceberg's holds, where our storage made it.
+/// Converts an Iceberg error, unwrapping our own error if our storage layer raised it.
 pub(crate) fn from_iceberg(error: iceberg::Error) -> Error {
     match std::error::Error::source(&error).and_then(|source| source.downcast_ref::<Error>()) {
         Some(ours) => ours.clone(),
@@ -152,7 +152,7 @@ fn from_schema(error: &SchemaError) -> Error {
                 );
                 return Error::invalid(text).about(&field.name);
             }
-            // Those of the target of a MERGE that have generated names are not the user's.
+            // Hide the generated column names of a MERGE target, which are not the user's.
             let mut names: Vec<&str> = valid_fields
                 .iter()
                 .map(|column| column.name.as_str())
@@ -182,7 +182,7 @@ fn from_schema(error: &SchemaError) -> Error {
     }
 }
 
-/// Arguments that a function does not take come as a page of candidates, one line of which says it.
+/// DataFusion reports mismatched arguments with a long list of candidates. Only one line describes the call.
 fn signature(text: &str) -> Option<Error> {
     const BEGIN: &str = "No function matches the given name and argument types '";
     let call = text.split_once(BEGIN)?.1.split('\'').next()?;
@@ -196,13 +196,13 @@ pub(crate) fn division_by_zero() -> Error {
     Error::invalid("division by zero").hint("use nullif(divisor, 0) to return NULL instead")
 }
 
-/// A failure over values.
+/// Converts an error that was caused by data values.
 fn of_values(text: &str) -> Error {
     regular_expression(text).unwrap_or_else(|| Error::invalid(tidy(text)))
 }
 
-/// A pattern that is no regular expression comes as a picture over several lines: the pattern, marks below
-/// the place, and `error: ` with the reason.
+/// An invalid regular expression is reported on several lines: the pattern, carets under the position, and `error: ` with the
+/// reason.
 fn regular_expression(text: &str) -> Option<Error> {
     const PICTURE: &str = "regex parse error:\n";
     const PLAIN: &str = "Regular expression did not compile: ";
@@ -213,7 +213,7 @@ fn regular_expression(text: &str) -> Option<Error> {
     if let Some((_, picture)) = text.split_once(PICTURE) {
         let (shown, rest) = picture.rsplit_once("\nerror: ")?;
         let reason = rest.lines().next().unwrap_or_default();
-        // A pattern of several lines has dashes and numbers about it.
+        // A multi-line pattern is framed by dashes and line numbers.
         let mut lines = shown.lines();
         return match (lines.next().and_then(|line| line.strip_prefix("    ")), lines.next(), lines.next()) {
             (Some(pattern), Some(marks), None) if marks.trim_matches([' ', '^']).is_empty() => {
@@ -226,7 +226,7 @@ fn regular_expression(text: &str) -> Option<Error> {
     wrong(format!(" '{}'", pattern.lines().next().unwrap_or_default()))
 }
 
-/// An expression that no plan can compute where it stands comes as a dump of its tree.
+/// DataFusion reports an expression in an unsupported position with a dump of its tree.
 fn misplaced(text: &str) -> Option<Error> {
     let expression = text.strip_prefix("Physical plan does not support logical expression ")?;
     let kind = match expression.split(['(', ' ', '{']).next()? {
@@ -250,7 +250,7 @@ fn unsupported_subquery() -> Error {
         .hint("correlate it with = in its WHERE clause, aggregate it (max(x)), or use a join or UPDATE … FROM")
 }
 
-/// What DataFusion's checks say of subqueries.
+/// Translates the errors of DataFusion's subquery checks.
 fn subquery(text: &str) -> Option<Error> {
     const COLUMNS: &[&str] = &[
         "Too many columns! The subquery",
@@ -273,7 +273,7 @@ fn subquery(text: &str) -> Option<Error> {
     is(PLACES).then(unsupported_subquery)
 }
 
-/// A condition of another type than BOOLEAN.
+/// Translates the error for a non-BOOLEAN condition.
 fn condition(text: &str) -> Option<Error> {
     if let Some(ty) = text.strip_prefix("Join condition must be boolean type, but got ") {
         let what = format!("the join condition must be BOOLEAN, not {}", sql_type(ty));
@@ -284,13 +284,13 @@ fn condition(text: &str) -> Option<Error> {
     Some(Error::invalid(format!("the condition must be BOOLEAN, but '{condition}' is {}", sql_type(ty))))
 }
 
-/// The name in SQL of a type of Arrow's.
+/// The SQL name of an Arrow type.
 fn sql_type(name: &str) -> String {
     let known = name.parse().ok().and_then(|data_type| SqlType::from_arrow(&data_type).ok());
     known.map_or_else(|| name.to_owned(), |ty| ty.to_string())
 }
 
-/// DataFusion's texts begin with a capital and sometimes carry its own prefix.
+/// DataFusion's messages start with a capital letter and sometimes have a prefix.
 fn tidy(text: &str) -> String {
     let text = text.strip_prefix("Error during planning: ").unwrap_or(text);
     if let Some(text) = in_our_words(text) {
@@ -309,7 +309,7 @@ fn lower_first(text: &str) -> String {
     }
 }
 
-/// What DataFusion and arrow say of values, as the dialect does.
+/// Rewords DataFusion's and Arrow's value errors in the style of our dialect.
 fn in_our_words(text: &str) -> Option<String> {
     let of_type = |ty: &str| {
         let ty = ty.parse::<DataType>().ok()?;

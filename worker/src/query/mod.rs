@@ -1,10 +1,11 @@
-//! Queries: what a coordinator rendered, planned and run by DataFusion on this worker.
+//! Plans and runs the queries that a coordinator has rendered, using DataFusion on this worker.
 //!
-//! Owns: the session (functions, limits, the threads that compute), the relations of a query (Iceberg
-//! tables, stage files, rows sent along), the agreement on names and types with the renderer.
-//! Comes in: a `QuerySpec`. Goes out: a schema, and a bounded stream of batches in the dialect's types.
-//! Must never: run DDL or DML, reach for an object that the spec does not name, block the I/O threads.
-//! Fails with errors of the statement (unknown column, bad cast) as invalid input, of files as bad data.
+//! This module owns the session (functions, limits, CPU threads), the relations of a query (Iceberg tables, stage files, inline
+//! rows), and the naming and typing conventions shared with the renderer. Takes a `QuerySpec`, and returns a schema and a
+//! bounded stream of batches in the dialect's types.
+//!
+//! Never runs DDL or DML, accesses an object that the spec does not name, or blocks the I/O threads. Errors in the statement
+//! (unknown column, bad cast) are reported as invalid input, and errors in files as bad data.
 
 mod error;
 pub(crate) mod execution;

@@ -1,9 +1,8 @@
 //! The engine that plans and runs queries.
 //!
-//! Comes in: a `QuerySpec`. Goes out: a plan with its result schema, and a stream of batches in the
-//! dialect's types. One engine serves a worker: memory is one pool with a limit, spills go below the
-//! data folder, computing runs on threads of its own, and a stream that is dropped stops its query.
-//! Only SELECT (and EXPLAIN of one) is ever planned.
+//! Takes a `QuerySpec`. Returns a plan with its result schema, and a stream of batches in the dialect's types. Each worker has
+//! one engine, with one bounded memory pool and its own CPU threads. It spills under the data directory. Dropping a stream
+//! stops its query. Only SELECT (and EXPLAIN of one) is ever planned.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -61,24 +60,23 @@ use super::scans::relations::Sources;
 use super::scans::stage_scan::StageReader;
 use super::scans::table_scan::{IcebergTable, STORE_URL};
 
-/// Batches that may wait between the computing threads and whoever takes the results.
+/// The number of batches buffered between the CPU threads and the consumer of the results.
 const RESULT_BATCHES: usize = 2;
-/// Bytes of manifests kept.
+/// The size of the manifest cache in bytes.
 const METADATA_CACHE_BYTES: u64 = 256 << 20;
-/// Each sort may set aside this part of a thread's share of the memory.
+/// Each sort may reserve 1/`SORT_SHARE` of a thread's share of the memory.
 const SORT_SHARE: usize = 8;
-/// For so many different settings the functions are kept registered.
+/// The number of distinct settings for which a session with registered functions is cached.
 const KEPT_SESSIONS: usize = 16;
 
-/// How an engine is set up.
 pub struct EngineConfig {
-    /// Threads that compute, and partitions of a plan; normally the cores.
+    /// The number of CPU threads and of plan partitions. Normally the number of cores.
     pub cores: usize,
     /// The memory that all queries share, in bytes.
     pub memory_bytes: usize,
-    /// Where sorts and joins spill to.
+    /// The directory that sorts and joins spill to.
     pub spill_dir: PathBuf,
-    /// The largest total of spilled bytes.
+    /// The maximum total size of spill files.
     pub spill_bytes: u64,
     /// The stores that tables and stages are read from.
     pub stores: Arc<Stores>,
@@ -90,8 +88,8 @@ type Sessions = dyn Fn(&HashMap<String, String>) -> Result<SessionState> + Send 
 
 /// Plans and runs queries.
 pub struct QueryEngine {
-    /// Makes the state that sessions begin with. The compiler looks at all that a state can hold wherever something that
-    /// has one goes to another thread, which takes it seconds each time; it does not look into a closure behind `dyn`.
+    /// Creates the initial state of a session. Wherever a value that contains a state is sent to another thread, the compiler
+    /// spends seconds checking every type in the state. It does not look inside a `dyn` closure.
     sessions: Box<Sessions>,
     memory: Arc<dyn MemoryPool>,
     memory_bytes: usize,
@@ -103,7 +101,6 @@ pub struct QueryEngine {
     readers: Arc<Readers>,
 }
 
-/// A query that was planned.
 pub struct PlannedQuery {
     schema: SchemaRef,
     plan: LogicalPlan,
@@ -114,20 +111,21 @@ pub struct PlannedQuery {
 }
 
 impl PlannedQuery {
-    /// The types of the parameters `$1`, `$2`, … as their places in the query ask for them; text where any would do.
+    /// The types of the parameters `$1`, `$2`, …, inferred from where they are used. A parameter that accepts any type is a
+    /// string.
     ///
     /// # Errors
-    /// Where two places of one parameter disagree.
+    /// Fails if two uses of one parameter require different types.
     pub fn parameters(&self) -> Result<Vec<DataType>> {
         row_parameters::types(&self.plan).map_err(|e| from_datafusion(&e))
     }
 
-    /// What the numbers of files mean that numbered rows come from, as far as they were read.
+    /// Maps the origin numbers in numbered rows to file names, for the rows read so far.
     pub(crate) fn origins(&self) -> Arc<Origins> {
         Arc::clone(&self.origins)
     }
 
-    /// The same query with its rows in the order of some keys, if there are any.
+    /// Sorts the query's rows by some keys, if there are any.
     pub(crate) fn sorted_by(mut self, keys: impl FnOnce(&DFSchema) -> Result<Vec<SortExpr>>) -> Result<Self> {
         let expr = keys(self.plan.schema())?;
         if !expr.is_empty() {
@@ -136,23 +134,23 @@ impl PlannedQuery {
         Ok(self)
     }
 
-    /// The same query, whose scans say how far they are.
+    /// Makes the query's scans report their progress.
     pub(crate) fn counted_in(mut self, progress: &Arc<ScanProgress>) -> Self {
         self.state.config_mut().set_extension(Arc::clone(progress));
         self
     }
 
-    /// What it reads, if it only passes columns of a table on.
+    /// Returns the query's scan, if the query only passes through columns of a table.
     pub(crate) fn plain_scan(&self) -> Option<PlainScan> {
         PlainScan::of(&self.plan)
     }
 
-    /// The WHERE of such a query over some files of its table, if a decoder can evaluate all of it.
+    /// Returns the WHERE of a plain scan as a filter on some files of its table, if a decoder can evaluate all of it.
     pub(crate) fn scan_filter(&self, scan: &PlainScan, files: Vec<TableFile>) -> Option<ScanFilter> {
         scan.filter(&self.state, files)
     }
 
-    /// Such a query over other files of its table.
+    /// Redirects a plain scan to other files of its table.
     pub(crate) fn reading(self, table: IcebergTable) -> Result<Self> {
         Ok(Self { plan: plain_scan::reading(self.plan, table)?, ..self })
     }
@@ -170,10 +168,10 @@ impl std::fmt::Debug for PlannedQuery {
 }
 
 impl QueryEngine {
-    /// Builds the engine; call it on the runtime that does I/O.
+    /// Builds the engine. Must be called on the I/O runtime.
     ///
     /// # Errors
-    /// Where the spill folder or the threads cannot be made.
+    /// Fails if the spill directory or the threads cannot be created.
     pub fn new(config: EngineConfig) -> Result<Self> {
         let io = Handle::try_current()
             .map_err(|_| Error::internal("the query engine must be built on the I/O runtime"))?;
@@ -191,9 +189,9 @@ impl QueryEngine {
         options.sql_parser.map_string_types_to_utf8view = false;
         options.sql_parser.parse_float_as_decimal = false;
         options.execution.batch_size = batch_rows::DEFAULT_ROWS;
-        // To share a build side of this size costs less than to deal out both sides by their keys.
+        // Sharing a build side of this size is cheaper than repartitioning both sides by their keys.
         options.optimizer.hash_join_single_partition_threshold = 16 << 20;
-        // What each sort sets aside for merging what it spilled: not all that there is.
+        // Limit what each sort reserves for merging its spill files, so that it does not take all the memory.
         let share = config.memory_bytes / (SORT_SHARE * cores);
         let merging = &mut options.execution.sort_spill_reservation_bytes;
         *merging = share.min(*merging);
@@ -223,10 +221,10 @@ impl QueryEngine {
         })
     }
 
-    /// A session with the functions of the dialect under some settings, and no relations.
+    /// Returns a session with the dialect's functions for these settings, and no relations.
     ///
     /// # Errors
-    /// Invalid input for a setting that the dialect does not know.
+    /// Returns an invalid-input error for an invalid setting.
     pub(crate) fn session(&self, settings: &HashMap<String, String>) -> Result<SessionState> {
         (self.sessions)(settings)
     }
@@ -236,20 +234,20 @@ impl QueryEngine {
         self.memory.reserved() as u64
     }
 
-    /// For how long the oldest query has been reading tables.
+    /// How long the oldest query has been reading tables.
     pub(crate) fn oldest_read(&self) -> Duration {
         self.readers.oldest()
     }
 
-    /// Memory of queries for something else; none yet.
+    /// Returns an empty reservation in the query memory pool, for uses other than queries.
     pub(crate) fn reservation(&self, what: &str) -> MemoryReservation {
         MemoryConsumer::new(what).register(&self.memory)
     }
 
-    /// Plans a query. Reads table metadata and, for stages, what their columns are; runs nothing.
+    /// Plans a query without running it. Reads table metadata and the columns of stage files.
     ///
     /// # Errors
-    /// What is wrong with the statement; what cannot be read.
+    /// Fails if the statement is invalid or its inputs cannot be read.
     pub fn plan<'a>(&'a self, spec: &'a QuerySpec) -> BoxFuture<'a, Result<PlannedQuery>> {
         self.planned(spec).boxed()
     }
@@ -267,16 +265,16 @@ impl QueryEngine {
         Ok(PlannedQuery { schema, plan, state, origins, reader, stop })
     }
 
-    /// Runs a step that plans expressions on a thread for planning. It stops when the returned future is dropped.
+    /// Runs a step that plans expressions on a planning thread. The step stops when the returned future is dropped.
     pub(crate) async fn planning<T: Send + 'static>(&self, step: BoxFuture<'static, Result<T>>) -> Result<T> {
         let stop = StopOnDrop(self.guard.begin());
         self.cpu.current().plan(&stop.0, step).await
     }
 
-    /// The table that a scan reads.
+    /// Opens the table that a scan reads.
     ///
     /// # Errors
-    /// Where the table's metadata cannot be read.
+    /// Fails if the table's metadata cannot be read.
     pub(crate) async fn table(&self, scan: &TableScan) -> Result<IcebergTable> {
         let (sources, scan) = (Arc::clone(&self.sources), scan.clone());
         let task = self.sources.io.spawn(async move { sources.table(&scan).await });
@@ -286,10 +284,10 @@ impl QueryEngine {
         }
     }
 
-    /// Runs a planned query. The stream stops the query when it is dropped.
+    /// Runs a planned query. Dropping the stream stops the query.
     ///
     /// # Errors
-    /// Where no physical plan can be made (a relation that cannot be read).
+    /// Fails if no physical plan can be built, for example because a relation cannot be read.
     pub fn execute(&self, planned: PlannedQuery) -> BoxFuture<'_, Result<ResultStream>> {
         self.started(planned).boxed()
     }
@@ -317,7 +315,7 @@ impl QueryEngine {
                 Ok(())
             };
             let sent = control.unless_stopped(sending).await;
-            // The memory is freed even if nobody fetches the error.
+            // Free the memory even if the error is never fetched.
             drop(stream);
             if let Err(error) = sent {
                 let _ = sender.send(Err(error)).await;
@@ -334,10 +332,10 @@ impl QueryEngine {
         })
     }
 
-    /// Plans and runs.
+    /// Plans and runs a query.
     ///
     /// # Errors
-    /// As [`QueryEngine::plan`] and [`QueryEngine::execute`].
+    /// Fails like [`QueryEngine::plan`] and [`QueryEngine::execute`].
     pub async fn query(&self, spec: &QuerySpec) -> Result<ResultStream> {
         self.execute(self.plan(spec).await?).await
     }
@@ -355,7 +353,7 @@ fn runtime_env(config: &EngineConfig) -> Result<Arc<RuntimeEnv>> {
     Ok(runtime)
 }
 
-/// Registering the dialect's functions takes longer than a small statement runs, so sessions are copies of kept ones.
+/// Registering the dialect's functions takes longer than running a small statement, so sessions are cloned from cached ones.
 fn sessions(base: SessionState) -> Box<Sessions> {
     let kept: Mutex<Vec<(_, Arc<SessionState>)>> = Mutex::default();
     Box::new(move |settings| {
@@ -403,17 +401,17 @@ fn session_state(base: SessionState, settings: &HashMap<String, String>) -> Resu
     Ok(functions::list::added_to(state))
 }
 
-/// The names of all functions that a query may call, in order.
+/// The sorted names of all functions that a query may call.
 ///
 /// # Errors
-/// Internal, if they do not go together.
+/// Returns an internal error if the functions cannot be registered.
 pub fn function_names() -> Result<Vec<String>> {
     let base = SessionStateBuilder::new().with_default_features().build();
     let state = session_state(base, &HashMap::new())?;
     Ok(functions::list::of(&state).into_keys().collect())
 }
 
-/// An expression with its types coerced and its constants computed.
+/// Coerces the types of an expression and folds its constants.
 pub(crate) fn simplified(
     state: &SessionState,
     expr: Expr,
@@ -439,7 +437,7 @@ pub struct ResultStream {
     done: bool,
     /// Stops the operators that an aborted task would leave running.
     _stop: StopOnDrop,
-    /// The threads live as long as what they compute is wanted. After the task, which must stop first.
+    /// Keeps the threads alive while their results are wanted. Declared after the task, which must be dropped first.
     _cpu: Arc<CpuRuntime>,
     _reader: Reader,
 }
@@ -464,7 +462,7 @@ impl Stream for ResultStream {
                 Poll::Ready(Some(batch))
             }
             Poll::Pending => Poll::Pending,
-            // The sender is gone: the end, or a panic that must not pass for one.
+            // The sender was dropped. This is either the end or a panic, which must not be mistaken for the end.
             Poll::Ready(None) => match self.task.as_mut().map(|task| Pin::new(task).poll(context)) {
                 Some(Poll::Pending) => Poll::Pending,
                 Some(Poll::Ready(Err(e))) => {

@@ -1,5 +1,5 @@
-//! A table that grows snapshot by snapshot, its manifests written as the coordinator writes them. For tests and
-//! benchmarks: whatever goes wrong panics.
+//! Builds a table snapshot by snapshot, writing manifests the way the coordinator does. For tests and benchmarks only: it
+//! panics on any error.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::collections::HashMap;
@@ -11,7 +11,7 @@ use iceberg::spec::{
     Operation, Schema, Snapshot, Summary, TableMetadata, TableMetadataBuilder, UnboundPartitionSpec,
 };
 
-/// A table and how it came to be.
+/// A table and its history.
 pub(crate) struct History {
     io: FileIO,
     location: String,
@@ -59,7 +59,7 @@ impl History {
         ManifestWriterBuilder::new(output, Some(snapshot), schema, spec).build_v2_data()
     }
 
-    /// The next snapshot; answers its id.
+    /// Commits the next snapshot and returns its id.
     pub(crate) async fn commit(
         &mut self,
         operation: Operation,
@@ -100,7 +100,7 @@ impl History {
         let mut writer = ManifestListWriter::v2(output, snapshot, parent, sequence);
         writer.add_manifests(manifests.iter().map(|(manifest, _)| manifest.clone())).unwrap();
         writer.close().await.unwrap();
-        // What they inherit is known once they are committed.
+        // Inherited sequence numbers are known only after the commit.
         for (manifest, _) in manifests.iter_mut().filter(|(manifest, _)| manifest.sequence_number < 0) {
             manifest.sequence_number = sequence;
             manifest.min_sequence_number =
@@ -122,7 +122,7 @@ impl History {
         snapshot
     }
 
-    /// Any other change of the metadata.
+    /// Applies any other change to the metadata.
     pub(crate) fn change(&mut self, change: impl FnOnce(TableMetadataBuilder) -> TableMetadataBuilder) {
         self.metadata = change(self.metadata.clone().into_builder(None)).build().unwrap().metadata;
     }
@@ -132,12 +132,12 @@ impl History {
         self.manifests.iter().flat_map(|(_, live)| live).map(|live| &live.file)
     }
 
-    /// Their locations.
+    /// The locations of the live data files.
     pub(crate) fn files(&self) -> Vec<String> {
         self.data_files().map(|file| file.file_path().to_owned()).collect()
     }
 
-    /// Writes the metadata as it is now; answers its location.
+    /// Writes the current metadata and returns its location.
     pub(crate) async fn metadata_location(&mut self) -> String {
         let path = self.path("v.metadata.json");
         let json = serde_json::to_vec(&self.metadata).unwrap();

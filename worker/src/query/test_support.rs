@@ -1,5 +1,5 @@
-//! What the tests of queries and transforms share: an engine in a folder of its own, Iceberg tables
-//! written with iceberg's own writers.
+//! Shared fixtures for query and transform tests: an engine in its own directory, and Iceberg tables written with the `iceberg`
+//! crate's writers.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::collections::HashMap;
@@ -39,7 +39,7 @@ impl Fixture {
         Self::with_memory(256 << 20)
     }
 
-    /// Queries have so much memory.
+    /// Limits queries to `memory_bytes`.
     pub(crate) fn with_memory(memory_bytes: usize) -> Self {
         let stores = Arc::new(Stores::default());
         let resources = WorkerResources::new(2, 256 << 20).unwrap();
@@ -89,7 +89,7 @@ impl Fixture {
         self.engine.query(&spec).await?.try_collect().await
     }
 
-    /// The rows as text, cells joined by `|`, NULL as `∅`.
+    /// Returns the rows as strings, with cells joined by `|` and NULL as `∅`.
     pub(crate) async fn rows(&self, sql: &str, relations: Vec<Relation>) -> Vec<String> {
         let batches = self.run(sql, relations).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
         text_rows(&batches)
@@ -124,7 +124,7 @@ pub(crate) fn ipc(batch: &RecordBatch) -> Vec<u8> {
     writer.into_inner().unwrap()
 }
 
-/// A relation of rows sent along; columns are (name, type, values).
+/// Builds a relation of inline rows. Each column is (name, type, values).
 pub(crate) fn rows_relation(name: &str, columns: Vec<(&str, &str, ArrayRef)>) -> Relation {
     let fields: Vec<Field> =
         columns.iter().map(|(name, ty, _)| SqlType::parse(ty).unwrap().to_field(name, true)).collect();
@@ -144,7 +144,7 @@ pub(crate) fn column(name: &str, ty: &str) -> Column {
     }
 }
 
-/// Writes a file, which the task is to read.
+/// Writes a file and returns a task that reads it.
 pub(crate) async fn put(store: &Store, index: u32, path: &str, content: impl Into<Bytes>) -> FileTask {
     store.put(path, content.into()).await.unwrap();
     let version = store.head(path).await.unwrap().version;
@@ -161,7 +161,7 @@ pub(crate) async fn put(store: &Store, index: u32, path: &str, content: impl Int
     }
 }
 
-/// Writes files below the warehouse and makes a relation of them.
+/// Writes files under the warehouse and returns a relation for them.
 pub(crate) async fn stage(fixture: &Fixture, kind: FormatKind, files: &[(&str, Vec<u8>)]) -> Relation {
     let mut tasks = Vec::new();
     for (index, (name, bytes)) in (0..).zip(files) {
@@ -222,7 +222,7 @@ impl<'f> TestTable<'f> {
         (path, size)
     }
 
-    /// Adds a data file; columns are (field id, name in the file, values). Bounds come as given.
+    /// Adds a data file with the given bounds. Each column is (field id, name in the file, values).
     pub(crate) async fn add(
         &mut self,
         columns: Vec<(i32, &str, ArrayRef)>,
@@ -248,8 +248,8 @@ impl<'f> TestTable<'f> {
         path
     }
 
-    /// Adds a file as another engine brings it: without field ids and metrics. `partition` are the values that the
-    /// table's partitioning has in it.
+    /// Adds a file the way another engine imports one, without field ids or metrics. `partition` holds the file's partition
+    /// values.
     pub(crate) async fn import(&mut self, columns: Vec<(&str, ArrayRef)>, partition: Vec<Option<Literal>>) {
         let batch = RecordBatch::try_from_iter_with_nullable(
             columns.into_iter().map(|(name, values)| (name, values, true)),
@@ -301,7 +301,7 @@ impl<'f> TestTable<'f> {
         self.metadata = f(builder).build().unwrap().metadata;
     }
 
-    /// Writes manifests, snapshot and metadata; answers the metadata location.
+    /// Writes the manifests, snapshot and metadata, and returns the metadata location.
     pub(crate) async fn commit(mut self) -> String {
         let io = self.fixture.warehouse.file_io();
         if self.sequence > 0 {

@@ -1,9 +1,9 @@
-//! How much memory the rows of a batch take, and batches of fewer rows where they would take too much.
+//! Estimates the memory of a batch, and reduces its row count if it would be too large.
 //!
-//! A few bytes of a file may be rows of any size: a text stands once in a dictionary and in all rows, or is given as
-//! the one before and a little more. So the pages are weighed as they come, by what is in them and not by what the
-//! footer says, before the library makes values of them. Where a batch would take more than [`BATCH_BYTES`], the
-//! library stops at the page, and the batch is read again as one of fewer rows.
+//! A few bytes of a file can decode to rows of any size: a string can be stored once in a dictionary and used by every row, or
+//! be encoded as the previous string plus a suffix. So each page is measured from its contents, not from the footer, before the
+//! library decodes it. If a batch would exceed [`BATCH_BYTES`], the library stops at that page and the batch is read again with
+//! fewer rows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,19 +24,19 @@ use super::value_counts::{delta_lengths, page_encoding, values_of};
 use crate::spec::DecodeSpec;
 
 pub(super) const BATCH_BYTES: u64 = DecodeSpec::BATCH_BYTES as u64;
-/// By how much batches that take more become shorter.
+/// The factor by which an oversized batch's row count is divided.
 const SHORTER: usize = 8;
-/// The fewest rows of the first batch, whatever the footer says that they take.
+/// The minimum row count of the first batch, whatever row size the footer implies.
 const FIRST_ROWS: u64 = 64;
 
-/// What the pages of all leaves take that the batch under way is made of.
+/// Tracks the estimated memory of the current batch over the pages of all leaves.
 #[derive(Debug)]
 pub(super) struct BatchMeter {
-    /// Rows of a batch.
+    /// Rows per batch.
     rows: u64,
-    /// What the batch may take with the pages that it has seen.
+    /// The estimated size of the batch from the pages seen so far.
     bytes: AtomicU64,
-    /// What any batch may take with the pages that are under way.
+    /// The estimated size that the currently open pages can contribute to any batch.
     held: AtomicU64,
     is_full: AtomicBool,
     leaves: u64,
@@ -49,14 +49,14 @@ impl BatchMeter {
         Arc::new(Self { rows: rows as u64, bytes, held, is_full, leaves: leaves.max(1) as u64 })
     }
 
-    /// Begins a batch, which may have values of the pages under way; answers whether there is room for it.
+    /// Starts a batch, which may take values from the currently open pages. Returns whether it fits in the limit.
     fn begin(&self) -> bool {
         let held = self.held.load(Ordering::Relaxed);
         self.bytes.store(held, Ordering::Relaxed);
         held <= BATCH_BYTES || self.rows == 1
     }
 
-    /// Takes note of a page: what a batch may take of it, and what one may have taken of the page before it.
+    /// Records a page. `bytes` is its estimated contribution to a batch, and `before` is that of the page it replaces.
     fn add(&self, bytes: u64, before: u64) -> Result<()> {
         let held = self.held.load(Ordering::Relaxed).saturating_sub(before).saturating_add(bytes);
         self.held.store(held, Ordering::Relaxed);
@@ -69,23 +69,23 @@ impl BatchMeter {
         Err(ParquetError::General(format!("{} rows take more than {BATCH_BYTES} bytes", self.rows)))
     }
 
-    /// What makes no difference, of one leaf.
+    /// A size that is negligible for one leaf.
     fn little(&self) -> u64 {
         BATCH_BYTES / 8 / self.leaves
     }
 }
 
-/// What the pages of one leaf take.
+/// Estimates the memory of one leaf's pages.
 #[derive(Debug)]
 pub(super) struct LeafSize {
     meter: Arc<BatchMeter>,
-    /// Bytes of a value without those that it points to.
+    /// Bytes per value, excluding variable-length data.
     entry: u64,
-    /// Whether values have bytes of their own.
+    /// Whether values have variable-length data.
     is_text: bool,
-    /// The longest value of the dictionary.
+    /// The length of the longest dictionary value.
     longest: u64,
-    /// What a batch may take of the page under way.
+    /// The estimated contribution of the current page to a batch.
     page: u64,
 }
 
@@ -101,10 +101,10 @@ impl LeafSize {
         Self { meter, entry, is_text, longest: 0, page: 0 }
     }
 
-    /// Takes note of a page that the library is about to decode.
+    /// Records a page that the library is about to decode.
     ///
     /// # Errors
-    /// Where the batch takes too much with it.
+    /// Fails if the page makes the batch too large.
     pub(super) fn add(&mut self, page: &Page, column: &ColumnDescriptor) -> Result<()> {
         let values = u64::from(page.num_values());
         if page.is_dictionary_page() {
@@ -118,19 +118,19 @@ impl LeafSize {
             && bytes > self.meter.little()
             && let Some(rows) = rows_of(page, greatest).filter(|rows| *rows > self.meter.rows)
         {
-            // How many of the values a row has is not known: as many as all rows of the page have in the mean.
+            // The number of values in each row is unknown, so use the page's average.
             bytes = self.bytes(page, column, (values / rows + 1).saturating_mul(self.meter.rows));
         }
         self.meter.add(bytes, std::mem::replace(&mut self.page, bytes))
     }
 
-    /// What so many values of a page take at the most.
+    /// An upper bound on the memory of `taken` values of a page.
     fn bytes(&self, page: &Page, column: &ColumnDescriptor, taken: u64) -> u64 {
         let text = if self.is_text { self.text(page, column, taken) } else { 0 };
         taken.saturating_mul(self.entry).saturating_add(text)
     }
 
-    /// What the bytes of so many values of a page take at the most.
+    /// An upper bound on the variable-length data of `taken` values of a page.
     fn text(&self, page: &Page, column: &ColumnDescriptor, taken: u64) -> u64 {
         let page_bytes = page.buffer().len() as u64;
         match page_encoding(page) {
@@ -149,7 +149,7 @@ impl LeafSize {
     }
 }
 
-/// The longest of values that follow each other, each behind its length.
+/// The maximum length in a sequence of length-prefixed values.
 fn longest_plain(mut values: &[u8]) -> u64 {
     let mut longest = 0;
     while let Some((length, rest)) = values.split_first_chunk::<4>() {
@@ -161,7 +161,7 @@ fn longest_plain(mut values: &[u8]) -> u64 {
     u64::from(longest)
 }
 
-/// The batches of some columns of a row group.
+/// Reads batches of some columns of a row group.
 pub(super) struct GroupReader {
     reader: ParquetRecordBatchReader,
     meter: Arc<BatchMeter>,
@@ -171,14 +171,14 @@ pub(super) struct GroupReader {
     rows: Option<RowSelection>,
     index: Option<PageIndex>,
     batch_rows: usize,
-    /// Rows given so far.
+    /// Rows returned so far.
     done: usize,
-    /// Rows of the row group.
+    /// Total rows in the row group.
     all: usize,
 }
 
 impl GroupReader {
-    /// Reads some columns, in the order of the file.
+    /// Reads the given columns in file order.
     pub(super) fn new(file: &ParquetFile, reading: &Reading<'_>, columns: &[usize]) -> Result<Self> {
         let group = file.metadata.row_groups().get(reading.row_group);
         let all = group.map_or(0, rows_in);
@@ -188,7 +188,7 @@ impl GroupReader {
         let bytes: u64 =
             chunks.map(|chunk| chunk.uncompressed_size().unsigned_abs()).fold(0, u64::saturating_add);
         let fit = BATCH_BYTES / (bytes / all.max(1) as u64).max(1);
-        // The library makes room for a whole batch, however few rows there are.
+        // The library allocates for a full batch, however few rows there are.
         let most = file.columns.spec.batch_rows.min(all).max(1);
         let batch_rows = usize::try_from(fit.max(FIRST_ROWS)).unwrap_or(most).min(most);
         let meter = BatchMeter::new(batch_rows, leaves.len());
@@ -206,7 +206,7 @@ impl GroupReader {
         })
     }
 
-    /// The next batch of the file that the reader was made for.
+    /// Returns the next batch. `file` must be the file that the reader was created for.
     pub(super) fn next(&mut self, file: &ParquetFile) -> Option<Result<RecordBatch, ArrowError>> {
         loop {
             if self.meter.begin() {
@@ -225,7 +225,7 @@ impl GroupReader {
         }
     }
 
-    /// Begins again, behind the rows that were given, with shorter batches.
+    /// Restarts with smaller batches, after the rows already returned.
     fn shorten(&mut self, file: &ParquetFile) -> Result<()> {
         self.batch_rows = (self.batch_rows / SHORTER).max(1);
         self.meter =

@@ -1,16 +1,16 @@
-//! Integers that are packed into as many bits as they need, the lowest first.
+//! Unpacks bit-packed integers, least significant bit first.
 
-/// So many values end on a byte, whatever their width.
+/// A group of this many values ends on a byte boundary at any bit width.
 pub(super) const GROUP: usize = 8;
-/// What is read for a value, from its first byte on.
+/// The number of bytes loaded for a value, starting at its first byte.
 const WORD_BYTES: usize = size_of::<u128>();
 
-/// Fills `out` with values of at most 64 bits. Bytes that are missing count as zeros; it is faster where some follow the values.
+/// Fills `out` with values of at most 64 bits. Missing bytes count as zeros. It is faster if more bytes follow the values.
 pub(super) fn unpack<T>(bytes: &[u8], width: u32, out: &mut [[T; GROUP]], narrow: impl Fn(u64) -> T + Copy) {
     let width = width as usize;
     let direct = out.len().min(bytes.len().saturating_sub(WORD_BYTES) / width.max(1));
     let (first, last) = out.split_at_mut(direct);
-    // With a constant width a group becomes shifts without a branch.
+    // With a constant width, a group compiles to branch-free shifts.
     macro_rules! by_width {
         ($($width:literal)*) => {
             match width {

@@ -1,7 +1,7 @@
-//! What is known of the values in parts of a file before they are read: in row groups, from the footer's statistics,
-//! and in runs of rows within one, from the index of its pages.
+//! Value bounds that are known before reading: for row groups from the footer's statistics, and for row ranges within a row
+//! group from its page index.
 //!
-//! Bounds that could lie (NaN, orders that the format does not define) are not given.
+//! Unreliable bounds (NaN, sort orders that the format does not define) are omitted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,40 +21,40 @@ use super::page_index::{LeafPages, PageBounds};
 use crate::cast;
 use crate::columnar::{ColumnOrigin, FileColumn, Output, guarded, is_text, to_gregorian};
 
-/// What is known of the values in parts of a file.
+/// Statistics for the parts of a file.
 pub trait PartBounds {
-    /// How many parts there are.
+    /// The number of parts.
     fn len(&self) -> usize;
 
-    /// Whether there are none.
+    /// Whether there are no parts.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Bounds of a wanted column; `None` where nothing is known.
+    /// The bounds of a requested column, or `None` if they are unknown.
     fn of(&self, column: usize) -> Option<ColumnBounds>;
 
-    /// The rows of each.
+    /// The row count of each part.
     fn rows(&self) -> UInt64Array;
 }
 
-/// What is known of a column, for each part; NULL where it is not. Bounds need not be tight.
+/// A column's statistics for each part, NULL where unknown. Bounds need not be tight.
 #[derive(Debug, Clone)]
 pub struct ColumnBounds {
-    /// No value is less.
+    /// Lower bounds.
     pub least: ArrayRef,
-    /// No value is greater.
+    /// Upper bounds.
     pub greatest: ArrayRef,
-    /// How many are NULL.
+    /// Null counts.
     pub nulls: UInt64Array,
 }
 
-/// A wanted column whose bounds are in the order of SQL.
+/// A requested column whose bounds follow SQL's sort order.
 pub(super) struct Comparable<'a> {
     file: &'a ParquetFile,
     column: &'a FileColumn,
     output: &'a Output,
-    /// Its place among the columns of the file.
+    /// Its index among the columns of the file.
     place: usize,
     pub(super) leaf: usize,
 }
@@ -76,15 +76,15 @@ impl<'a> Comparable<'a> {
         .then_some(Self { file, column, output, place, leaf })
     }
 
-    /// More may be NULL than the file says.
+    /// Whether NULL_IF can produce more NULLs than the file's statistics count.
     fn has_null_if(&self) -> bool {
         !self.file.columns.spec.format.null_if.is_empty() && is_text(self.column.source.data_type())
     }
 
-    /// Bounds as they are stored, as values are cast.
+    /// Casts stored bounds the same way as values.
     fn settle(&self, array: &ArrayRef) -> Option<ArrayRef> {
         let from = Field::new(&self.column.name, array.data_type().clone(), true);
-        // The order of days is the same in both calendars.
+        // Both calendars order days the same way.
         let gregorian =
             self.column.hybrid.as_ref().map(|hybrid| to_gregorian(array, hybrid)).transpose().ok()?;
         cast::try_cast(
@@ -106,7 +106,7 @@ impl<'a> Comparable<'a> {
         }
         let converter = converter.with_missing_null_counts_as_zero(false);
         let statistics = |group: &RowGroupMetaData| group.columns().get(self.leaf)?.statistics().cloned();
-        // The fields without an order in the format must not be taken for those with one.
+        // The deprecated min and max fields have no defined sort order and must not be used as bounds.
         let unknown: BooleanArray = groups
             .iter()
             .map(|group| Some(statistics(group).is_none_or(|statistics| statistics.is_min_max_deprecated())))
@@ -121,14 +121,14 @@ impl<'a> Comparable<'a> {
         Some(ColumnBounds { least, greatest, nulls })
     }
 
-    /// The bounds of each page; `None` where they do not go together with those of the row group.
+    /// The bounds of each page, or `None` if they are inconsistent with those of the row group.
     fn of_pages(
         &self,
         group: &RowGroupMetaData,
         pages: &LeafPages,
         bounds: &PageBounds<'_>,
     ) -> Option<ColumnBounds> {
-        // The library converts what it reads of a file; a file of this column alone is the least of one.
+        // The library converts statistics against a file schema, so build a minimal one with only this column.
         let parquet = self.file.reader.parquet_schema().root_schema();
         let field = parquet.get_fields().get(self.place)?.clone();
         let parquet = Type::group_type_builder(parquet.name()).with_fields(vec![field]).build().ok()?;
@@ -159,13 +159,13 @@ impl<'a> Comparable<'a> {
         (found.least.len() == found.nulls.len() && self.lie_within(group, &found)?).then_some(found)
     }
 
-    /// Whether the bounds of pages are in order, and within those of their row group.
+    /// Whether each page's minimum is at most its maximum, and both are within the row group's bounds.
     fn lie_within(&self, group: &RowGroupMetaData, pages: &ColumnBounds) -> Option<bool> {
         if cmp::gt(&pages.least, &pages.greatest).ok()?.true_count() > 0 {
             return Some(false);
         }
         let of_group = self.of_groups(&[group])?;
-        // Those of texts and bytes may be cut at another length.
+        // String and binary bounds may be truncated to different lengths.
         let is_cut = matches!(
             pages.least.data_type(),
             DataType::Utf8
@@ -185,7 +185,7 @@ impl<'a> Comparable<'a> {
     }
 }
 
-/// The footer's statistics of some row groups.
+/// The footer statistics of some row groups.
 pub(super) struct Footers<'a> {
     pub(super) file: &'a ParquetFile,
     pub(super) groups: Vec<&'a RowGroupMetaData>,
@@ -207,21 +207,21 @@ impl PartBounds for Footers<'_> {
     }
 }
 
-/// What the bounds of all runs of a row group may take; columns for which there is no room are not pruned by.
+/// The memory limit for the bounds of all segments of a row group. Columns that do not fit are not used for pruning.
 const MAX_BYTES: usize = 16 << 20;
-/// What bounds take beside the values of texts and bytes.
+/// The size of a pair of bounds, excluding string and binary data.
 const FIXED_BYTES: usize = 40;
 
-/// Runs of rows between the borders of the pages of all columns whose index is known.
+/// The row ranges between the page boundaries of all columns that have a page index.
 pub(super) struct Segments {
-    /// The first row of each, and behind the last one their number.
+    /// The first row of each segment, followed by the total row count.
     borders: Vec<u64>,
-    /// By wanted column.
+    /// Bounds by requested column.
     columns: Vec<(usize, ColumnBounds)>,
 }
 
 impl Segments {
-    /// The runs that the pages of some wanted columns cut a row group into; `None` where nothing is known of any.
+    /// Splits a row group at the page boundaries of some requested columns. Returns `None` if no column has usable bounds.
     pub(super) fn new<'a>(
         group: &RowGroupMetaData,
         columns: impl Iterator<Item = (usize, &'a Comparable<'a>, &'a LeafPages, PageBounds<'a>)>,
@@ -249,7 +249,7 @@ impl Segments {
             let starts = borders.get(..borders.len() - 1)?;
             let page_of = |start: &u64| firsts.partition_point(|first| first <= start).checked_sub(1);
             let places = starts.iter().map(page_of).collect::<Option<Vec<usize>>>()?;
-            // A long bound stands once in the index, and in each run of its page here.
+            // A long bound is stored once in the index, but is repeated here for each segment of its page.
             let bytes = places.iter().try_fold(0usize, |sum, page| sum.checked_add(*sizes.get(*page)?));
             let Some(left) = bytes.and_then(|bytes| room.checked_sub(bytes)) else { continue };
             room = left;
@@ -262,7 +262,7 @@ impl Segments {
                 let nulls = bounds.nulls.is_valid(*page).then(|| bounds.nulls.value(*page))?;
                 match pages.rows(*page)? {
                     _ if nulls == 0 => Some(0),
-                    // Only of whole pages is it known how many.
+                    // Null counts are known only for whole pages.
                     rows if rows == nulls => Some(border[1] - border[0]),
                     rows if rows == border[1] - border[0] => Some(nulls),
                     _ => None,
@@ -276,13 +276,13 @@ impl Segments {
         (!columns.is_empty()).then_some(Self { borders, columns })
     }
 
-    /// The rows of the runs that are kept.
+    /// Selects the rows of the segments to keep.
     pub(super) fn select(&self, keep: &[bool]) -> RowSelection {
         let runs = self.borders.windows(2).zip(keep).map(|(border, keep)| RowSelector {
             row_count: usize::try_from(border[1] - border[0]).unwrap_or(usize::MAX),
             skip: !keep,
         });
-        // Neighbours that are alike are joined.
+        // The conversion merges adjacent selectors of the same kind.
         runs.collect::<Vec<RowSelector>>().into()
     }
 }
@@ -305,8 +305,8 @@ fn is_ordered(order: ColumnOrder) -> bool {
     matches!(order, ColumnOrder::TYPE_DEFINED_ORDER(_))
 }
 
-/// Whether the order of the statistics is that of SQL: not for floating point numbers (NaN lies outside of
-/// the bounds), INT96, nor for what is cast to text.
+/// Whether the statistics follow SQL's sort order. They do not for floating-point numbers (the bounds exclude NaN), INT96, or
+/// values that are cast to strings.
 fn may_be_compared(data_type: &DataType, physical: PhysicalType) -> bool {
     let is_integer = matches!(physical, PhysicalType::INT32 | PhysicalType::INT64);
     match data_type {

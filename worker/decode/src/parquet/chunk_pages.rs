@@ -1,7 +1,7 @@
-//! The pages of a column chunk, decompressed.
+//! Reads and decompresses the pages of a column chunk.
 //!
-//! The library decompresses a zstd page into one buffer and copies it to another. So where such a chunk is in memory, the library
-//! is told that it is not compressed: it finds the pages, and they are decompressed here.
+//! The library decompresses a zstd page into one buffer and copies it to another. To avoid the copy, a zstd chunk that is in
+//! memory is passed to the library as uncompressed: the library locates the pages, and this module decompresses them.
 
 use std::cell::RefCell;
 use std::io::Cursor;
@@ -20,11 +20,11 @@ use super::chunks::GroupBytes;
 use super::page_headers::{PageHeader, PageKind};
 
 thread_local! {
-    /// One a thread, and not one a chunk: small files have many small chunks.
+    /// One per thread rather than per chunk, because small files have many small chunks.
     static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
 }
 
-/// The sizes that the pages claim must have been checked. With `locations` they are found by these.
+/// The page sizes in the headers must already have been checked. If `locations` is given, it is used to find the pages.
 pub(super) fn chunk_pages(
     chunk: &ColumnChunkMetaData,
     bytes: &GroupBytes,
@@ -43,7 +43,8 @@ pub(super) fn chunk_pages(
 
 struct ZstdPages {
     stored: SerializedPageReader<GroupBytes>,
-    /// The chunk from the next page on, whose header says what the library keeps to itself: how large it becomes.
+    /// The rest of the chunk, starting at the next page. Its header has the uncompressed size, which the library does not
+    /// expose.
     rest: Bytes,
 }
 
@@ -52,7 +53,7 @@ fn damaged() -> ParquetError {
 }
 
 impl ZstdPages {
-    /// The next page that has values, as it is stored.
+    /// Returns the next page that has values, without decompressing it.
     fn next_stored(&mut self) -> Result<Option<(PageHeader, Page)>> {
         let Some(page) = self.stored.get_next_page()? else { return Ok(None) };
         loop {
@@ -73,7 +74,7 @@ impl ZstdPages {
         let (levels, values) = stored.split_at_checked(header.levels.try_into()?).ok_or_else(damaged)?;
         let mut page = Vec::with_capacity(size);
         page.extend_from_slice(levels);
-        // A page of NULLs may have no frame.
+        // An all-NULL page may have no zstd frame.
         if size > levels.len() {
             let mut behind = Cursor::new(&mut page);
             behind.set_position(levels.len() as u64);
@@ -133,7 +134,7 @@ mod tests {
 
     const ROWS: usize = 6000;
 
-    /// A dictionary, then pages that repeat, that are NULL, and that do not get smaller.
+    /// A dictionary, then pages of repeated values, of NULLs and of incompressible values.
     fn file(version: WriterVersion) -> (Vec<u8>, ColumnChunkMetaData) {
         let value = |n: i64| [Some(n % 7), None, Some(n)][n as usize / 2000];
         let column: ArrayRef = Arc::new((0..ROWS as i64).map(value).collect::<Int64Array>());
@@ -150,7 +151,7 @@ mod tests {
         (file, chunk)
     }
 
-    /// Ours and the library's.
+    /// Returns our reader and the library's.
     fn readers(file: &[u8], chunk: &ColumnChunkMetaData) -> [Box<dyn PageReader>; 2] {
         let bytes = GroupBytes::fetched(vec![(0..file.len() as u64, Bytes::copy_from_slice(file))]);
         let ours = chunk_pages(chunk, &bytes, ROWS, None).unwrap();

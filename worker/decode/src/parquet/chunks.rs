@@ -1,5 +1,5 @@
-//! The bytes of a row group, as a reader for the library: ranges that were fetched, or, where a row group is
-//! too large to be held, windows that are fetched as they are needed.
+//! Exposes the bytes of a row group as a reader for the library. The bytes are prefetched ranges or, if the row group is too
+//! large for memory, windows that are fetched on demand.
 
 use std::fmt;
 use std::io::Read;
@@ -17,22 +17,22 @@ use super::footer_shape::kind;
 use super::page_headers::{self, PageHeader, PageLimits};
 use super::writer::PageQuirks;
 
-/// What is fetched at a time for all columns of a row group together, and for one.
+/// The number of bytes fetched at a time: in total for all columns of a row group, and per column.
 const WINDOWS_BYTES: u64 = 64 << 20;
 const WINDOW_BYTES: Range<u64> = 256 << 10..4 << 20;
-/// No header of a dictionary takes more.
+/// The maximum size of a dictionary page header.
 const LARGEST_HEADER: u64 = 4 << 10;
 
-/// Reads ranges of a file; blocks until they are there.
+/// Reads byte ranges of a file, blocking until they arrive.
 pub trait BlockingRanges: Send + Sync {
-    /// The bytes of a range.
+    /// Reads a range.
     ///
     /// # Errors
-    /// What the store says.
+    /// Returns the store's error.
     fn read(&self, range: Range<u64>) -> OurResult<Bytes>;
 }
 
-/// The bytes of a row group. Reading anything else is an error. Cheap to clone.
+/// The bytes of a row group. Reading outside them is an error. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct GroupBytes {
     place: ChunkLocation,
@@ -46,7 +46,7 @@ enum ChunkLocation {
 }
 
 impl GroupBytes {
-    /// Takes the ranges as fetched, whatever their order.
+    /// Wraps fetched ranges, given in any order.
     pub fn fetched(fetched: Vec<(Range<u64>, Bytes)>) -> Self {
         let mut chunks: Vec<(u64, Bytes)> =
             fetched.into_iter().map(|(range, bytes)| (range.start, bytes)).collect();
@@ -54,7 +54,7 @@ impl GroupBytes {
         Self { place: ChunkLocation::Memory(Arc::new(chunks)), quirks: PageQuirks::default() }
     }
 
-    /// Reads the columns that lie in these ranges as they are needed.
+    /// Reads the columns in these ranges on demand.
     pub(super) fn in_store(mut columns: Vec<Range<u64>>, store: Arc<dyn BlockingRanges>) -> Self {
         columns.sort_by_key(|column| column.start);
         let window = WINDOWS_BYTES / (columns.len() as u64).max(1);
@@ -64,12 +64,12 @@ impl GroupBytes {
         Self { place: ChunkLocation::Store(Arc::new(windows)), quirks: PageQuirks::default() }
     }
 
-    /// The same bytes, to be read as their writer wrote them.
+    /// Returns the same bytes, to be read with workarounds for their writer's quirks.
     pub(super) fn with_quirks(&self, quirks: PageQuirks) -> Self {
         Self { place: self.place.clone(), quirks }
     }
 
-    /// A whole chunk, if it is in memory and can be read as it is.
+    /// Returns a whole chunk, if it is in memory and needs no workarounds.
     pub(super) fn held(&self, chunk: &ColumnChunkMetaData) -> Option<Bytes> {
         if matches!(self.place, ChunkLocation::Store(_)) || self.quirks != PageQuirks::default() {
             return None;
@@ -78,7 +78,7 @@ impl GroupBytes {
         self.get_bytes(start, length.try_into().ok()?).ok()
     }
 
-    /// The header of the page that begins there, where it has to be mended.
+    /// Returns a repaired header for the page at `start`, if it needs repair.
     fn mended_header(&self, start: u64) -> Option<Bytes> {
         let head = match &self.place {
             ChunkLocation::Memory(_) => self.from(start, 0).ok()?,
@@ -87,13 +87,13 @@ impl GroupBytes {
         let header = PageHeader::read(&head)?;
         let at = header.compressed_at.filter(|_| !header.is_compressed)?;
         let mut mended = head.get(..header.length)?.to_vec();
-        // The lower half is the type of the field, and so its value.
+        // The low four bits hold the field's type, which for a boolean is also its value.
         let flag = mended.get_mut(at)?;
         *flag = *flag & 0xf0 | kind::TRUE;
         Some(mended.into())
     }
 
-    /// What the store said, if it failed: an error of the library is none of the file then.
+    /// Takes the store's error, if a read failed. In that case a library error does not mean that the file is damaged.
     pub(super) fn failure(&self) -> Option<Error> {
         match &self.place {
             ChunkLocation::Memory(_) => None,
@@ -103,11 +103,11 @@ impl GroupBytes {
         }
     }
 
-    /// Refuses pages of a chunk that claim to hold more than they can, or to be larger than `largest` bytes. Chunks
-    /// that are read in windows are too large to be looked at twice, but for their first page, the dictionary.
+    /// Rejects pages that claim to hold more than is possible, or to be larger than `largest` bytes. Chunks that are read in
+    /// windows are too large to read twice, so only their first page, the dictionary, is checked.
     ///
     /// # Errors
-    /// What is wrong with a page.
+    /// Describes what is wrong with a page.
     pub(super) fn check_pages(
         &self,
         chunk: &ColumnChunkMetaData,
@@ -125,11 +125,11 @@ impl GroupBytes {
                 self.from(start, least).map(|bytes| PageHeader::first(&bytes, limits).map(drop))
             }
         };
-        // Reading it says what is missing.
+        // Missing bytes are reported when the chunk is read.
         checked.unwrap_or(Ok(()))
     }
 
-    /// What is there from a position on: at least so many bytes.
+    /// Returns the available bytes from `start`, at least `least` of them.
     fn from(&self, start: u64, least: usize) -> Result<Bytes> {
         let outside = || {
             ParquetError::EOF(format!("{least} bytes at offset {start} are outside the column's byte range"))
@@ -139,7 +139,7 @@ impl GroupBytes {
             ChunkLocation::Store(windows) => return windows.from(start, least).ok_or_else(outside),
         };
         let after = chunks.partition_point(|(first, _)| *first <= start);
-        // Ranges that were joined over a gap may hold one that was fetched by itself.
+        // A range that was coalesced across a gap may contain a range that was fetched separately.
         let found = chunks[..after].iter().rev().find_map(|(first, bytes)| {
             let skip = usize::try_from(start - first).ok()?;
             let rest = bytes.len().checked_sub(skip)?;
@@ -149,10 +149,10 @@ impl GroupBytes {
     }
 }
 
-/// Windows of a file, one for each column, since columns are read in order.
+/// One window into the file for each column, because each column is read sequentially.
 struct Windows {
     store: Arc<dyn BlockingRanges>,
-    /// In order of their starts.
+    /// Sorted by start offset.
     columns: Vec<Range<u64>>,
     windows: Vec<Mutex<(u64, Bytes)>>,
     window: u64,
@@ -166,7 +166,7 @@ impl fmt::Debug for Windows {
 }
 
 impl Windows {
-    /// What a header that begins there may take, or less at the end of a column.
+    /// Returns enough bytes for a header at `start`, or fewer at the end of a column.
     fn head(&self, start: u64) -> Option<Bytes> {
         let column = self.columns.partition_point(|column| column.start <= start).checked_sub(1)?;
         let left = self.columns.get(column)?.end.checked_sub(start)?;
@@ -180,7 +180,7 @@ impl Windows {
         let mut window = self.windows.get(column)?.lock().unwrap_or_else(PoisonError::into_inner);
         let held = window.0..window.0 + window.1.len() as u64;
         if !(held.contains(&start) && wanted <= held.end) {
-            // The old window goes first.
+            // Free the old window first.
             *window = (start, Bytes::new());
             match self.store.read(start..wanted.max(end.min(start.saturating_add(self.window)))) {
                 Ok(bytes) => window.1 = bytes,
@@ -210,7 +210,7 @@ impl ChunkReader for GroupBytes {
     type T = ChunkRead;
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
-        // The library reads headers so, and values by their length.
+        // The library reads headers through this method, and page bodies by length.
         if self.quirks.always_compressed
             && let Some(header) = self.mended_header(start)
         {
@@ -230,7 +230,7 @@ impl ChunkReader for GroupBytes {
     }
 }
 
-/// Reads on from a position.
+/// Reads sequentially from an offset.
 pub struct ChunkRead(ChunkSource);
 
 enum ChunkSource {

@@ -1,4 +1,4 @@
-//! The columns of a file: their Arrow types, their SQL types, what the Parquet schema knows beyond Arrow.
+//! Resolves the columns of a file: their Arrow types, their SQL types, and Parquet annotations that Arrow does not keep.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use super::writer;
 use crate::cast;
 use crate::columnar::{FileColumn, columns_in_sql, guarded, map_fields};
 
-/// The columns of a file, their types and whether they may be NULL.
+/// Returns the columns of a file with their types and nullability.
 ///
 /// # Errors
-/// Names the column that the dialect has no type for; bad data for a damaged schema.
+/// Names a column that has no SQL type. A damaged schema is a bad-data error.
 pub fn file_schema(
     metadata: &Arc<ParquetMetaData>,
     format: &FileFormat,
@@ -30,10 +30,10 @@ pub fn file_schema(
     columns_in_sql(&columns)
 }
 
-/// A column and the leaves that it consists of.
+/// A column and the range of its leaves.
 type ColumnLeaves = (FileColumn, Range<usize>);
 
-/// The library's reading plan for a whole file, and its columns with the leaves that they consist of.
+/// Returns the library's reader metadata for a whole file, and the file's columns with their leaves.
 pub(super) fn resolve(
     metadata: &Arc<ParquetMetaData>,
     format: &FileFormat,
@@ -47,7 +47,7 @@ pub(super) fn resolve(
             let options = || ArrowReaderOptions::new().with_skip_arrow_metadata(!format.use_logic_type);
             let mut reader = match ArrowReaderMetadata::try_new(plain.clone(), options()) {
                 Ok(reader) => reader,
-                // The Arrow schema that a writer may embed is advice; the Parquet schema is the law.
+                // An embedded Arrow schema is only a hint. The Parquet schema is authoritative.
                 Err(_) => {
                     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
                     ArrowReaderMetadata::try_new(plain.clone(), options).map_err(damaged)?
@@ -96,7 +96,7 @@ pub(super) fn resolve(
     )
 }
 
-/// Rebuilds a field with each of its leaves changed; leaves come in the order of the Parquet schema.
+/// Rebuilds a field by mapping each leaf. Leaves are visited in Parquet schema order.
 fn map_leaves(
     field: &FieldRef,
     leaf: &mut usize,
@@ -114,7 +114,7 @@ fn map_leaves(
     Arc::new(change(field.as_ref().clone(), parquet, index))
 }
 
-/// What the reader is to give for a leaf, where its own choice is not ours.
+/// Overrides the type that the reader returns for a leaf, where its default does not suit us.
 fn retype(field: Field, parquet: &SchemaDescriptor, leaf: usize) -> Field {
     let column = parquet.column(leaf);
     let is_enum = matches!(
@@ -122,7 +122,7 @@ fn retype(field: Field, parquet: &SchemaDescriptor, leaf: usize) -> Field {
         (Some(LogicalType::Enum), _) | (None, ConvertedType::ENUM)
     );
     match field.data_type() {
-        // Those who write INT96 write instants, and nanoseconds would end in the year 2262.
+        // INT96 values are instants, and a nanosecond timestamp would overflow in the year 2262.
         DataType::Timestamp(TimeUnit::Nanosecond, None) if column.physical_type() == PhysicalType::INT96 => {
             field.with_data_type(DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())))
         }
@@ -131,7 +131,7 @@ fn retype(field: Field, parquet: &SchemaDescriptor, leaf: usize) -> Field {
     }
 }
 
-/// The metadata with intervals as the bytes that they are: the reader would leave their months out.
+/// Returns the metadata with intervals retyped as raw bytes, because the reader would drop their months.
 fn without_intervals(metadata: &Arc<ParquetMetaData>) -> Result<Arc<ParquetMetaData>> {
     let of_file = metadata.file_metadata();
     let schema = of_file.schema_descr();
@@ -181,7 +181,7 @@ fn plain_field(field: &TypePtr) -> Result<TypePtr, ParquetError> {
     Ok(Arc::new(plain))
 }
 
-/// Marks JSON, UUID and interval leaves by an Arrow extension.
+/// Marks JSON, UUID and interval leaves with an Arrow extension type.
 fn mark(field: Field, parquet: &SchemaDescriptor, leaf: usize) -> Field {
     let column = parquet.column(leaf);
     let text = matches!(
@@ -202,7 +202,7 @@ fn mark(field: Field, parquet: &SchemaDescriptor, leaf: usize) -> Field {
     field.with_metadata(metadata)
 }
 
-/// Dates, times and timestamps as the integers that they are stored as.
+/// Maps dates, times and timestamps to their underlying integer types.
 fn physical_type(data_type: &DataType) -> DataType {
     let walk =
         |field: &FieldRef| Arc::new(field.as_ref().clone().with_data_type(physical_type(field.data_type())));

@@ -1,9 +1,9 @@
-//! DELTA_BINARY_PACKED: a list of integers as the differences of neighbours, in blocks of mini-blocks.
+//! DELTA_BINARY_PACKED: a list of integers stored as deltas between neighbours, in blocks of mini-blocks.
 
 use super::bit_packing::{GROUP, unpack};
 use super::footer_shape::{Walk, Walked};
 
-/// Differences that are unpacked at a time. A mini-block has a multiple of them.
+/// The number of deltas unpacked at a time. A mini-block holds a multiple of this.
 const STEP: usize = 32;
 
 /// The header of a list.
@@ -14,13 +14,13 @@ pub(super) struct Deltas {
     first: i64,
 }
 
-/// Differences of one width.
+/// Deltas that share one bit width.
 struct MiniBlock<'a> {
-    /// They are packed as what they are above this.
+    /// The minimum delta. Deltas are packed as offsets from it.
     least: i64,
     width: u32,
     count: u64,
-    /// From the first difference to the end of the page.
+    /// From the first delta to the end of the page.
     bytes: &'a [u8],
 }
 
@@ -30,7 +30,7 @@ impl Deltas {
         Ok(Self { per_block, mini_blocks, count, first: walk.zigzag()? })
     }
 
-    /// The header of a list of `count` values, in blocks of sizes that the format allows.
+    /// Reads the header of a list of `count` values whose block sizes the format allows.
     fn read_regular(walk: &mut Walk<'_>, count: usize) -> Option<Self> {
         let list = Self::read(walk).ok()?;
         let is_regular = list.per_block.is_multiple_of(128)
@@ -38,19 +38,19 @@ impl Deltas {
         (is_regular && list.count == count as u64).then_some(list)
     }
 
-    /// Passes over the list, as the library does.
+    /// Skips the list, as the library does.
     pub(super) fn skip(&self, walk: &mut Walk<'_>) -> Option<()> {
         self.each_mini_block(walk, |_| Some(()))
     }
 
-    /// The greatest value. Passes over the list.
+    /// Consumes the list and returns its maximum.
     pub(super) fn greatest(&self, walk: &mut Walk<'_>) -> Option<i64> {
         let mut greatest = i64::MIN;
         self.each_value::<i64>(walk, |values| greatest = values.iter().copied().fold(greatest, i64::max))?;
         Some(greatest)
     }
 
-    /// Gives the values, some at a time; `None` where a `T` does not hold the first one or the differences.
+    /// Passes the values to `take`, several at a time. Returns `None` if the first value or the deltas do not fit in a `T`.
     fn each_value<T: TryFrom<i64>>(&self, walk: &mut Walk<'_>, mut take: impl FnMut(&[i64])) -> Option<()> {
         let (mut last, mut groups) = (self.first, [[0; GROUP]; STEP / GROUP]);
         T::try_from(last).ok()?;
@@ -82,19 +82,19 @@ impl Deltas {
     ) -> Option<()> {
         let per_mini_block = self.per_block.checked_div(self.mini_blocks).filter(|values| *values > 0)?;
         let mini_blocks = usize::try_from(self.mini_blocks).ok()?;
-        // The first value stands in the header.
+        // The first value is in the header.
         let mut left = self.count.saturating_sub(1);
         while left > 0 {
             let least = walk.zigzag().ok()?;
             let widths = walk.rest().get(..mini_blocks)?;
             walk.skip(self.mini_blocks).ok()?;
             for width in widths {
-                // Mini-blocks behind the last value are not there, whatever they say.
+                // Mini-blocks after the last value are absent, whatever bit width they declare.
                 if left == 0 {
                     break;
                 }
                 let (bytes, count) = (walk.rest(), left.min(per_mini_block));
-                // The last one may be cut off behind its last value.
+                // The last mini-block may be truncated after its last value.
                 let size = |values: u64| Some(u64::from(*width).checked_mul(values)?.div_ceil(8));
                 walk.skip(size(per_mini_block)?.min(bytes.len() as u64).max(size(count)?)).ok()?;
                 each(MiniBlock { least, width: (*width).into(), count, bytes })?;
@@ -105,7 +105,7 @@ impl Deltas {
     }
 }
 
-/// A list of so many values, at least one. `None` for all that the format does not allow.
+/// Reads a list of `count` values, at least one. Returns `None` for anything that the format does not allow.
 pub(super) fn read_deltas<T: TryFrom<i64>>(
     bytes: &[u8],
     count: usize,
@@ -118,8 +118,8 @@ pub(super) fn read_deltas<T: TryFrom<i64>>(
     Some(values)
 }
 
-/// The minimum and maximum of a list of `count` values, which may be empty. `None` for all that the format does not
-/// allow, including a last mini-block without padding: Iceberg's vectorized reader fails on that.
+/// Returns the minimum and maximum of a list of `count` values, which may be empty. Returns `None` for anything that the format
+/// does not allow, including an unpadded last mini-block, on which Iceberg's vectorized reader fails.
 pub(super) fn delta_bounds<T: TryFrom<i64> + Ord + Copy>(
     bytes: &[u8],
     count: usize,
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn bounds_require_a_complete_list() {
-        // Blocks of 128 in four mini-blocks; 5, then the differences -2 + (0, 255).
+        // Blocks of 128 in four mini-blocks. The first value is 5, and the deltas are -2 + (0, 255).
         let mut list = vec![0x80, 1, 4, 3, 10, 3, 8, 0, 0, 0, 0, 255];
         assert_eq!(read_deltas(&list, 3, |value| value), Some(vec![5, 3, 256]));
         assert_eq!(delta_bounds(&list, 3, |value| value), None);

@@ -1,4 +1,4 @@
-//! A file and what is wanted of it: columns matched to fields, row groups chosen, ranges to fetch.
+//! Plans the reading of a file: matches columns to fields, selects row groups and computes the ranges to fetch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use super::writer::PageQuirks;
 use crate::columnar::{ColumnPlan, FileColumn};
 use crate::spec::DecodeSpec;
 
-/// A file that is about to be decoded. Cheap to share: everything in it is immutable.
+/// A file that is ready to be decoded. It is immutable and cheap to share.
 pub struct ParquetFile {
     pub(super) metadata: Arc<ParquetMetaData>,
     pub(super) reader: ArrowReaderMetadata,
     pub(super) columns: ColumnPlan,
-    /// The leaf columns that each column consists of.
+    /// The range of leaf columns for each column.
     pub(super) leaves: Vec<Range<usize>>,
     pub(super) quirks: PageQuirks,
 }
@@ -29,26 +29,25 @@ pub struct ParquetFile {
 /// One row group to decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowGroupTask {
-    /// Its number within the file, from 0.
+    /// The zero-based index of the row group in the file.
     pub row_group: usize,
-    /// How many rows it has.
     pub rows: u64,
-    /// The number of its first row within the file, from 0.
+    /// The zero-based index of its first row in the file.
     pub first_row: u64,
-    /// The bytes that are needed, in file order, neighbours joined; empty where no column is.
+    /// The byte ranges needed, in file order and coalesced. Empty if no column is read.
     pub byte_ranges: Vec<Range<u64>>,
 }
 
 impl RowGroupTask {
-    /// How many bytes are to be fetched.
+    /// The number of bytes to fetch.
     pub fn input_bytes(&self) -> u64 {
         self.byte_ranges.iter().map(|range| range.end - range.start).sum()
     }
 
-    /// What was fetched for it, checked.
+    /// Validates and wraps the buffers fetched for this task.
     ///
     /// # Errors
-    /// Where a range is missing or short.
+    /// Fails if a range is missing or short.
     pub fn fetched(&self, fetched: Vec<Bytes>) -> Result<GroupBytes> {
         if fetched.len() != self.byte_ranges.len() {
             return Err(Error::internal(format!(
@@ -72,15 +71,15 @@ impl RowGroupTask {
     }
 }
 
-/// Gaps up to this size are fetched along with their neighbours: a request costs more.
+/// Ranges separated by a gap of up to this size are coalesced, because another request costs more than the extra bytes.
 const JOIN_GAP: u64 = 64 * 1024;
 
 impl ParquetFile {
     /// Matches the columns of a spec to a file.
     ///
     /// # Errors
-    /// A wanted column is missing (MISSING_FIELD_AS = ERROR), ambiguous, of a type that the dialect
-    /// does not know, or never casts to the type wanted; a damaged schema.
+    /// Fails if a requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has an unsupported type or can never be
+    /// cast to the requested type, or if the schema is damaged.
     pub fn open(metadata: Arc<ParquetMetaData>, spec: &DecodeSpec) -> Result<Self> {
         let (reader, columns) = resolve(&metadata, &spec.format)?;
         let (columns, leaves) = columns.into_iter().unzip();
@@ -88,23 +87,21 @@ impl ParquetFile {
         Ok(Self { metadata, reader, columns: ColumnPlan::new(columns, spec)?, leaves, quirks })
     }
 
-    /// The schema of the batches.
+    /// The schema of the decoded batches.
     pub fn schema(&self) -> &SchemaRef {
         &self.columns.schema
     }
 
-    /// The columns of the file.
     pub fn columns(&self) -> &[FileColumn] {
         &self.columns.columns
     }
 
-    /// The file's metadata.
     pub fn metadata(&self) -> &Arc<ParquetMetaData> {
         &self.metadata
     }
 
-    /// The row groups to decode: all that have rows, or those of them whose first byte lies in `range`, so that ranges
-    /// which cover a file cover each row group once.
+    /// Returns the non-empty row groups to decode. With `range`, returns only those whose first byte is in it, so ranges that
+    /// partition a file cover each row group exactly once.
     pub fn plan(&self, range: Option<Range<u64>>) -> Vec<RowGroupTask> {
         let mut tasks = Vec::new();
         let mut first_row = 0;
@@ -115,7 +112,7 @@ impl ParquetFile {
                 None => true,
                 Some(range) => starts.min().is_some_and(|start| range.contains(&start)),
             };
-            // Some writers leave out the pages of columns without values.
+            // Some writers omit the pages of columns without values.
             if wanted && rows > 0 {
                 let byte_ranges = self.byte_ranges(number, &self.columns.read);
                 tasks.push(RowGroupTask { row_group: number, rows, first_row, byte_ranges });
@@ -125,7 +122,7 @@ impl ParquetFile {
         tasks
     }
 
-    /// The bytes of some columns of a row group, in file order, neighbours joined.
+    /// The byte ranges of some columns of a row group, in file order and coalesced.
     pub(super) fn byte_ranges(&self, row_group: usize, columns: &[usize]) -> Vec<Range<u64>> {
         let chunks =
             self.metadata.row_groups().get(row_group).map(|group| group.columns()).unwrap_or_default();
@@ -141,10 +138,10 @@ impl ParquetFile {
         ranges
     }
 
-    /// Decodes a row group whose bytes were fetched: one buffer for each of the task's ranges.
+    /// Decodes a row group from fetched bytes, one buffer for each of the task's ranges.
     ///
     /// # Errors
-    /// Where a range is missing or short, or the row group is damaged.
+    /// Fails if a range is missing or short, or if the row group is damaged.
     pub fn decode_row_group(
         self: &Arc<Self>,
         task: &RowGroupTask,
@@ -153,16 +150,16 @@ impl ParquetFile {
         self.decode_group(task, task.fetched(fetched)?)
     }
 
-    /// As [`ParquetFile::decode_row_group`].
+    /// Like [`ParquetFile::decode_row_group`], but takes [`GroupBytes`].
     ///
     /// # Errors
-    /// Where the row group is damaged.
+    /// Fails if the row group is damaged.
     pub fn decode_group(self: &Arc<Self>, task: &RowGroupTask, bytes: GroupBytes) -> Result<RowGroupDecoder> {
         RowGroupDecoder::new(self.clone(), task.clone(), bytes, None, None)
     }
 
-    /// The bytes of a row group that is too large to be held: they are read as they are needed, more than once
-    /// where they are used more than once.
+    /// Returns the bytes of a row group that is too large for memory. They are fetched on demand, and again each time they are
+    /// used.
     pub fn in_store(&self, task: &RowGroupTask, store: Arc<dyn BlockingRanges>) -> GroupBytes {
         let leaves = self.leaves_read();
         let group = self.metadata.row_groups().get(task.row_group);
@@ -180,7 +177,7 @@ impl ParquetFile {
     }
 }
 
-/// Joins neighbours.
+/// Coalesces nearby ranges.
 pub(super) fn join(ranges: &mut Vec<Range<u64>>) {
     ranges.sort_by_key(|range| range.start);
     ranges.dedup_by(|next, last| {

@@ -1,10 +1,8 @@
-//! Rows that nobody wants: row groups and pages that statistics rule out, and rows that a filter drops before the
-//! other columns are decoded.
+//! Filter pushdown: prunes row groups and pages by statistics, and drops rows before the other columns are decoded.
 //!
-//! Comes in: a [`RowFilter`], the footer, the indexes of the pages where there are any, the bytes of the filter's
-//! columns. Goes out: bounds of columns by part of the file, and the rows that pass. Must never change what a
-//! statement answers: a file is filtered only where none of its rows can be rejected
-//! ([`ParquetFile::can_filter`]), since a bad row counts whether or not the filter drops it.
+//! Takes a [`RowFilter`], the footer, any page indexes and the bytes of the filter's columns. Returns column bounds for each
+//! part of the file, and the rows that pass. Filtering must never change a statement's result. A bad row counts even if the
+//! filter drops it, so a file is filtered only if none of its rows can be rejected ([`ParquetFile::can_filter`]).
 //!
 //! ```text
 //! without_hopeless ──▶ index_ranges, fetched ──▶ pruned_pages ──▶ first_part, fetched ──▶ passing_rows
@@ -40,54 +38,54 @@ use crate::cast;
 use crate::columnar::{ColumnOrigin, guarded};
 use crate::parse::datetime::Zone;
 
-/// Rows that are not wanted, between others that are, and are decoded all the same where pages are skipped: the
-/// library reads through gaps that are short in the mean, and the pages in them must be there then.
+/// When pages are skipped, gaps shorter than this many rows between selected rows are still decoded. The library reads through
+/// gaps that are short on average, so their pages must have been fetched.
 const READ_THROUGH: usize = 256;
-/// The indexes of a row group take less than this part of what they are about.
+/// A row group's page indexes are used only if they are at most 1/`INDEX_PART` of the size of its data.
 const INDEX_PART: u64 = 16;
 
-/// What a statement's WHERE asks of the wanted columns.
+/// A statement's WHERE condition on the requested columns.
 pub trait RowFilter: Send + Sync + fmt::Debug {
-    /// The wanted columns that it looks at.
+    /// The requested columns that the filter references.
     fn columns(&self) -> &[usize];
 
-    /// Which rows pass, given the values of its columns, in their order. What is NULL does not.
+    /// Evaluates the filter on a batch of its columns, in their order. A row whose result is NULL does not pass.
     ///
     /// # Errors
-    /// Where the batch is not what was asked for; never for a value.
+    /// Fails if the batch does not have the expected columns, but never because of a value.
     fn passes(&self, batch: &RecordBatch) -> Result<BooleanArray>;
 
-    /// For each part of a file, whether a row of it may pass.
+    /// Returns, for each part of a file, whether any of its rows may pass.
     fn may_pass(&self, bounds: &dyn PartBounds) -> Vec<bool>;
 }
 
-/// The rows of a row group that may pass as far as the indexes of its pages tell, and where its pages are.
+/// The rows of a row group that may pass according to its page indexes, and the locations of its pages.
 #[derive(Debug, Clone)]
 pub struct PrunedPages {
     index: PageIndex,
     rows: RowSelection,
-    /// How many rows may pass.
+    /// The number of rows that may pass.
     pub count: u64,
 }
 
-/// Which rows pass, of those that were looked at.
+/// A bitmap of the evaluated rows that pass.
 #[derive(Debug, Clone)]
 pub struct PassedRows {
     pub(super) bits: BooleanBuffer,
-    /// How many they are.
+    /// The number of rows that pass.
     pub count: u64,
 }
 
-/// The rows of a row group that pass, as the library takes them.
+/// The rows of a row group that pass, as a selection for the library.
 #[derive(Debug, Clone)]
 pub struct SelectedRows {
     selection: RowSelection,
     read: Option<ReadThrough>,
-    /// How many they are.
+    /// The number of rows that pass.
     pub count: u64,
 }
 
-/// Rows that are decoded, and which of them are wanted.
+/// The rows to decode, and a bitmap of those to keep.
 #[derive(Debug, Clone)]
 pub(super) struct ReadThrough {
     pub(super) rows: RowSelection,
@@ -95,7 +93,7 @@ pub(super) struct ReadThrough {
 }
 
 impl ParquetFile {
-    /// Whether no row of this file can be rejected, whatever it holds.
+    /// Whether it is certain that no row of this file will be rejected, whatever its values.
     pub fn can_filter(&self) -> bool {
         let zone = Zone::parse(&self.columns.spec.cast.timezone);
         let utc = zone.is_ok_and(|zone| zone == Zone::Utc);
@@ -119,7 +117,7 @@ impl ParquetFile {
         })
     }
 
-    /// The tasks of which a row may pass.
+    /// Returns the tasks in which a row may pass.
     pub fn without_hopeless(&self, tasks: Vec<RowGroupTask>, filter: &dyn RowFilter) -> Vec<RowGroupTask> {
         let groups = self.metadata.row_groups();
         let groups: Option<Vec<&RowGroupMetaData>> =
@@ -132,8 +130,8 @@ impl ParquetFile {
         tasks.into_iter().zip(keep).filter_map(|(task, keep)| keep.then_some(task)).collect()
     }
 
-    /// Where the indexes stand that may tell which pages of a row group can hold a row that passes; `None` where
-    /// there are none for the filter's columns, or they are larger than such indexes are.
+    /// Returns the byte ranges of the indexes needed to prune the pages of a row group. Returns `None` if the filter's columns
+    /// have no indexes, or if the indexes are implausibly large.
     pub fn index_ranges(
         &self,
         task: &RowGroupTask,
@@ -164,9 +162,8 @@ impl ParquetFile {
         (bytes <= task.input_bytes() / INDEX_PART).then_some(ranges)
     }
 
-    /// Which pages of a row group can hold a row that passes. `fetched` is what
-    /// [`ParquetFile::index_ranges`] asks for. `None` where nothing is known, also where the indexes do not fit the
-    /// row group. CPU work.
+    /// Determines which pages of a row group may contain a row that passes. `fetched` holds the ranges from
+    /// [`ParquetFile::index_ranges`]. Returns `None` if nothing is known or the indexes do not match the row group. CPU-bound.
     pub fn pruned_pages(
         &self,
         task: &RowGroupTask,
@@ -214,8 +211,8 @@ impl ParquetFile {
         columns.into_iter().filter_map(|output| Some((output, Comparable::of(self, output)?)))
     }
 
-    /// The part of a task that the filter looks at. `None` where it has to see all of the columns that are read,
-    /// or a whole row.
+    /// Returns the part of a task that the filter reads. Returns `None` if the filter needs all the columns that are read, or
+    /// the whole row.
     pub fn first_part(
         &self,
         task: &RowGroupTask,
@@ -230,7 +227,7 @@ impl ParquetFile {
         Some(self.part(task, &first, pages.map(|pages| (&pages.index, &pages.rows))))
     }
 
-    /// The rest of a task, once it is known which rows pass; `None`: as many as may.
+    /// Returns the rest of a task for the `selected` rows or, if that is `None`, for all rows that may pass.
     pub fn rest_part(
         &self,
         task: &RowGroupTask,
@@ -248,7 +245,7 @@ impl ParquetFile {
         )
     }
 
-    /// All columns of a task, the pages that may hold a row that passes.
+    /// Returns the task with all its columns, restricted to the pages that may contain a row that passes.
     pub fn pruned_task(&self, task: &RowGroupTask, pages: &PrunedPages) -> RowGroupTask {
         self.part(task, &self.columns.read, Some((&pages.index, &pages.rows)))
     }
@@ -280,7 +277,7 @@ impl ParquetFile {
         RowGroupTask { byte_ranges, ..task.clone() }
     }
 
-    /// The columns of the file that the filter looks at.
+    /// The file columns that the filter references.
     fn filter_columns(&self, filter: &dyn RowFilter) -> Option<Vec<usize>> {
         let mut columns = Vec::new();
         for output in filter.columns() {
@@ -295,10 +292,10 @@ impl ParquetFile {
         Some(columns)
     }
 
-    /// Finds the rows that pass. `fetched` is what the first part of a task asks for. CPU work.
+    /// Finds the rows that pass. `fetched` holds the ranges of the task's first part. CPU-bound.
     ///
     /// # Errors
-    /// Where the row group is damaged, or the index of its pages is wrong.
+    /// Fails if the row group is damaged or its page index is wrong.
     pub fn passing_rows(
         &self,
         first: &RowGroupTask,
@@ -337,7 +334,7 @@ impl ParquetFile {
         })
     }
 
-    /// The values that the filter looks at, of the types wanted.
+    /// Returns the filter's columns, cast to the requested types.
     fn filter_batch(
         &self,
         batch: &RecordBatch,
@@ -365,11 +362,11 @@ impl ParquetFile {
             .map_err(|error| Error::internal(format!("columns do not match their schema: {error}")))
     }
 
-    /// As [`ParquetFile::decode_row_group`], only the rows that were selected, or else those that may pass. `parts`
-    /// are those of the task, each with what was fetched for it.
+    /// Like [`ParquetFile::decode_row_group`], but decodes only the selected rows or, without a selection, those that may pass.
+    /// `parts` are the parts of the task, each with its fetched bytes.
     ///
     /// # Errors
-    /// As there; where the index of the pages is wrong.
+    /// Fails like `decode_row_group`, and also if the page index is wrong.
     pub fn decode_parts(
         self: &Arc<Self>,
         parts: Vec<(RowGroupTask, Vec<Bytes>)>,
@@ -387,14 +384,14 @@ impl ParquetFile {
 }
 
 impl PrunedPages {
-    /// Whether any rows of a row group are ruled out.
+    /// Whether any rows of the row group are pruned.
     pub fn skips(&self, task: &RowGroupTask) -> bool {
         self.count < task.rows
     }
 }
 
 impl PassedRows {
-    /// The same rows; `pages` are those that were looked at. CPU work.
+    /// Converts the bitmap to a selection. `pages` are the pages that were evaluated. CPU-bound.
     pub fn selected(&self, pages: Option<&PrunedPages>) -> SelectedRows {
         let selection = RowSelection::from_filters(&[BooleanArray::new(self.bits.clone(), None)]);
         match pages {
@@ -405,19 +402,19 @@ impl PassedRows {
 }
 
 impl SelectedRows {
-    /// Rows whose neighbours are decoded with them.
+    /// Selects rows, decoding short gaps between them as well.
     fn read_through(selection: RowSelection, count: u64) -> Self {
         let (rows, wanted) = read_through(&selection);
         let read = (wanted.count_set_bits() < wanted.len()).then_some(ReadThrough { rows, wanted });
         Self { selection, read, count }
     }
 
-    /// The rows that are decoded.
+    /// The rows to decode.
     fn read(&self) -> &RowSelection {
         self.read.as_ref().map_or(&self.selection, |read| &read.rows)
     }
 
-    /// The rows that are decoded, and which of them are wanted, where not all are.
+    /// Returns the rows to decode and, unless all are kept, a bitmap of those to keep.
     pub(super) fn into_read(self) -> (RowSelection, Option<BooleanBuffer>) {
         match self.read {
             Some(ReadThrough { rows, wanted }) => (rows, Some(wanted)),
@@ -425,7 +422,7 @@ impl SelectedRows {
         }
     }
 
-    /// The numbers of the rows within the row group, in order.
+    /// The indexes of the selected rows within the row group, in order.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> + Send + use<> {
         let mut start = 0;
         let selectors: Vec<RowSelector> = self.selection.clone().into();
@@ -437,7 +434,7 @@ impl SelectedRows {
     }
 }
 
-/// The rows with those in the gaps between them that are short, and which of these are wanted.
+/// Extends a selection over its short gaps. Also returns a bitmap of the originally selected rows within it.
 fn read_through(selection: &RowSelection) -> (RowSelection, BooleanBuffer) {
     let selectors: Vec<RowSelector> = selection.iter().copied().collect();
     let mut wanted = BooleanBufferBuilder::new(0);
@@ -454,12 +451,12 @@ fn read_through(selection: &RowSelection) -> (RowSelection, BooleanBuffer) {
     (rows, wanted.finish())
 }
 
-/// Where the index of a chunk's pages stands.
+/// The byte range of a chunk's offset index.
 fn offset_index(chunk: &ColumnChunkMetaData) -> Option<Range<u64>> {
     index_range(chunk.offset_index_offset(), chunk.offset_index_length())
 }
 
-/// Where the index of their bounds stands.
+/// The byte range of a chunk's column index.
 fn column_index(chunk: &ColumnChunkMetaData) -> Option<Range<u64>> {
     index_range(chunk.column_index_offset(), chunk.column_index_length())
 }
@@ -470,13 +467,13 @@ fn index_range(offset: Option<i64>, length: Option<i32>) -> Option<Range<u64>> {
     Some(start..start.checked_add(length)?)
 }
 
-/// Whether a cast from a field to a type takes every value.
+/// Whether a cast from a field to a type succeeds for every value.
 fn always_casts(from: &Field, to: &SqlType, utc: bool) -> bool {
     let same = cast::natural_type(from).is_ok_and(|natural| natural == *to);
     same && always_settles(from.data_type(), utc)
 }
 
-/// Whether every value of an Arrow type fits its own SQL type, if its years do.
+/// Whether every value of an Arrow type fits its natural SQL type, provided that its year is in range.
 fn always_settles(data_type: &DataType, utc: bool) -> bool {
     match data_type {
         integer if integer.is_integer() => true,
@@ -493,7 +490,7 @@ fn always_settles(data_type: &DataType, utc: bool) -> bool {
         | DataType::LargeBinary
         | DataType::BinaryView
         | DataType::FixedSizeBinary(_) => true,
-        // Nanoseconds end long before microseconds do.
+        // Nanosecond timestamps have a much smaller range than microsecond ones.
         DataType::Timestamp(TimeUnit::Nanosecond, _) => true,
         DataType::Timestamp(TimeUnit::Microsecond, zone) => zone.is_some() || utc,
         DataType::Dictionary(_, values) => always_settles(values, utc),

@@ -1,4 +1,4 @@
-//! The footer: from the last bytes of a file to its metadata.
+//! Parses a file's metadata from its last bytes.
 
 use std::sync::Arc;
 
@@ -11,30 +11,28 @@ use super::{footer_shape, writer};
 use crate::columnar::guarded;
 use crate::errors::cut;
 
-/// How many bytes of the end to fetch at first: enough for the footers of most files.
+/// The size of the first fetch from the end of a file. It is enough for most footers.
 pub const TAIL_BYTES: u64 = 64 * 1024;
-/// The largest footer accepted; wider ones would not fit beside the data anyway.
+/// The largest footer accepted. A larger one would not fit in memory alongside the data anyway.
 const MAX_FOOTER_BYTES: u64 = 512 << 20;
-/// The most rows of a row group: where no column is read, they are only counted, and lies cost time.
+/// The maximum row count of a row group. If no column is read, rows are only counted, and a false count costs time.
 const MAX_ROWS: i64 = 1 << 32;
 /// Metadata length and magic.
 const END_BYTES: usize = 8;
 
-/// What the end of a file tells.
+/// The result of reading the end of a file.
 #[derive(Debug, Clone)]
 pub enum Footer {
-    /// The metadata.
     Ready(Arc<ParquetMetaData>),
-    /// The footer is larger: call again with this many bytes from the end.
+    /// The footer is larger than the tail: call again with this many bytes from the end.
     Need(u64),
 }
 
-/// Reads the footer from the last bytes of a file of `file_size` bytes ([`TAIL_BYTES`] of them, or the
-/// whole file where it is smaller).
+/// Reads the footer from the last bytes of a file of `file_size` bytes ([`TAIL_BYTES`] of them, or the whole file if it is
+/// smaller).
 ///
 /// # Errors
-/// Bad data that says why this is not a Parquet file; not supported for what is encrypted, or compressed in
-/// a way that nobody writes any more.
+/// A bad-data error explains why this is not a Parquet file. Encryption and obsolete compression are not-supported errors.
 pub fn read_footer(file_size: u64, tail: &Bytes) -> Result<Footer> {
     let not_parquet = |why: String| Error::bad_data(format!("not a Parquet file: {why}"));
     if file_size < 12 {
@@ -51,7 +49,7 @@ pub fn read_footer(file_size: u64, tail: &Bytes) -> Result<Footer> {
         return Err(not_parquet("it does not end with PAR1; it is truncated or in another format".into()));
     }
     let length = u64::from(u32::from_le_bytes([*a, *b, *c, *d]));
-    // The file starts with a magic too.
+    // The file also starts with the magic bytes.
     if length + END_BYTES as u64 + 4 > file_size {
         return Err(not_parquet(format!(
             "the footer is damaged (it claims {length} bytes, the file has {file_size})"
@@ -75,16 +73,16 @@ pub fn read_footer(file_size: u64, tail: &Bytes) -> Result<Footer> {
     };
     let part = || "not a Parquet file: the footer".to_owned();
     let metadata = guarded(part, || decode(&footer)).or_else(|error| {
-        // The statistics of some writers cannot be read, and nobody needs them.
+        // Some writers produce unreadable statistics, and the file can be read without them.
         let plain = footer_shape::without_statistics(&footer).map_err(|what| damaged(&what))?;
         guarded(part, || decode(&plain)).map_err(|_| error)
     })?;
-    // Chunks lie before the footer.
+    // Chunks must end before the footer.
     check(&metadata, file_size, file_size - length - END_BYTES as u64)?;
     Ok(Footer::Ready(Arc::new(metadata)))
 }
 
-/// Counts and places that later steps rely on.
+/// Validates the counts and offsets that later steps rely on.
 fn check(metadata: &ParquetMetaData, file_size: u64, footer: u64) -> Result<()> {
     for (number, group) in metadata.row_groups().iter().enumerate() {
         let damaged = |what: String| {
@@ -108,7 +106,7 @@ fn check(metadata: &ParquetMetaData, file_size: u64, footer: u64) -> Result<()> 
                     name()
                 )));
             }
-            // Every row has a value or a NULL, also in lists.
+            // Every row has at least one value or NULL, even in a list column.
             if column.num_values() < group.num_rows() {
                 return Err(damaged(format!(
                     "it claims {} rows, but its column {} has {} values",

@@ -1,24 +1,24 @@
-//! Whether a footer is what it claims to be, before the library takes memory and stack for it.
+//! Validates the structure of a footer before the library spends memory and stack on it.
 //!
-//! Comes in: the metadata as written (Thrift's compact protocol). Goes out: the same for the library, or what is
-//! wrong. The library takes memory for as many items as a list claims, and descends as deep as the schema goes; where
-//! damaged or hostile bytes claim more than there is, the process would end. So every list is walked to its
-//! end here, and the depth of the schema is bounded. Values are left to the library to judge.
+//! Takes the raw metadata (Thrift compact protocol) and returns bytes for the library, or a description of the problem. The
+//! library allocates for as many items as a list claims and recurses as deep as the schema is nested, so damaged or malicious
+//! bytes could abort the process. This module therefore walks every list to its end and limits the schema depth. The library
+//! validates the values.
 //!
-//! Readers that Thrift generates pass over a field that is not of its type, and some writers have fields of their own
-//! under the numbers of others. The library would read them as what they are not, so they are taken out.
+//! Thrift-generated readers skip a field that has the wrong type, and some writers put custom fields under ids that the format
+//! assigns to others. The library would misread such fields, so they are removed.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// Groups within groups of a schema.
+/// The maximum nesting depth of groups in a schema.
 const MAX_DEPTH: usize = 100;
-/// Structures within structures that nobody knows.
+/// The maximum nesting depth of unknown structs.
 const MAX_NESTING: usize = 32;
-/// The least bytes of an item that is a structure: a field and the end.
+/// The minimum size of a struct in a list: one field and the stop byte.
 const MIN_STRUCT: usize = 3;
 
-/// Types of values in the compact protocol.
+/// Type codes of the compact protocol.
 pub(super) mod kind {
     pub(in crate::parquet) const TRUE: u8 = 1;
     pub(in crate::parquet) const FALSE: u8 = 2;
@@ -35,24 +35,24 @@ pub(super) mod kind {
     pub(in crate::parquet) const UUID: u8 = 13;
 }
 
-/// What a field is. The library reads the fields that it knows as these, whatever type they say they are.
+/// The expected type of a field. The library reads known fields as this type, whatever type they declare.
 #[derive(Debug, Clone, Copy)]
 enum Shape {
     Bool,
     Byte,
-    /// Of any size: they are written alike.
+    /// An integer of any width. All widths share one encoding.
     Integer,
     Double,
     Binary,
     List(&'static Shape),
     Struct(Fields),
-    /// An element of the schema.
+    /// A schema element.
     Element,
-    /// The statistics of a column.
+    /// Column statistics.
     Statistics,
 }
 
-/// Fields by their ids; others are skipped.
+/// Known fields by id. Other fields are skipped.
 type Fields = &'static [(i16, Shape)];
 
 use Shape::{Binary, Bool, Byte, Double, Element, Integer, List, Statistics, Struct};
@@ -80,7 +80,7 @@ const SCHEMA_ELEMENT: Fields = &[
     (9, Integer),
     (10, Struct(LOGICAL_TYPE)),
 ];
-/// The field of a schema's element that says how many of the following are within it.
+/// The id of the field that holds a schema element's number of children.
 const CHILDREN: i16 = 5;
 const LOGICAL_TYPE: Fields = &[
     (1, Struct(&[])),
@@ -162,18 +162,18 @@ impl Shape {
     }
 }
 
-/// Walks the metadata and takes out the fields that are not of their types.
+/// Walks the metadata and removes fields that have the wrong type.
 ///
 /// # Errors
-/// What is wrong with them.
+/// Describes what is wrong with the metadata.
 pub(super) fn repair(metadata: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
     repaired(metadata, true)
 }
 
-/// As [`repair`], without the statistics of columns.
+/// Like [`repair`], but also removes column statistics.
 ///
 /// # Errors
-/// As there.
+/// Describes what is wrong with the metadata.
 pub(super) fn without_statistics(metadata: &[u8]) -> Result<Cow<'_, [u8]>, &'static str> {
     repaired(metadata, false)
 }
@@ -190,7 +190,7 @@ fn repaired(metadata: &[u8], with_statistics: bool) -> Result<Cow<'_, [u8]>, &'s
     for Edit { range, field } in walk.edits {
         mended.extend_from_slice(metadata.get(copied..range.start).ok_or(CUT_OFF)?);
         if let Some((id, kind)) = field {
-            // The number as it is, rather than the step from the field before.
+            // Write the absolute field id instead of the delta from the previous field.
             mended.push(kind);
             let mut id = (i32::from(id) << 1 ^ i32::from(id) >> 15) as u32;
             while id >= 0x80 {
@@ -205,11 +205,11 @@ fn repaired(metadata: &[u8], with_statistics: bool) -> Result<Cow<'_, [u8]>, &'s
     Ok(Cow::Owned(mended))
 }
 
-/// A change of the metadata.
+/// A change to the metadata.
 struct Edit {
-    /// What goes.
+    /// The bytes to remove.
     range: Range<usize>,
-    /// The head of a field that comes instead: its number and type.
+    /// The field header that replaces them: its id and type.
     field: Option<(i16, u8)>,
 }
 
@@ -222,29 +222,28 @@ pub(super) struct Walk<'a> {
     all: usize,
     rest: &'a [u8],
     edits: Vec<Edit>,
-    /// Statistics of columns stay.
+    /// Whether to keep column statistics.
     with_statistics: bool,
-    /// For each group of the schema that is open, how many elements of it are still to come.
+    /// The number of children still expected for each open schema group.
     open: Vec<i64>,
 }
 
 impl<'a> Walk<'a> {
-    /// From the first of these bytes on.
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self { all: bytes.len(), rest: bytes, edits: Vec::new(), with_statistics: true, open: Vec::new() }
     }
 
-    /// How many bytes were read.
+    /// The number of bytes read.
     pub(super) fn position(&self) -> usize {
         self.all - self.rest.len()
     }
 
-    /// What is left.
+    /// The unread bytes.
     pub(super) fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// A text, or bytes.
+    /// Reads a string or binary value.
     pub(super) fn binary(&mut self) -> Walked<&'a [u8]> {
         let length = usize::try_from(self.varint()?).map_err(|_| CUT_OFF)?;
         let (value, rest) = self.rest.split_at_checked(length).ok_or(CUT_OFF)?;
@@ -252,27 +251,25 @@ impl<'a> Walk<'a> {
         Ok(value)
     }
 
-    /// Passes over the value of a field.
+    /// Skips the value of a field.
     pub(super) fn skip_field(&mut self, kind: u8) -> Walked<()> {
-        // The value is the type.
+        // A boolean's value is encoded in its type.
         if matches!(kind, kind::TRUE | kind::FALSE) { Ok(()) } else { self.unknown(kind, 0) }
     }
 
-    /// The next byte.
     pub(super) fn byte(&mut self) -> Walked<u8> {
         let (byte, rest) = self.rest.split_first().ok_or(CUT_OFF)?;
         self.rest = rest;
         Ok(*byte)
     }
 
-    /// Passes over so many bytes.
     pub(super) fn skip(&mut self, bytes: u64) -> Walked<()> {
         let bytes = usize::try_from(bytes).map_err(|_| CUT_OFF)?;
         self.rest = self.rest.get(bytes..).ok_or(CUT_OFF)?;
         Ok(())
     }
 
-    /// A number without sign.
+    /// Reads an unsigned varint.
     pub(super) fn varint(&mut self) -> Walked<u64> {
         let mut value = 0u64;
         for place in 0..10 {
@@ -290,7 +287,7 @@ impl<'a> Walk<'a> {
         Ok((value >> 1) as i64 ^ -((value & 1) as i64))
     }
 
-    /// The id and type of the next field; `None` at the end of the structure.
+    /// Returns the id and type of the next field, or `None` at the end of the struct.
     pub(super) fn field(&mut self, last: i16) -> Walked<Option<(i16, u8)>> {
         let head = self.byte()?;
         if head == 0 {
@@ -303,11 +300,11 @@ impl<'a> Walk<'a> {
         Ok(Some((id, head & 0x0f)))
     }
 
-    /// Walks a structure and answers its field [`CHILDREN`], where it is a number.
+    /// Walks a struct and returns its [`CHILDREN`] field, if that is an integer.
     fn fields(&mut self, known: Fields) -> Walked<i64> {
         let mut last = 0;
         let mut children = 0;
-        // Whether the field before was taken out.
+        // Whether the previous field was removed.
         let mut gap = false;
         loop {
             let start = self.position();
@@ -324,7 +321,7 @@ impl<'a> Walk<'a> {
                 self.edits.push(Edit { range: start..self.position(), field: Some((id, kind)) });
             }
             match shape {
-                // The value is the type.
+                // A boolean's value is encoded in its type.
                 Some(Bool) => {}
                 Some(Integer) if id == CHILDREN => children = self.zigzag()?,
                 Some(shape) => self.known(shape)?,
@@ -333,7 +330,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Whether the value to come is of a shape, and stays; of a list also its items.
+    /// Whether the next value has this shape and should be kept. For a list, this also checks the item type.
     fn is(&self, shape: Shape, kind: u8) -> bool {
         let stays = match (shape, self.rest.first()) {
             (List(item), Some(head)) => head >> 4 == 0 || item.is(head & 0x0f),
@@ -365,7 +362,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The type of a list's items, and how many it has.
+    /// Returns a list's item type and length.
     pub(super) fn list(&mut self) -> Walked<(u8, u64)> {
         let head = self.byte()?;
         let kind = head & 0x0f;
@@ -380,7 +377,7 @@ impl<'a> Walk<'a> {
         Ok((kind, size))
     }
 
-    /// A value that nobody knows.
+    /// Skips a value of unknown meaning.
     fn unknown(&mut self, kind: u8, depth: usize) -> Walked<()> {
         if depth > MAX_NESTING {
             return Err("it is nested too deeply");
@@ -424,7 +421,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The elements of the schema are a tree, each before what is within it.
+    /// Schema elements form a tree in pre-order.
     fn element(&mut self, children: i64) -> Walked<()> {
         if let Some(left) = self.open.last_mut() {
             *left -= 1;
@@ -465,7 +462,7 @@ mod tests {
         file[file.len() - 8 - length as usize..file.len() - 8].to_vec()
     }
 
-    /// A schema of so many groups within each other, then a leaf.
+    /// A schema of `groups` nested groups around one leaf.
     fn nested(groups: usize) -> Vec<u8> {
         let mut bytes = vec![0x29, 0xfc];
         let mut count = groups + 1;
@@ -475,7 +472,7 @@ mod tests {
         }
         bytes.push(count as u8);
         for _ in 0..groups {
-            // A name, one child.
+            // A name and one child.
             bytes.extend([0x48, 1, b'g', 0x15, 2, 0]);
         }
         bytes.extend([0x48, 1, b'l', 0, 0]);
@@ -497,7 +494,7 @@ mod tests {
 
     #[test]
     fn lists_cannot_claim_more_than_there_is() {
-        // Fields 2, 4, 9 and 10: lists of 2^31 - 1 structures, also where there should be none.
+        // Fields 2, 4, 9 and 10 as lists of 2^31 - 1 structs, including fields that should not be lists.
         for field in [0x29, 0x49, 0x99, 0xa9] {
             let claimed = [field, 0xfc, 0xff, 0xff, 0xff, 0xff, 0x07, 0, 0];
             assert_eq!(check(&claimed), Err("a list claims more items than there are bytes"));
@@ -507,16 +504,16 @@ mod tests {
     #[test]
     fn what_is_known_and_not_of_its_type_is_taken_out() {
         let repaired = |metadata: &[u8]| repair(metadata).map(Cow::into_owned);
-        // The library would read a list from field 5, whatever it says that it is: found by fuzzing.
+        // The library would read field 5 as a list, whatever type it declares.
         assert_eq!(repaired(&[0x55, 2, 0]), Ok(vec![0]));
-        // Field 2, a list of one integer; then field 3, and field 6, a text.
+        // Field 2 is a list of one integer. Field 3 and field 6, a string, follow.
         assert_eq!(
             repaired(&[0x29, 0x15, 2, 0x16, 8, 0x38, 1, b'x', 0]),
             Ok(vec![6, 6, 8, 0x38, 1, b'x', 0])
         );
         // Field 15 is unknown.
         assert_eq!(repaired(&[0xf5, 2, 0]), Ok(vec![0xf5, 2, 0]));
-        // An empty list says nothing of its items.
+        // The item type of an empty list is irrelevant.
         assert_eq!(repaired(&[0x59, 0, 0]), Ok(vec![0x59, 0, 0]));
     }
 
@@ -537,7 +534,7 @@ mod tests {
     fn schemas_nest_so_deep_and_no_deeper() {
         assert_eq!(check(&nested(MAX_DEPTH)), Ok(()));
         assert_eq!(check(&nested(MAX_DEPTH + 1)), Err("its schema nests too deep"));
-        // Structures within structures, as no metadata have them.
+        // Structs nested deeper than in any real metadata.
         assert_eq!(check(&[0xac; 100]), Err("it nests too deep"));
     }
 }

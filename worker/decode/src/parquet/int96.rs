@@ -1,5 +1,5 @@
-//! Nanoseconds in INT96 timestamps. The library truncates them as it decodes, so they are looked for in the pages,
-//! where their rows are not known: LOSSLESS fails the file instead of a row.
+//! Detects nanoseconds in INT96 timestamps. The library truncates them while decoding, so this module checks the raw pages. Row
+//! numbers are unknown there, so LOSSLESS fails the whole file instead of one row.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use super::value_counts::{page_encoding, values_of};
 use crate::columnar::{ColumnOrigin, ColumnPlan};
 use crate::findings::{Finding, Findings};
 
-/// How the error begins that passes through the library.
+/// The prefix that identifies this error after it has passed through the library.
 const HAS_NANOSECONDS: &str = "TIMESTAMP would truncate the nanoseconds of INT96 column";
 
-/// The chunks of a leaf; checked, if it is an INT96 and the load is lossless or takes notes.
+/// Wraps the chunks of a leaf in the check, if the leaf is INT96 and the load is lossless or collects notes.
 pub(super) fn checked(
     chunks: Box<dyn PageIterator>,
     reader: &ArrowReaderMetadata,
@@ -41,7 +41,7 @@ pub(super) fn checked(
     Box::new(Checked { inner: chunks, check: Check { column: Arc::clone(column), lossless, findings } })
 }
 
-/// The error for a failure of the library's reader that comes from this check.
+/// Recovers our error from a library failure that this check caused.
 pub(super) fn error_of(failure: &str) -> Option<Error> {
     let (_, column) = failure.split_once(HAS_NANOSECONDS)?;
     Some(
@@ -64,7 +64,7 @@ impl Check {
             Some(Encoding::PLAIN) => values_of(page, &self.column),
             Some(_) => None,
         };
-        // A value is the nanoseconds of its day, then the day.
+        // Each value is the nanoseconds within the day, followed by the day.
         let (values, _) = values.unwrap_or_default().as_chunks::<12>();
         if values
             .iter()

@@ -1,5 +1,5 @@
-//! Small files with the same columns, decoded as if they were the row groups of one: matching columns, readers and casts cost by
-//! the file, and a file of a hundred rows is mostly that.
+//! Decodes small files with the same columns as if they were row groups of one file. Matching columns and setting up readers
+//! and casts is a per-file cost, which dominates for a file of a hundred rows.
 
 use std::sync::Arc;
 
@@ -17,8 +17,9 @@ use super::writer::{PageQuirks, calendars};
 use crate::columnar::guarded;
 use crate::spec::{DecodeSpec, JoinedRows};
 
-/// Decodes whole files into `most_bytes` of memory. `None`: they have to be decoded one by one, which also tells what is wrong
-/// with one. That is so as well if one has more rows than a batch, or if all together take more memory than a batch may.
+/// Decodes whole files into at most `most_bytes` of memory. Returns `None` if they must be decoded one by one, which also
+/// reports the error in a bad file. That includes the cases where one file has more rows than a batch, or where together they
+/// exceed a batch's memory limit.
 pub fn decode_joined(files: &[Bytes], spec: &DecodeSpec, most_bytes: usize) -> Option<JoinedRows> {
     let (mut footers, mut rows) = (Vec::with_capacity(files.len()), Vec::with_capacity(files.len()));
     for bytes in files {
@@ -58,18 +59,18 @@ pub fn decode_joined(files: &[Bytes], spec: &DecodeSpec, most_bytes: usize) -> O
 }
 
 impl ParquetFile {
-    /// Whether a column is a dictionary with keys of 8 or 16 bits, as pandas writes categories. The library would put the entries
-    /// of all files into one dictionary, and panic when the keys run out.
+    /// Whether any column is a dictionary with 8- or 16-bit keys, which is how pandas writes categories. The library would
+    /// merge the entries of all files into one dictionary and panic when the keys overflow.
     fn has_short_keys(&self) -> bool {
         self.reader.schema().flattened_fields().iter().any(|field| {
             matches!(field.data_type(), DataType::Dictionary(keys, _) if keys.primitive_width() < Some(4))
         })
     }
 
-    /// Whether the pages of another file become the same values as they would in this one.
+    /// Whether another file's pages decode to the same values as they would in this file.
     fn is_read_like(&self, other: &Arc<ParquetMetaData>) -> bool {
         let (ours, theirs) = (self.metadata.file_metadata(), other.file_metadata());
-        // They may hold an Arrow schema, but also what differs from file to file: pandas notes the number of rows.
+        // The key-value metadata may hold an Arrow schema, but also per-file details: pandas records the row count.
         let means_the_same = || {
             calendars(ours) == calendars(theirs)
                 && resolve(other, &self.columns.spec.format)

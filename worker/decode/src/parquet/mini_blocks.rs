@@ -13,10 +13,10 @@ use super::value_counts::{page_encoding, values_of};
 
 /// Values in a rewritten mini-block.
 const VALUES: u64 = 32;
-/// Bytes of bit widths in a rewritten page, which allows 500 million values.
+/// The maximum bytes of bit widths in a rewritten page. This allows 500 million values.
 const MAX_WIDTH_BYTES: u64 = 16 << 20;
 
-/// Splits the large mini-blocks of a page. Other pages, and damaged ones, are left for the library to judge.
+/// Splits the large mini-blocks of a page. Other pages, including damaged ones, are passed to the library unchanged.
 pub(super) fn make_skippable(page: &mut Page, column: &ColumnDescriptor) {
     if page_encoding(page) != Some(Encoding::DELTA_BINARY_PACKED) {
         return;
@@ -30,7 +30,7 @@ pub(super) fn make_skippable(page: &mut Page, column: &ColumnDescriptor) {
     }
 }
 
-/// `levels`, followed by `values` in mini-blocks of [`VALUES`].
+/// Returns `levels`, followed by `values` rewritten in mini-blocks of [`VALUES`].
 fn split(levels: &[u8], values: &[u8]) -> Option<Vec<u8>> {
     let mut walk = Walk::new(values);
     let per_block = walk.varint().ok()?;
@@ -60,7 +60,7 @@ fn split(levels: &[u8], values: &[u8]) -> Option<Vec<u8>> {
         for width in widths {
             page.extend(std::iter::repeat_n(*width, (per_mini_block / VALUES) as usize));
         }
-        // The last block may have widths for mini-blocks that are not there.
+        // The last block may list bit widths for mini-blocks that are absent.
         let bytes: u64 = widths.iter().map(|width| u64::from(*width) * per_mini_block / 8).sum();
         let bytes = bytes.min(packed.len() as u64);
         page.extend_from_slice(packed.get(..bytes as usize)?);
@@ -82,7 +82,7 @@ mod tests {
     use super::super::deltas::read_deltas;
     use super::*;
 
-    /// 300 values from 5 on, in one block of two mini-blocks of 256: differences of 1 to 256, then of 1.
+    /// 300 values starting at 5, in one block with two mini-blocks of 256. The deltas are 1 to 256, then 1.
     fn large_mini_blocks() -> Vec<u8> {
         [0x80, 4, 2, 0xAC, 2, 10, 2, 8, 0].into_iter().chain(0..=255).collect()
     }

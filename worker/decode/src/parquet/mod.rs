@@ -1,16 +1,15 @@
-//! Parquet files: from the footer to row groups, from their bytes to batches.
+//! Decodes Parquet files: reads the footer, plans row groups and turns their bytes into batches.
 //!
-//! Comes in: the last bytes of a file, then the byte ranges that a row group's columns fill; the caller
-//! fetches them, as it likes and as many at once as it likes. Goes out: [`DecodedBatch`]es whose columns
-//! are cast to the types wanted, with a reject per row whose value does not fit. One row group is one
-//! piece of CPU work; row groups are independent of each other. Nothing here does I/O. A damaged file is
-//! an error that says what is damaged, also where the library panics on it.
+//! Takes the last bytes of a file, then the byte ranges of a row group's columns. The caller fetches them, by any means and
+//! with any concurrency. Returns [`DecodedBatch`]es with columns cast to the requested types, and a reject for each row whose
+//! value does not fit. Each row group is an independent unit of CPU work. This module does no I/O. A damaged file produces an
+//! error that names the damaged part, even if the library panics on it.
 //!
 //! ```text
 //! tail ──read_footer──▶ metadata ──ParquetFile::open──▶ ParquetFile ──plan──▶ RowGroupTasks
 //!                                                                                │ fetch byte_ranges
 //! DecodedBatch ◀──iterate── RowGroupDecoder ◀──ParquetFile::decode_row_group─────┤
-//! StoredColumn ◀─────────────────────────────── ParquetFile::stored_column ──────┘
+//! RowGroupColumn ◀───────────────────────────── ParquetFile::stored_column ──────┘
 //! ```
 //!
 //! [`DecodedBatch`]: crate::spec::DecodedBatch

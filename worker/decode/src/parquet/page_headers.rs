@@ -1,20 +1,19 @@
-//! The headers of pages, read before the library reads them: whether a page can become as large as it claims, and
-//! whether it is what an index says that it is.
+//! Reads page headers before the library does, to check that a page's claimed size is possible and that the page matches its
+//! index entry.
 //!
-//! Comes in: the bytes of a chunk, or of a page, and the chunk's limits. Goes out: what a header says, or what is wrong. For
-//! Snappy and LZ4 the library fills as much memory as a page's header claims, up to 2 GiB, and decompresses into
-//! it then; these codecs cannot reach any size, so lies are told from the bytes. A header that cannot be read here is
-//! refused, since the library reads some that are damaged: numbers of too many bytes.
+//! Takes the bytes of a chunk or page and the chunk's limits. Returns the header's fields, or a description of the problem. For
+//! Snappy and LZ4, the library fills a buffer of the claimed size, up to 2 GiB, before it decompresses. These codecs have a
+//! maximum compression ratio, so the compressed size exposes a false claim. A header that cannot be parsed here is rejected,
+//! because the library accepts some damaged headers, such as those with overlong varints.
 
 use ::parquet::basic::{Compression, Type};
 use ::parquet::file::metadata::ColumnChunkMetaData;
 
 use super::footer_shape::Walk;
 
-/// Pages this small may claim anything.
+/// Uncompressed sizes up to this are exempt from the compression ratio check.
 const SMALL: i64 = 1 << 20;
 
-/// What a page is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PageKind {
     Data,
@@ -23,35 +22,35 @@ pub(super) enum PageKind {
     Other,
 }
 
-/// What the header of a page says.
+/// The fields of a page header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PageHeader {
     pub(super) kind: PageKind,
     pub(super) uncompressed: i64,
     pub(super) compressed: i64,
-    /// Levels, of a data page.
+    /// For a data page, the number of levels.
     pub(super) values: i64,
-    /// The number of the values' encoding.
+    /// The numeric id of the values' encoding.
     pub(super) encoding: i64,
-    /// Bytes of both kinds of levels, of a data page of version 2.
+    /// For a version 2 data page, the total bytes of repetition and definition levels.
     pub(super) levels: i64,
-    /// Whether the values are compressed, of a data page of version 2.
+    /// For a version 2 data page, whether the values are compressed.
     pub(super) is_compressed: bool,
-    /// The byte of the header that says so, if one does.
+    /// The offset of the `is_compressed` flag in the header, if it is present.
     pub(super) compressed_at: Option<usize>,
-    /// Bytes of the header itself.
+    /// The size of the header in bytes.
     pub(super) length: usize,
 }
 
-/// What the pages of a chunk may be.
+/// Limits on the pages of a chunk.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PageLimits {
     codec: Compression,
-    /// The fewest bytes of a value in a dictionary, where it has any.
+    /// The minimum size of a value in a non-empty dictionary.
     value_bytes: i64,
-    /// Bytes that a page may become.
+    /// The maximum uncompressed size of a page.
     largest: usize,
-    /// The values of the chunk, where its pages end with the last one.
+    /// The chunk's value count, if the pages end at the last value.
     values: Option<i64>,
 }
 
@@ -62,7 +61,7 @@ impl PageLimits {
             Type::INT32 | Type::FLOAT => 4,
             Type::INT64 | Type::DOUBLE => 8,
             Type::INT96 => 12,
-            // Its length.
+            // The length prefix.
             Type::BYTE_ARRAY => 4,
             Type::FIXED_LEN_BYTE_ARRAY => i64::from(chunk.column_descr().type_length()),
         };
@@ -71,12 +70,12 @@ impl PageLimits {
     }
 }
 
-/// What a codec's output can be, in multiples of its input; `None` where the library writes as it goes.
+/// A codec's maximum compression ratio, or `None` if the library writes its output incrementally.
 fn most(codec: Compression) -> Option<i64> {
     match codec {
-        // 64 bytes for three.
+        // Three bytes expand to at most 64.
         Compression::SNAPPY => Some(22),
-        // 255 bytes for one.
+        // One byte expands to at most 255.
         Compression::LZ4 | Compression::LZ4_RAW => Some(256),
         _ => None,
     }
@@ -85,7 +84,7 @@ fn most(codec: Compression) -> Option<i64> {
 /// Checks the headers of all pages of a chunk.
 ///
 /// # Errors
-/// What is wrong with one.
+/// Describes what is wrong with a header.
 pub(super) fn check(chunk: &[u8], limits: PageLimits) -> Result<(), String> {
     let mut rest = chunk;
     let mut values = 0;
@@ -102,17 +101,17 @@ pub(super) fn check(chunk: &[u8], limits: PageLimits) -> Result<(), String> {
 }
 
 impl PageHeader {
-    /// The checked header that begins with the first of these bytes.
+    /// Reads and checks the header at the start of `bytes`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Describes what is wrong with the header.
     pub(super) fn first(bytes: &[u8], limits: PageLimits) -> Result<Self, String> {
         let header = Self::read(bytes).ok_or("the header of a page is damaged")?;
         header.check(limits)?;
         Ok(header)
     }
 
-    /// The header that begins with the first of these bytes; `None` where they are no header.
+    /// Reads the header at the start of `bytes`. Returns `None` if it is not a valid header.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let mut walk = Walk::new(bytes);
         let mut header = Self {
@@ -148,7 +147,7 @@ impl PageHeader {
         Some(header)
     }
 
-    /// The structure that says more of a data page (5, of version 2 8) or a dictionary page (7).
+    /// Reads the nested header of a data page (field 5, or 8 for version 2) or a dictionary page (field 7).
     fn of_kind(&mut self, of: i16, walk: &mut Walk<'_>) -> Option<()> {
         let mut last = 0;
         loop {
@@ -159,18 +158,18 @@ impl PageHeader {
                 (5 | 7 | 8, 1) => self.values = size(walk)?,
                 (5 | 7, 2) | (8, 4) => self.encoding = walk.zigzag().ok()?,
                 (8, 5 | 6) => self.levels += size(walk)?,
-                // The value is the type.
+                // A boolean's value is encoded in its type.
                 (8, 7) => (self.is_compressed, self.compressed_at) = (kind == 1, Some(start)),
                 _ => walk.skip_field(kind).ok()?,
             }
         }
     }
 
-    /// Whether the page can become as large as it claims, and may; and, if it is a dictionary, have as many values,
-    /// for all of which the library makes room before it reads them.
+    /// Checks that the claimed uncompressed size is possible and within the limit. For a dictionary, also checks that the
+    /// claimed value count is possible, because the library allocates for all values before reading them.
     ///
     /// # Errors
-    /// That it cannot, or may not.
+    /// Describes the impossible claim or the exceeded limit.
     pub(super) fn check(&self, limits: PageLimits) -> Result<(), String> {
         let PageLimits { codec, value_bytes, largest, .. } = limits;
         let Self { uncompressed, compressed, values, .. } = self;
@@ -192,7 +191,7 @@ impl PageHeader {
     }
 }
 
-/// A size or a number of values, of 31 bits. The library would take the lower 32 bits of a larger one.
+/// Reads a 31-bit size or value count. The library would truncate a larger number to its low 32 bits.
 fn size(walk: &mut Walk<'_>) -> Option<i64> {
     let size = walk.zigzag().ok()?;
     (0..=i64::from(i32::MAX)).contains(&size).then_some(size)
@@ -207,7 +206,7 @@ mod tests {
         PageLimits { codec, value_bytes: 4, largest, values: None }
     }
 
-    /// A page of 4 bytes: type 0, so many bytes uncompressed, 4 compressed, a header of a data page.
+    /// A 4-byte page: type 0, the given uncompressed size, compressed size 4, and a data page header.
     fn page(uncompressed: u32) -> Vec<u8> {
         let mut bytes = vec![0x15, 0, 0x15];
         let mut size = u64::from(uncompressed) << 1;
@@ -227,7 +226,7 @@ mod tests {
         for codec in [Compression::SNAPPY, Compression::LZ4_RAW] {
             assert_eq!(check(&pages, limits(codec, usize::MAX)), lie);
             assert_eq!(check(&page(1000).repeat(3), limits(codec, 1000)), Ok(()));
-            // What is missing is for the library to tell.
+            // The library reports truncated pages.
             assert_eq!(check(&pages[..page(100).len() - 2], limits(codec, usize::MAX)), Ok(()));
             let error = check(&pages[..5], limits(codec, usize::MAX)).unwrap_err();
             assert_eq!(error, "the header of a page is damaged");
@@ -239,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_dictionary_has_no_more_values_than_bytes_for_them() {
-        // A dictionary of 40 bytes, PLAIN, of 10 values.
+        // A PLAIN dictionary of 40 bytes with 10 values.
         let dictionary = |values: u8| [0x15, 4, 0x15, 80, 0x15, 80, 0x4c, 0x15, values << 1, 0x15, 0, 0, 0];
         for (value_bytes, most) in [(4, 10), (8, 5), (12, 3), (0, 60)] {
             let limits = PageLimits { value_bytes, ..limits(Compression::ZSTD(Default::default()), 1000) };
@@ -258,7 +257,7 @@ mod tests {
             |values: &[u8]| [&[0x15, 4, 0x15, 80, 0x15, 80, 0x4c, 0x15], values, &[0x15, 0, 0, 0]].concat();
         assert_eq!(check(&dictionary(&[0x80, 0]), limits), Ok(()));
         let too_long = [&[0xa9; 15][..], &[4]].concat();
-        // -1, and 2^32 + 1, whose lower bits are a size.
+        // Includes -1, and 2^32 + 1, whose low bits are a valid size.
         for values in [&too_long[..], &[1], &[0x82, 0x80, 0x80, 0x80, 0x20]] {
             assert_eq!(check(&dictionary(values), limits).unwrap_err(), "the header of a page is damaged");
         }

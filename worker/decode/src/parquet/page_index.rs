@@ -1,10 +1,10 @@
-//! Where the pages of a row group are, and what their values lie between, as an index says it.
+//! Reads the page index of a row group: the locations of its pages and the bounds of their values.
 //!
-//! Comes in: the bytes of offset indexes and column indexes, which stand anywhere in a file. Goes out: [`PageIndex`]
-//! for those that fit their chunks, and bounds by page. An index is a claim: memory is taken for no more than its
-//! bytes hold, and whatever does not fit what the footer says of the chunk is as if it were not there. Of pages
-//! that are read, the index is checked against their own headers ([`LeafPages::check`]) and levels
-//! (`CheckedPages`). What is not read cannot be checked: bounds are believed as those of row groups are.
+//! Takes the bytes of offset indexes and column indexes, which can be anywhere in a file. Returns a [`PageIndex`] for those
+//! that match their chunks, and bounds per page. An index is untrusted: allocation is limited by its actual size, and an index
+//! that contradicts the chunk's footer metadata is ignored. For pages that are read, the index is checked against their headers
+//! ([`LeafPages::check`]) and levels (`CheckedPages`). Skipped pages cannot be checked, so their bounds are trusted like those
+//! of row groups.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -20,7 +20,7 @@ use super::chunks::GroupBytes;
 use super::footer_shape::{Walk, Walked, kind};
 use super::page_headers::{PageHeader, PageKind, PageLimits};
 
-/// Where the pages of some leaves of a row group are.
+/// The page locations of some leaves of a row group.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PageIndex(HashMap<usize, Arc<LeafPages>>);
 
@@ -34,7 +34,7 @@ impl PageIndex {
     }
 }
 
-/// Where the data pages of a chunk are: one behind the other, up to its end.
+/// The locations of a chunk's data pages. They are contiguous up to the end of the chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LeafPages {
     locations: Vec<PageLocation>,
@@ -42,7 +42,7 @@ pub(super) struct LeafPages {
 }
 
 impl LeafPages {
-    /// The pages of a chunk of so many rows; `None` where the index does not fit it.
+    /// Reads the offset index of a chunk with `rows` rows. Returns `None` if the index does not match the chunk.
     pub(super) fn read(index: &[u8], chunk: &ColumnChunkMetaData, rows: u64) -> Option<Self> {
         let locations = read_locations(index).ok()?;
         let (start, length) = chunk.byte_range();
@@ -68,21 +68,21 @@ impl LeafPages {
         &self.locations
     }
 
-    /// How many rows a page has.
+    /// The row count of a page.
     pub(super) fn rows(&self, page: usize) -> Option<u64> {
         let first = self.locations.get(page)?.first_row_index.unsigned_abs();
         let next = self.locations.get(page + 1).map_or(self.rows, |next| next.first_row_index.unsigned_abs());
         Some(next - first)
     }
 
-    /// Where the dictionary is: before the first data page.
+    /// The byte range of the dictionary, which precedes the first data page.
     pub(super) fn dictionary(&self, chunk: &ColumnChunkMetaData) -> Option<Range<u64>> {
         let (start, _) = chunk.byte_range();
         let first = self.locations.first()?.offset.unsigned_abs();
         (first > start).then_some(start..first)
     }
 
-    /// What has to be fetched for some rows.
+    /// The byte ranges to fetch for the given rows.
     pub(super) fn ranges(&self, chunk: &ColumnChunkMetaData, rows: &RowSelection) -> Vec<Range<u64>> {
         let pages = rows.scan_ranges(&self.locations);
         match self.dictionary(chunk) {
@@ -91,11 +91,10 @@ impl LeafPages {
         }
     }
 
-    /// Whether the pages that hold some rows (`None`: all pages) are what the index says, and can become as large
-    /// as they claim.
+    /// Checks that the pages containing `rows` (all pages if `None`) match the index, and that their claimed sizes are possible.
     ///
     /// # Errors
-    /// What is wrong.
+    /// Describes the mismatch.
     pub(super) fn check(
         &self,
         chunk: &ColumnChunkMetaData,
@@ -138,7 +137,7 @@ impl LeafPages {
             if !matches!(header.kind, PageKind::Data | PageKind::DataV2) {
                 return Err(lies(range.start, "there is no data page"));
             }
-            // Those of lists are counted when they are read.
+            // The rows of list pages are counted when the pages are read.
             if is_flat && u64::try_from(header.values).ok() != self.rows(page) {
                 return Err(lies(range.start, "the page has a different number of rows"));
             }
@@ -185,13 +184,13 @@ fn read_location(walk: &mut Walk<'_>) -> Walked<PageLocation> {
     Ok(location)
 }
 
-/// The size of a list whose items have to be of a type.
+/// Reads the length of a list whose items must have the type `item`.
 fn list_of(walk: &mut Walk<'_>, kind: u8, item: u8) -> Walked<usize> {
     if kind != kind::LIST {
         return Err("a field has the wrong type");
     }
     let (of, size) = walk.list()?;
-    // Writers call booleans by either of their values.
+    // Writers use either the TRUE or the FALSE code as the boolean type.
     let same = of == item || (item == kind::TRUE && of == kind::FALSE);
     if size > 0 && !same {
         return Err("a list has the wrong element type");
@@ -199,10 +198,10 @@ fn list_of(walk: &mut Walk<'_>, kind: u8, item: u8) -> Walked<usize> {
     usize::try_from(size).map_err(|_| "a list is too long")
 }
 
-/// What the values of each page of a chunk lie between.
+/// The value bounds of each page of a chunk.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct PageBounds<'a> {
-    /// Whether a page has nothing but NULLs; it has no bounds then.
+    /// Whether each page is all NULL. Such a page has no bounds.
     pub(super) only_nulls: Vec<bool>,
     pub(super) least: Vec<&'a [u8]>,
     pub(super) greatest: Vec<&'a [u8]>,
@@ -210,7 +209,7 @@ pub(super) struct PageBounds<'a> {
 }
 
 impl<'a> PageBounds<'a> {
-    /// The bounds of the pages of a chunk; `None` where the index does not fit them.
+    /// Reads the bounds of a chunk's pages. Returns `None` if the index does not match the pages.
     pub(super) fn read(index: &'a [u8], chunk: &ColumnChunkMetaData, pages: &LeafPages) -> Option<Self> {
         let bounds = Self::walk(index).ok()?;
         let count = pages.locations.len();
@@ -221,7 +220,7 @@ impl<'a> PageBounds<'a> {
         (fits && bounds.nulls_fit(chunk, pages)?).then_some(bounds)
     }
 
-    /// Whether the NULLs of the pages can be, and are together those of the chunk.
+    /// Whether the pages' null counts are possible and add up to the chunk's null count.
     fn nulls_fit(&self, chunk: &ColumnChunkMetaData, pages: &LeafPages) -> Option<bool> {
         let of_chunk = chunk.statistics().and_then(Statistics::null_count_opt);
         let mut sum = 0u64;

@@ -1,9 +1,8 @@
-//! The library's reader of a row group, over pages that are looked at before it does.
+//! Builds the library's row group reader on top of pages that are checked first.
 //!
-//! Comes in: the bytes of a row group, which leaves and rows of it to read, and where its pages are, if an index
-//! said so. Goes out: batches. Of every page it is known that it cannot become larger than its codec allows, that
-//! it has the values that it claims, and, where an index led to it, that it is the page and has the rows that the
-//! index says.
+//! Takes the bytes of a row group, the leaves and rows to read, and the page locations if there is an index. Returns batches.
+//! Every page is checked: its uncompressed size must be possible for its codec, and it must have the values that it claims. A
+//! page located through an index must also match its index entry, including the row count.
 
 use std::sync::Arc;
 
@@ -25,13 +24,13 @@ use super::page_index::{LeafPages, PageIndex};
 use super::runs::count_zeros;
 use super::value_counts::{self, split_levels};
 
-/// What to read of a row group.
+/// The part of a row group to read.
 pub(super) struct Reading<'a> {
     pub(super) row_group: usize,
     pub(super) bytes: &'a GroupBytes,
-    /// The rows; `None`: all of them.
+    /// The rows to read. `None` means all.
     pub(super) rows: Option<RowSelection>,
-    /// Where its pages are; the bytes of those that hold none of the rows may be missing then.
+    /// The page locations. If they are given, pages without selected rows need not have been fetched.
     pub(super) index: Option<&'a PageIndex>,
 }
 
@@ -43,8 +42,7 @@ pub(super) struct Group<'a> {
 }
 
 impl ParquetFile {
-    /// A reader of some columns, in the order of the file, with so many rows in a batch. What they take is told to
-    /// the meter.
+    /// Creates a reader for some columns, in file order, with the given batch size. It reports page sizes to the meter.
     pub(super) fn reader(
         &self,
         reading: &Reading<'_>,
@@ -58,7 +56,7 @@ impl ParquetFile {
         self.reader_of(&[group], columns, batch_rows, reading.rows.as_ref(), meter)
     }
 
-    /// The same for row groups that follow each other, of files that are read as this one is.
+    /// Like [`Self::reader`], for a sequence of row groups from files that decode the same way as this one.
     pub(super) fn reader_of(
         &self,
         groups: &[Group<'_>],
@@ -86,7 +84,7 @@ impl ParquetFile {
                 .map_err(ParquetError::General)?;
             }
         }
-        // A schema of these columns alone: one of all would be walked for each column that is read by itself.
+        // Build a schema of only these columns. The full schema would be walked once for each column that is read separately.
         let parquet = Type::group_type_builder(root.name()).with_fields(parquet).build()?;
         let parquet = SchemaDescriptor::new(Arc::new(parquet));
         let levels =
@@ -100,11 +98,11 @@ fn gone(what: &str) -> ParquetError {
     ParquetError::General(format!("the {what} is not in the footer"))
 }
 
-/// Some columns of row groups, for the library.
+/// Presents some columns of row groups to the library.
 struct Groups<'a> {
     file: &'a ParquetFile,
     groups: &'a [Group<'a>],
-    /// Those of the columns, in their order.
+    /// The leaves of the columns, in order.
     leaves: &'a [usize],
     meter: &'a Arc<BatchMeter>,
     skips_rows: bool,
@@ -162,26 +160,26 @@ impl Iterator for Chunks {
 
 impl PageIterator for Chunks {}
 
-/// The pages of a chunk, each of them checked and weighed.
+/// The pages of a chunk. Each one is checked and its memory is estimated.
 struct CheckedPages {
     pages: Box<dyn PageReader>,
     column: ColumnDescPtr,
     located: Option<Located>,
     weight: LeafSize,
-    /// Values to come, where the chunk ends with the last one.
+    /// The number of remaining values, if the chunk ends at its last value.
     left: Option<i64>,
-    /// Rows to come, where it is one of several chunks: the library would fill up missing ones from the next.
+    /// The number of remaining rows, if this is one of several chunks. The library would take missing rows from the next chunk.
     rows_left: Option<u64>,
     /// Whether the library may skip values within a page.
     skips_rows: bool,
 }
 
-/// Pages that an index led to.
+/// Pages that were located through an index.
 struct Located {
     pages: Arc<LeafPages>,
-    /// The next page is the dictionary.
+    /// Whether the next page is the dictionary.
     dictionary: bool,
-    /// The next data page.
+    /// The index of the next data page.
     next: usize,
 }
 
@@ -211,7 +209,7 @@ impl CheckedPages {
         })
     }
 
-    /// Whether what follows is none of the pages.
+    /// Whether the remaining bytes are past the chunk's last page.
     fn is_at_end(&self) -> bool {
         self.left.is_some_and(|left| left <= 0)
     }
@@ -222,7 +220,7 @@ impl CheckedPages {
         }
     }
 
-    /// Counts the rows of the next page; `None`: there is no other.
+    /// Counts the rows of the next page. `None` means the end of the chunk.
     fn take_rows(&mut self, page: Option<&Page>) -> Result<()> {
         let Some(left) = &mut self.rows_left else { return Ok(()) };
         let rest = match page {
@@ -235,7 +233,7 @@ impl CheckedPages {
         Ok(())
     }
 
-    /// Whether the page is the one that the index says.
+    /// Checks that the page matches its index entry.
     fn check_located(&mut self, page: &Page) -> Result<()> {
         let Some(located) = &mut self.located else { return Ok(()) };
         let lies = |what: String| Err(ParquetError::General(format!("its page index is wrong: {what}")));
@@ -261,7 +259,7 @@ fn show(rows: Option<u64>) -> String {
     rows.map_or_else(|| "unknown".to_owned(), |rows| rows.to_string())
 }
 
-/// How many rows begin in a data page.
+/// The number of rows that start in a data page.
 pub(super) fn rows_of(page: &Page, greatest: i16) -> Option<u64> {
     if greatest == 0 {
         return Some(u64::from(page.num_values()));

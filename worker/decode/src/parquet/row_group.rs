@@ -1,4 +1,4 @@
-//! Decodes the row groups: batches from the library, columns cast, rows rejected.
+//! Decodes a row group: reads batches from the library, casts their columns and rejects bad rows.
 
 use std::sync::Arc;
 
@@ -16,22 +16,22 @@ use super::reader::Reading;
 use crate::columnar::{PartRows, guarded};
 use crate::spec::DecodedBatch;
 
-/// The batches of one row group, in order. After an error it yields nothing more.
+/// Yields the batches of one row group in order. It yields nothing after an error.
 pub struct RowGroupDecoder {
     file: Arc<ParquetFile>,
     task: RowGroupTask,
     bytes: GroupBytes,
-    /// `None` where no column is read: rows are only counted.
+    /// `None` if no column is read and rows are only counted.
     reader: Option<GroupReader>,
-    /// Which of the rows that the library gives are wanted; `None`: all of them.
+    /// Which of the library's rows to keep. `None` means all.
     wanted: Option<Wanted>,
-    /// The numbers of the rows to come within the row group.
+    /// The indexes of the remaining rows within the row group.
     numbers: Box<dyn Iterator<Item = u64> + Send>,
     rows: PartRows,
     failed: bool,
 }
 
-/// Which rows are wanted of those that are decoded.
+/// Which of the decoded rows to keep.
 struct Wanted {
     rows: BooleanBuffer,
     /// Rows decoded so far.
@@ -39,7 +39,7 @@ struct Wanted {
 }
 
 impl Wanted {
-    /// The wanted rows of the next batch.
+    /// Filters the next batch to the rows to keep.
     fn of(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
         let end = self.read + batch.num_rows();
         if end > self.rows.len() {
@@ -147,7 +147,7 @@ impl Iterator for RowGroupDecoder {
         let result = match self.next_columns() {
             Ok(None) => return None,
             Ok(Some(batch)) => self.decode(&batch),
-            // Where the store failed, the file is not to blame.
+            // If the store failed, report that instead of blaming the file.
             Err(error) => Err(self.bytes.failure().unwrap_or(error)),
         };
         self.failed = result.is_err();

@@ -1,22 +1,22 @@
-//! Runs of small integers (levels, places in a dictionary) in Parquet's hybrid encoding.
+//! Decodes runs of small integers (levels, dictionary indexes) in Parquet's RLE/bit-packing hybrid encoding.
 //!
-//! Comes in: bytes of a page. Goes out: each run, as one value that repeats or as packed values. Anything
-//! odd is `None`: the caller then leaves the judgement to the library.
+//! Takes the bytes of a page and returns each run as a repeated value or as bit-packed values. Anything unexpected yields
+//! `None`, and the caller then falls back to the library.
 
 use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;
 
 use super::bit_packing::{GROUP, unpack};
 
-/// Values that follow each other.
+/// A run of consecutive values.
 pub(super) enum Run<'a> {
-    /// The same value, so many times.
+    /// A value and its repeat count.
     Same(u32, usize),
-    /// So many values, packed.
+    /// Bit-packed values and their count.
     Packed(Packed<'a>, usize),
 }
 
-/// Values of `width` bits each, the lowest bits first, and whatever follows them.
+/// Values of `width` bits each, least significant bit first, and any bytes after them.
 #[derive(Clone, Copy)]
 pub(super) struct Packed<'a> {
     bytes: &'a [u8],
@@ -24,7 +24,7 @@ pub(super) struct Packed<'a> {
 }
 
 impl Packed<'_> {
-    /// Gives the first `count` values, some at a time.
+    /// Passes the first `count` values to `take`, several at a time.
     pub(super) fn each(self, count: usize, mut take: impl FnMut(&[u32]) -> Option<()>) -> Option<()> {
         const STEP: usize = 128;
         let mut groups = [[0; GROUP]; STEP / GROUP];
@@ -43,7 +43,7 @@ fn unpack_narrow(bytes: &[u8], width: u32, groups: &mut [[u32; GROUP]]) {
     unpack(bytes, width.min(u32::BITS), groups, |value| value as u32);
 }
 
-/// How many of the first `count` bits are 1, the lowest bit of a byte first.
+/// Counts the ones among the first `count` bits, least significant bit first.
 pub(super) fn ones_of(bits: &[u8], count: usize) -> Option<usize> {
     let (words, rest) = bits.get(..count / 8)?.as_chunks::<8>();
     let mut ones: usize = words.iter().map(|word| u64::from_le_bytes(*word).count_ones() as usize).sum();
@@ -54,7 +54,7 @@ pub(super) fn ones_of(bits: &[u8], count: usize) -> Option<usize> {
     Some(ones)
 }
 
-/// Gives the runs of `count` values of `width` bits. What follows them is left alone.
+/// Visits the runs of `count` values of `width` bits. Trailing bytes are ignored.
 pub(super) fn each_run<'a>(
     mut bytes: &'a [u8],
     width: u32,
@@ -66,7 +66,7 @@ pub(super) fn each_run<'a>(
     }
     let mut left = count;
     while left > 0 {
-        // The library takes a header of 0 for the end.
+        // The library treats a header of 0 as the end.
         let header = varint(&mut bytes).filter(|header| *header != 0)?;
         let length = (header >> 1) as usize;
         if header & 1 == 0 {
@@ -89,7 +89,7 @@ pub(super) fn each_run<'a>(
     Some(())
 }
 
-/// So many values of `width` bits.
+/// Reads `count` values of `width` bits.
 pub(super) fn read_runs(bytes: &[u8], width: u32, count: usize) -> Option<Vec<u32>> {
     let mut values = Vec::with_capacity(count);
     each_run(bytes, width, count, |run| {
@@ -105,13 +105,13 @@ pub(super) fn read_runs(bytes: &[u8], width: u32, count: usize) -> Option<Vec<u3
     Some(values)
 }
 
-/// Whether all places are within a dictionary of so many entries. Without a branch for each, so that many are compared at once.
+/// Whether all indexes are less than `entries`. It is branch-free so that it can be vectorized.
 pub(super) fn are_below(places: &[u32], entries: usize) -> bool {
     let entries = u32::try_from(entries).unwrap_or(u32::MAX);
     places.iter().fold(true, |all, place| all & (*place < entries))
 }
 
-/// So many values of one bit.
+/// Reads `count` one-bit values.
 pub(super) fn read_bits(bytes: &[u8], count: usize) -> Option<BooleanBuffer> {
     let mut bits = BooleanBufferBuilder::new(count);
     each_run(bytes, 1, count, |run| {
@@ -125,7 +125,7 @@ pub(super) fn read_bits(bytes: &[u8], count: usize) -> Option<BooleanBuffer> {
     Some(bits.finish())
 }
 
-/// How many of `count` levels are the greatest, `max`: values that are there.
+/// Counts how many of `count` levels equal `max`, which marks a non-NULL value.
 pub(super) fn count_greatest(bytes: &[u8], max: u32, count: usize) -> Option<usize> {
     let width = u32::BITS - max.leading_zeros();
     let mut greatest = 0;
@@ -145,7 +145,7 @@ pub(super) fn count_greatest(bytes: &[u8], max: u32, count: usize) -> Option<usi
     Some(greatest)
 }
 
-/// How many of `count` values of `width` bits are 0.
+/// Counts the zeros among `count` values of `width` bits.
 pub(super) fn count_zeros(bytes: &[u8], width: u32, count: usize) -> Option<usize> {
     let mut zeros = 0;
     each_run(bytes, width, count, |run| {
@@ -183,13 +183,13 @@ mod tests {
 
     #[test]
     fn runs_repeat_or_are_packed() {
-        // 0 to 7 in three bits, as in the format's own example; then 5 four times.
+        // 0 to 7 in three bits, as in the specification's example, then 5 four times.
         let bytes = [0x03, 0b1000_1000, 0b1100_0110, 0b1111_1010, 0x08, 5];
         assert_eq!(read_runs(&bytes, 3, 12).unwrap(), [0, 1, 2, 3, 4, 5, 6, 7, 5, 5, 5, 5]);
         assert_eq!(read_runs(&bytes, 3, 5).unwrap(), [0, 1, 2, 3, 4]);
         assert_eq!(read_runs(&bytes, 3, 13), None);
         assert_eq!(read_runs(&bytes[..3], 3, 3), None);
-        // A width of no bits: all of them are 0.
+        // With a bit width of 0, all values are 0.
         assert_eq!(read_runs(&[0x03], 0, 8).unwrap(), [0; 8]);
         assert_eq!(read_runs(&[0x02, 1, 2, 3, 4], 32, 1).unwrap(), [0x0403_0201]);
         assert_eq!(read_runs(&[0x80, 0x80, 0x80, 0x80, 0x7F, 1], 8, 1), None);

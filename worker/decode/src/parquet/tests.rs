@@ -92,7 +92,7 @@ fn decode(file: &Bytes, spec: &DecodeSpec) -> Result<Vec<DecodedBatch>> {
     Ok(batches)
 }
 
-/// The good rows as text, and the errors as `line: message`.
+/// Returns the good rows as strings, and the errors as `line: message`.
 fn read(file: &Bytes, spec: &DecodeSpec) -> (Vec<Vec<String>>, Vec<String>) {
     let batches = decode(file, spec).unwrap();
     let mut rows = Vec::new();
@@ -181,7 +181,7 @@ fn missing_columns_are_an_error_or_a_default() {
     assert_eq!(batches[0].batch.column(0).null_count(), 5);
     assert_eq!(batches[0].defaulted[0], Some(BooleanArray::from(vec![true; 5])));
     assert_eq!(batches[0].defaulted[1..], [None, None]);
-    // Nothing of the file is needed, its rows still count.
+    // No column of the file is needed, but its rows still count.
     lenient.columns = vec![wanted(false)];
     lenient.batch_rows = 2;
     assert_eq!(read(&file, &lenient).0.len(), 5);
@@ -236,7 +236,7 @@ fn pairs_that_never_cast_fail_the_file_at_once() {
     let file = write(&RecordBatch::try_from_iter([("d", date)]).unwrap(), 10);
     let error = decode(&file, &spec(vec![column("d", Some("BOOLEAN"))])).unwrap_err();
     assert_eq!(error.to_string(), "column 'd': cannot cast DATE to BOOLEAN");
-    // The statement may be good for other files.
+    // The statement may be valid for other files.
     assert_eq!(error.kind(), ErrorKind::BadData);
 }
 
@@ -265,7 +265,7 @@ fn null_if_lists_strings() {
     assert_eq!(rows[3][0], "NULL");
 }
 
-/// A file from a Parquet schema in text, for what Arrow does not write.
+/// Writes a file from a textual Parquet schema, for types that Arrow does not write.
 fn raw_file(schema: &str, write: impl FnOnce(&mut ColumnWriter<'_>)) -> Bytes {
     let schema = Arc::new(parse_message_type(schema).unwrap());
     let mut bytes = Vec::new();
@@ -283,7 +283,7 @@ fn raw_file(schema: &str, write: impl FnOnce(&mut ColumnWriter<'_>)) -> Bytes {
 fn int96_uuid_and_json_have_types_of_their_own() {
     let file = raw_file("message m { required int96 t; }", |column| {
         let ColumnWriter::Int96ColumnWriter(column) = column else { unreachable!() };
-        // 3000-01-01 12:00:00 is beyond what nanoseconds can say; Julian day 2816788.
+        // 3000-01-01 12:00:00 (Julian day 2816788) is beyond the range of nanosecond timestamps.
         let nanos = 12 * 3600 * 1_000_000_000u64;
         let value = Int96::from(vec![nanos as u32, (nanos >> 32) as u32, 2_816_788]);
         column.write_batch(&[value], None, None).unwrap();
@@ -469,8 +469,8 @@ fn a_damaged_page_names_its_row_group() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..Default::default() })]
 
-    /// Bytes changed anywhere: rows or an error, never a panic that leaves the decoder. Without checksums, a changed value
-    /// cannot be detected.
+    /// Changing any bytes must produce rows or an error, never a panic that escapes the decoder. Without checksums, a changed
+    /// value cannot be detected.
     #[test]
     fn a_damaged_file_gives_an_error_about_the_file_or_numbered_rows(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8)) {
         let mut bytes = write(&people(), 2).to_vec();
@@ -507,7 +507,8 @@ fn lengths_that_a_page_only_claims_take_no_memory() {
         writer.close().unwrap();
         let wanted = spec(vec![column("c", None)]);
         assert_eq!(read(&file.clone().into(), &wanted).0.len(), 300);
-        // Blocks of 128 in 4 mini-blocks, 300 lengths: now as many as fit the same two bytes. The last list counts.
+        // The header has blocks of 128, 4 mini-blocks and 300 lengths. In the last list, raise the count to the two-byte
+        // maximum.
         let header = [0x80, 1, 4, 0xAC, 2];
         let at = file.windows(5).rposition(|bytes| bytes == header).unwrap();
         file[at + 3..at + 5].copy_from_slice(&[0xFF, 0x7F]);

@@ -1,8 +1,8 @@
-//! Whether a page holds as many values as it claims, where the library takes memory for each of them before it
-//! looks: texts and bytes in the delta encodings, whose lengths are a list of their own.
+//! Checks a page's claimed value count where the library would allocate for it before reading: string and binary values in the
+//! delta encodings, which store their lengths in a separate list.
 //!
-//! Comes in: a decompressed page. Goes out: nothing, or what is wrong. Damage that costs no memory is left to the
-//! library to judge.
+//! Takes a decompressed page and returns an error if the count is implausible. Damage that costs no memory is left for the
+//! library to report.
 
 use ::parquet::basic::Encoding;
 use ::parquet::column::page::Page;
@@ -11,19 +11,19 @@ use ::parquet::schema::types::ColumnDescriptor;
 use super::deltas::Deltas;
 use super::footer_shape::Walk;
 
-/// Pages may claim this many values, whatever they are: 4 MiB of lengths.
+/// A page of any size may claim this many values, which is 4 MiB of lengths.
 const FEW: u64 = 1 << 20;
-/// More than that takes a byte for so many values: the common writers pack 26 to 52 equal lengths into a byte.
+/// Above that, a page needs one byte for this many values. Common writers pack 26 to 52 equal lengths into a byte.
 const VALUES_PER_BYTE: u64 = 64;
 
 /// Checks a page of a column.
 ///
 /// # Errors
-/// That it claims more values than it has.
+/// Fails if the page claims more values than it has.
 pub(super) fn check(page: &Page, column: &ColumnDescriptor) -> Result<(), String> {
     let lists = match page_encoding(page) {
         Some(Encoding::DELTA_LENGTH_BYTE_ARRAY) => 1,
-        // Lengths of what is shared with the value before, then of what is not.
+        // The prefix lengths, then the suffix lengths.
         Some(Encoding::DELTA_BYTE_ARRAY) => 2,
         _ => return Ok(()),
     };
@@ -51,7 +51,7 @@ pub(super) fn page_encoding(page: &Page) -> Option<Encoding> {
     }
 }
 
-/// What follows the levels of a data page.
+/// Returns the bytes after the levels of a data page.
 pub(super) fn values_of<'a>(page: &'a Page, column: &ColumnDescriptor) -> Option<&'a [u8]> {
     match page {
         Page::DataPage { buf, num_values, rep_level_encoding, def_level_encoding, .. } => {
@@ -74,7 +74,7 @@ pub(super) fn values_of<'a>(page: &'a Page, column: &ColumnDescriptor) -> Option
     }
 }
 
-/// Splits the levels off the beginning of a data page of version 1.
+/// Splits the levels off the start of a version 1 data page.
 pub(super) fn split_levels<'a>(
     page: &mut &'a [u8],
     greatest: i16,
@@ -99,8 +99,8 @@ pub(super) fn split_levels<'a>(
     Some(levels)
 }
 
-/// How long the longest of values is that are given as the one before and a little more; `None` where the lengths
-/// cannot be read.
+/// An upper bound on the length of DELTA_BYTE_ARRAY values: the longest prefix plus the longest suffix. Returns `None` if the
+/// lengths cannot be read.
 pub(super) fn delta_lengths(values: &[u8]) -> Option<u64> {
     let mut walk = Walk::new(values);
     let mut longest = || u64::try_from(Deltas::read(&mut walk).ok()?.greatest(&mut walk)?).ok();
@@ -122,7 +122,7 @@ mod tests {
         ColumnDescriptor::new(Arc::new(ty), levels, 0, ColumnPath::new(vec!["c".into()]))
     }
 
-    /// A list of so many lengths that are all 1: the header, and blocks of four mini-blocks without bits.
+    /// A list of `count` lengths of 1: the header, then blocks of four zero-width mini-blocks.
     fn ones(count: u32) -> Vec<u8> {
         let mut bytes = vec![0x80, 1, 4];
         let mut left = count;
@@ -155,16 +155,16 @@ mod tests {
         assert_eq!(check(&page(&ones(300), 300, delta), &column(0)), Ok(()));
         assert_eq!(check(&page(&claims(800_000_000), 300, delta), &column(0)), lie(800_000_000));
         assert_eq!(check(&page(&claims(301), 300, delta), &column(0)), lie(301));
-        // The second list of two stands behind the first, whose last blocks may be anything.
+        // The second list follows the first, whose last blocks may contain anything.
         let two = [ones(300), ones(300), vec![0; 300]].concat();
         assert_eq!(check(&page(&two, 300, both), &column(0)), Ok(()));
         let two = [ones(300), ones(800_000_000)[..12].to_vec()].concat();
         let told = check(&page(&two, 300, both), &column(0)).unwrap_err();
         assert!(told.ends_with("300 values claims the lengths of 800000000"), "{told}");
-        // Levels stand before them: here three bytes of a run.
+        // The levels come first. Here they are a run of three bytes.
         let levels = [&[3, 0, 0, 0, 0xD8, 4, 1][..], &claims(301)].concat();
         assert!(check(&page(&levels, 300, delta), &column(1)).is_err());
-        // Other encodings, and what is cut off, are for the library.
+        // Other encodings and truncated pages are left to the library.
         assert_eq!(check(&page(&claims(301), 300, Encoding::PLAIN), &column(0)), Ok(()));
         assert_eq!(check(&page(&claims(301)[..4], 300, delta), &column(0)), Ok(()));
     }
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn many_lengths_take_bytes() {
         let delta = Encoding::DELTA_LENGTH_BYTE_ARRAY;
-        // As many as the page and its file claim, of which it has none.
+        // The count agrees with the page header and the file, but the page has none of the values.
         let claims = ones(800_000_000)[..100].to_vec();
         assert!(check(&page(&claims, 800_000_000, delta), &column(0)).is_err());
         let many = ones(3 << 20);

@@ -1,22 +1,22 @@
-//! What is known of who wrote a file, and what some writers did differently.
+//! Identifies the writer of a file and works around the quirks of some writers.
 //!
-//! Comes in: the footer. Goes out: the same with the places of its chunks mended, and how its pages and values are to
-//! be read.
+//! Takes the footer. Returns it with repaired chunk offsets, along with how to read the file's pages and values.
 
 use ::parquet::errors::Result;
 use ::parquet::file::metadata::{ColumnChunkMetaData, FileMetaData, ParquetMetaData, RowGroupMetaData};
 
 use crate::columnar::Calendars;
 
-/// By how much chunks of parquet-mr before 1.2.9 may be longer than they say: the header of their dictionary.
+/// The number of bytes by which a chunk from parquet-mr before 1.2.9 can exceed its declared size, which omits the dictionary
+/// page header.
 const MISSING_BYTES: i64 = 100;
 
-/// How the pages of a file are to be read.
+/// Workarounds for reading the pages of a file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct PageQuirks {
-    /// Pages of version 2 are compressed, whatever their headers say: so did Arrow before 3.0.
+    /// Version 2 pages are compressed regardless of their headers. Arrow before 3.0 wrote them that way.
     pub(super) always_compressed: bool,
-    /// What follows the last value of a chunk is none of its pages.
+    /// The chunk ends at its last value, and any bytes after that are not its pages.
     pub(super) ends_by_values: bool,
 }
 
@@ -31,7 +31,7 @@ impl PageQuirks {
     }
 }
 
-/// The calendars that a file's days and timestamps are in.
+/// The calendars of a file's dates and timestamps.
 pub(super) fn calendars(file: &FileMetaData) -> Calendars {
     let pairs = file.key_value_metadata().map(Vec::as_slice).unwrap_or_default();
     Calendars::of(|key| {
@@ -39,17 +39,17 @@ pub(super) fn calendars(file: &FileMetaData) -> Calendars {
     })
 }
 
-/// The program and its version, from a text such as `parquet-mr version 1.2.8 (build abc)`.
+/// Parses the program and its version from a string such as `parquet-mr version 1.2.8 (build abc)`.
 fn created_by(text: &str) -> (&str, [u32; 3]) {
     let (application, version) = text.split_once(" version ").unwrap_or((text.trim(), ""));
     let mut parts = version.split(|c: char| !c.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));
     (application, std::array::from_fn(|_| parts.next().unwrap_or(0)))
 }
 
-/// The metadata with chunks that begin and end where they do.
+/// Returns the metadata with the true start and end of each chunk.
 ///
 /// # Errors
-/// Where the library cannot put them together again.
+/// Fails if the library cannot rebuild the metadata.
 pub(super) fn repair_offsets(metadata: ParquetMetaData, file_size: u64) -> Result<ParquetMetaData> {
     let short = PageQuirks::of(metadata.file_metadata()).ends_by_values;
     let is_wrong = |chunk: &ColumnChunkMetaData| short || has_no_dictionary(chunk);
@@ -80,7 +80,7 @@ pub(super) fn repair_offsets(metadata: ParquetMetaData, file_size: u64) -> Resul
     Ok(metadata.into_builder().set_row_groups(groups).build())
 }
 
-/// Some writers say that a dictionary begins at byte 0, or behind the first page, where there is none.
+/// Some writers record a dictionary offset of 0, or one after the first page, for a chunk that has no dictionary.
 fn has_no_dictionary(chunk: &ColumnChunkMetaData) -> bool {
     chunk.dictionary_page_offset().is_some_and(|offset| offset <= 0 || offset >= chunk.data_page_offset())
 }

@@ -1,7 +1,6 @@
-//! Whether the days and timestamps of a file are all of the years that SQL has, as far as its footer tells.
+//! Checks from the footer whether all dates and timestamps of a file are within SQL's range of years.
 //!
-//! A value outside of them rejects its row. Where that cannot be, rows may be left out before all of their columns are
-//! decoded.
+//! A value out of range rejects its row. If that cannot happen, rows may be filtered out before all their columns are decoded.
 
 use ::parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type as PhysicalType};
 use ::parquet::file::metadata::ColumnChunkMetaData;
@@ -12,12 +11,12 @@ use super::file::ParquetFile;
 use crate::columnar::gregorian_day;
 use crate::parse::datetime::DAYS;
 
-/// What a leaf counts.
+/// The time unit of a leaf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Counts {
-    /// No time, or one that SQL always has.
+    /// Not a date or timestamp, or always in range.
     Nothing,
-    /// So many of them are a day.
+    /// The number of units per day.
     PerDay(i64),
     /// Timestamps without statistics.
     Unknown,
@@ -43,7 +42,7 @@ impl Counts {
 }
 
 impl ParquetFile {
-    /// Whether no day or timestamp of a column lies outside of the years of SQL.
+    /// Whether all dates and timestamps of a column are within SQL's range of years.
     pub(super) fn has_years_of_sql(&self, column: usize) -> bool {
         let (Some(described), Some(leaves)) = (self.columns.columns.get(column), self.leaves.get(column))
         else {

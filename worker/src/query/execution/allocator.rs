@@ -1,7 +1,7 @@
 //! Counts the memory that each query has allocated, including what DataFusion does not reserve.
 //!
-//! A large block ends with the number of the counter that it was charged to, so any thread can free it. Small blocks have no tag.
-//! They are counted only during planning, where one thread allocates and frees them.
+//! A large block ends with a tag that identifies the counter it was charged to, so any thread can free it. Small blocks have no
+//! tag. They are counted only during planning, where one thread allocates and frees them.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicIsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// The index of a counter; 0 stands for no query.
+/// The index of a counter. 0 means no query.
 type Tag = u16;
 
 /// Blocks of this size or larger have a tag.
@@ -22,13 +22,13 @@ const STEP_BYTES: usize = 64 << 10;
 const COUNTER_COUNT: Tag = 4096;
 
 static COUNTERS: [AtomicIsize; COUNTER_COUNT as usize] = [const { AtomicIsize::new(0) }; _];
-/// Reused in order, so that the blocks of a finished query are gone before its counter serves again.
+/// Counters are reused in FIFO order, so that a finished query's blocks are freed before its counter is used again.
 static UNUSED: LazyLock<Mutex<VecDeque<Tag>>> = LazyLock::new(|| Mutex::new((1..COUNTER_COUNT).collect()));
 
 // Constant and without destructors, so the allocator may use them at any time.
 thread_local! {
     static TAG: Cell<Tag> = const { Cell::new(0) };
-    /// Bytes of small blocks that the counter does not have yet; `None` if they are not counted.
+    /// Bytes of small blocks not yet added to the counter, or `None` if small blocks are not counted.
     static SMALL_BYTES: Cell<Option<isize>> = const { Cell::new(None) };
 }
 
@@ -68,7 +68,7 @@ impl Drop for Usage {
     }
 }
 
-/// Restores the state of the thread, also after a panic.
+/// Restores the thread's state, even after a panic.
 struct Outer(Tag, Option<isize>);
 
 impl Drop for Outer {
@@ -123,7 +123,7 @@ impl QueryAllocator {
             charge_small(size.cast_signed());
         } else {
             charge(TAG.get(), size.cast_signed());
-            // SAFETY: the tag lies within the block, after the bytes that its user may touch.
+            // SAFETY: the tag is within the block, after the bytes that its user may touch.
             unsafe { block.add(size).cast::<Tag>().write_unaligned(TAG.get()) };
         }
         block

@@ -1,4 +1,4 @@
-//! What all threads of one query share: whether it must stop, and how much memory it has allocated.
+//! State shared by all threads of one query: whether it must stop, and how much memory it has allocated.
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -11,11 +11,10 @@ use super::allocator::Usage;
 use crate::query::error::to_datafusion;
 
 thread_local! {
-    /// The query that this thread plans.
+    /// The query that this thread is planning.
     static PLANNED: RefCell<Option<Arc<Control>>> = const { RefCell::new(None) };
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Control {
     pub(crate) usage: Usage,
@@ -28,7 +27,7 @@ impl Control {
         Arc::new(Self { usage: Usage::new(), reason: OnceLock::new(), stopped: CancellationToken::new() })
     }
 
-    /// Makes the query fail with this error, unless it has been stopped already.
+    /// Makes the query fail with this error, unless it is already stopped.
     pub(crate) fn stop(&self, reason: Error) {
         let _ = self.reason.set(reason);
         self.stopped.cancel();
@@ -49,7 +48,7 @@ impl Control {
         finished.unwrap_or_else(|| Err(self.reason.get().cloned().unwrap_or_else(cancelled)))
     }
 
-    /// Runs `work` on this thread as the planning of the query: its memory is counted, and [`check_planning`] can fail.
+    /// Runs `work` on this thread as part of planning the query. Its memory is counted, and [`check_planning`] can fail.
     pub(crate) fn plan<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
         struct Planning;
         impl Drop for Planning {
@@ -63,7 +62,8 @@ impl Control {
     }
 }
 
-/// Fails if the query that this thread plans is stopped. DataFusion's planner never yields, so our rules and functions call this.
+/// Fails if the query that this thread is planning has been stopped. DataFusion's planner never yields, so our rules and
+/// functions call this.
 pub(crate) fn check_planning() -> DfResult<()> {
     PLANNED.with_borrow(|control| control.as_ref().map_or(Ok(()), |control| control.check()))
 }
@@ -72,7 +72,7 @@ fn cancelled() -> Error {
     Error::cancelled("the query was cancelled")
 }
 
-/// Held by whoever waits for the query. Dropping it stops the query.
+/// Held by the caller that waits for the query. Dropping it stops the query.
 #[derive(Debug)]
 pub(crate) struct StopOnDrop(pub(crate) Arc<Control>);
 

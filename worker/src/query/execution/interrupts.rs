@@ -1,7 +1,8 @@
-//! Lets a query stop, and other queries run, while its operators compute.
+//! Lets a query be cancelled, and other queries run, while its operators compute.
 //!
-//! Each operator checks for cancellation around each batch, counts its memory for the query, and yields its thread now and then. A
-//! join with a filter that matches nothing does not even return batches: it runs on a thread of its own, and its filter checks too.
+//! Each operator checks for cancellation around each batch, charges its memory to the query, and periodically yields its
+//! thread. A join whose filter matches nothing returns no batches at all, so it runs on its own thread and its filter checks
+//! too.
 
 use std::any::Any;
 use std::fmt;
@@ -24,10 +25,10 @@ use futures::StreamExt;
 use super::control::Control;
 use super::wrapped_exec::{Plan, wrap};
 
-/// For so long an operator may produce batches without yielding.
+/// The maximum time that an operator may produce batches without yielding.
 const TIME_SLICE: Duration = Duration::from_millis(20);
 
-/// The same operator, which fails soon after the query is stopped. It must run on a runtime with several threads.
+/// Wraps an operator so that it fails soon after the query is stopped. It must run on a multi-threaded runtime.
 pub(crate) fn interruptible(operator: Plan, control: &Arc<Control>) -> DfResult<Plan> {
     let filtered = with_checked_filter(&operator, control)?;
     let (blocks, control) = (filtered.is_some(), Arc::clone(control));
@@ -44,7 +45,7 @@ pub(crate) fn interruptible(operator: Plan, control: &Arc<Control>) -> DfResult<
                 if blocks { tokio::task::block_in_place(poll) } else { poll() }
             };
             running_since.take_if(|_| polled.is_pending());
-            // The operators above must not work on the batch either.
+            // Parent operators must not process the batch either.
             control.check()?;
             polled
         });
@@ -52,7 +53,7 @@ pub(crate) fn interruptible(operator: Plan, control: &Arc<Control>) -> DfResult<
     }))
 }
 
-/// If the node is a join with a filter, the same join whose filter checks for cancellation.
+/// If the node is a join with a filter, returns the join with a filter that checks for cancellation.
 fn with_checked_filter(node: &Plan, control: &Arc<Control>) -> DfResult<Option<Plan>> {
     let checked = |filter: &JoinFilter| {
         let condition = Checked { condition: Arc::clone(filter.expression()), control: Arc::clone(control) };
@@ -76,7 +77,7 @@ fn with_checked_filter(node: &Plan, control: &Arc<Control>) -> DfResult<Option<P
         .transpose()
 }
 
-/// The condition of a join, which fails once the query is stopped.
+/// A join condition that fails once the query is stopped.
 #[derive(Debug)]
 struct Checked {
     condition: Arc<dyn PhysicalExpr>,

@@ -1,6 +1,7 @@
 //! Cancels the largest query when the process uses too much memory.
 //!
-//! Sorts, aggregations and hash tables reserve their memory, and spill or fail when it runs out. This guards against all the rest.
+//! Sorts, aggregations and hash tables reserve their memory, and spill or fail when it runs out. This guard covers all other
+//! allocations.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,12 +17,11 @@ use crate::spare_memory;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The time that a cancelled query gets to free its memory.
 const RELEASE_TIME: Duration = Duration::from_millis(100);
-/// What the process may use beside the budget.
+/// The memory that the process may use in addition to the budget.
 const OVERHEAD_BYTES: u64 = 256 << 20;
-/// A smaller query is never the cause.
+/// A smaller query is never treated as the cause.
 const MIN_QUERY_BYTES: u64 = 16 << 20;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct MemoryGuard {
     /// The worker's `memory_budget`.
@@ -46,7 +46,7 @@ impl MemoryGuard {
         control
     }
 
-    /// Runs until it is dropped.
+    /// Runs until the future is dropped.
     pub(crate) async fn watch(self: Arc<Self>) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -101,7 +101,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// Which of the queries with these sizes are cancelled by two checks. All numbers are MiB.
+    /// Returns which of the queries with these sizes are cancelled after two checks. All numbers are MiB.
     fn cancelled(sizes: &[u64], budget: u64, ceiling: u64, resident: u64) -> Vec<bool> {
         let guard = MemoryGuard { ceiling: ceiling * MIB, ..MemoryGuard::new(budget * MIB) };
         let allocate = |mib: &u64| {

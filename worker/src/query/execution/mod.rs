@@ -1,4 +1,4 @@
-//! Running a planned query within its limits: threads, cancellation, memory and progress.
+//! Runs a planned query within its limits: threads, cancellation, memory and progress.
 
 pub(super) mod allocator;
 pub(super) mod control;

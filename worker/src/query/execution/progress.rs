@@ -1,6 +1,6 @@
-//! How far a query is, by the stored bytes of the files that it scans.
+//! Measures a query's progress by the stored bytes of the files that it scans.
 //!
-//! An estimate: what follows the scans (sorting, joining) is not counted, and a LIMIT may end them early.
+//! This is an estimate. Work after the scans (sorting, joining) is not counted, and a LIMIT may end them early.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::catalog::Session;
 
-/// Of all scans of a query.
+/// The combined progress of all scans of a query.
 #[derive(Debug, Default)]
 pub struct ScanProgress {
     total: AtomicU64,
@@ -16,27 +16,27 @@ pub struct ScanProgress {
 }
 
 impl ScanProgress {
-    /// Where the scans of a session are counted.
+    /// Returns the progress counter of a session.
     pub(crate) fn of(state: &dyn Session) -> Arc<Self> {
         state.config().get_extension().unwrap_or_default()
     }
 
-    /// So many more bytes will be scanned.
+    /// Adds to the number of bytes that will be scanned.
     pub(crate) fn plan(&self, bytes: u64) {
         self.total.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Takes back bytes that another scan will plan.
+    /// Subtracts bytes that another scan will add.
     pub(crate) fn unplan(&self, bytes: u64) {
         self.total.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Begins on a range of the bytes that were planned.
+    /// Starts scanning a range of the planned bytes.
     pub(crate) fn begin(self: &Arc<Self>, left: Range<u64>) -> ScanCursor {
         ScanCursor { progress: Arc::clone(self), left }
     }
 
-    /// From 0 to 1; `None` if no file is scanned.
+    /// The progress from 0 to 1, or `None` if no file is scanned.
     pub(crate) fn fraction(&self) -> Option<f64> {
         let total = self.total.load(Ordering::Relaxed);
         // A recursive query scans its files several times.
@@ -44,7 +44,8 @@ impl ScanProgress {
     }
 }
 
-/// A place in a range of bytes. What it has passed counts as done, whether read or skipped; all does once it is dropped.
+/// A position in a byte range. Bytes before it count as done, whether read or skipped. Dropping it marks the whole range as
+/// done.
 #[derive(Debug)]
 pub(crate) struct ScanCursor {
     progress: Arc<ScanProgress>,

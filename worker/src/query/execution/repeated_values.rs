@@ -1,7 +1,7 @@
 //! Splits batches before an operator repeats a large value for each of their rows.
 //!
-//! A constant, the build side of a join and the columns beside an UNNEST are copied once for each output row: 200 KB for 8,192 rows
-//! are 1.6 GB in one allocation, which nothing can interrupt.
+//! A constant, the build side of a join and the columns alongside an UNNEST are copied once per output row. For 8,192 rows, 200
+//! KB becomes 1.6 GB in one allocation, which cannot be interrupted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,12 +22,12 @@ use stevedore_types::Error;
 use super::wrapped_exec::{Plan, wrap};
 use crate::query::error::to_datafusion;
 
-/// What the copies for one batch may take.
+/// The memory limit for the copies in one batch.
 const COPY_BYTES: usize = 4 * DecodeSpec::BATCH_BYTES;
 /// Smaller constants are ignored: a long IN list is not copied for each row.
 const LARGE_CONSTANT_BYTES: usize = 1024;
 
-/// How many rows a batch may have so that the constants of the plan fit beside each of them.
+/// The maximum rows per batch that still allows the plan's constants to be repeated for each row.
 pub(crate) fn rows_beside_constants(plan: &LogicalPlan) -> DfResult<usize> {
     let mut bytes = 0;
     plan.apply_with_subqueries(|node| {
@@ -50,12 +50,12 @@ fn rows_beside(bytes: usize) -> usize {
     (COPY_BYTES / bytes.max(1)).max(1)
 }
 
-/// The same operator with batches of at most this many rows.
+/// Wraps an operator so that its batches have at most `rows` rows.
 pub(crate) fn with_batch_rows(operator: Plan, rows: usize) -> Plan {
     split(operator, move |batch| Ok(equal_parts(batch, rows)))
 }
 
-/// If the operator is a join or an UNNEST, the same with inputs that it can multiply safely. One row may grow to `limit` bytes.
+/// Splits the input batches of a join or UNNEST so that it can repeat their values safely. One row may grow to `limit` bytes.
 pub(crate) fn with_split_inputs(operator: Plan, limit: usize) -> DfResult<Plan> {
     let any = operator.as_any();
     if let Some(unnest) = any.downcast_ref::<UnnestExec>() {
@@ -154,7 +154,7 @@ enum Sizes<'a> {
 }
 
 impl<'a> Sizes<'a> {
-    /// In bytes.
+    /// Measures values in bytes.
     fn of(column: &'a ArrayRef) -> Self {
         match column.data_type() {
             DataType::Utf8 => Self::Each(column.as_string::<i32>().offsets()),
@@ -165,7 +165,7 @@ impl<'a> Sizes<'a> {
         }
     }
 
-    /// In elements.
+    /// Measures lists in elements.
     fn of_lists(column: &'a ArrayRef) -> Self {
         match column.data_type() {
             DataType::List(_) => Self::Each(column.as_list::<i32>().offsets()),

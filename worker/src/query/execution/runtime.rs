@@ -1,8 +1,8 @@
-//! The threads that compute.
+//! The threads that run queries.
 //!
-//! DataFusion's work is CPU-bound and would starve the I/O threads of tokio, so it runs on a runtime
-//! of its own with one thread a core. Files are read on the I/O runtime all the same (see
-//! `table_scan`), and results cross over by bounded channels. Planning never yields, so it gets a thread for each query.
+//! DataFusion's work is CPU-bound and would starve tokio's I/O threads, so it runs on a separate runtime with one thread per
+//! core. Files are still read on the I/O runtime (see `table_scan`), and results cross over through bounded channels. Planning
+//! never yields, so it gets one thread per query.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::control::Control;
 
-/// DataFusion recurses over plans, and views of views make deep ones. Only the part that is used takes memory.
+/// DataFusion recurses over plans, and nested views produce deep plans. Only the used part of a stack takes memory.
 const STACK_BYTES: usize = 64 << 20;
-/// A runtime that starts no task for so long has all its threads in calls that do not yield.
+/// If a runtime starts no task for this long, all its threads are in calls that do not yield.
 const BLOCKED_AFTER: Duration = Duration::from_millis(500);
 
 /// The runtime that new queries use.
@@ -31,12 +31,12 @@ impl CpuThreads {
         Ok(Self { threads, current: Mutex::new(CpuRuntime::new(threads)?) })
     }
 
-    /// For planning, which does not need the runtime's own threads.
+    /// Returns the runtime even if it is blocked. Planning does not need the runtime's own threads.
     pub(crate) fn current(&self) -> Arc<CpuRuntime> {
         Arc::clone(&self.current.lock())
     }
 
-    /// A runtime that is not blocked. A blocked one is replaced, and ends with its last query.
+    /// Returns a runtime that is not blocked. A blocked one is replaced, and shuts down after its last query.
     pub(crate) async fn responsive(&self) -> Result<Arc<CpuRuntime>> {
         let probed = self.current();
         if tokio::time::timeout(BLOCKED_AFTER, probed.spawn(async {})).await.is_ok() {
@@ -65,7 +65,7 @@ impl CpuRuntime {
             .worker_threads(threads.max(1))
             .thread_name("stevedore-cpu")
             .thread_stack_size(STACK_BYTES)
-            // A task runs for milliseconds at a time, and a new query must not wait for dozens of those turns.
+            // A task runs for milliseconds at a time, and a new query must not wait for dozens of such polls.
             .global_queue_interval(2)
             .enable_all()
             .build()
@@ -74,7 +74,7 @@ impl CpuRuntime {
         Ok(Arc::new(Self { runtime: Some(runtime), handle }))
     }
 
-    /// Runs a step of planning on a thread of its own. Returns as soon as the query is stopped; the thread ends at its next check.
+    /// Runs a planning step on its own thread. Returns as soon as the query is stopped, and the thread exits at its next check.
     pub(crate) async fn plan<T: Send + 'static>(
         self: &Arc<Self>,
         control: &Arc<Control>,

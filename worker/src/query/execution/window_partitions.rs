@@ -1,7 +1,7 @@
 //! Computes window functions that need a whole partition, such as `sum(x) OVER (PARTITION BY k)`, a few partitions at a time.
 //!
-//! DataFusion's operator holds all of its input and reserves nothing. That input is sorted by the partition keys, so the rows
-//! before a change of key are complete.
+//! DataFusion's operator buffers its entire input without reserving memory. That input is sorted by the partition keys, so all
+//! partitions before a key change are complete.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::query::error::to_datafusion;
 /// The assumed size of one result of a window function.
 const RESULT_BYTES: usize = 8;
 
-/// If the operator is such a window, one that holds at most `limit` bytes and fails for a larger partition.
+/// Replaces such a window operator with one that buffers at most `limit` bytes and fails on a larger partition.
 pub(crate) fn by_partition(operator: Plan, limit: usize) -> Plan {
     if !operator.as_any().is::<WindowAggExec>() {
         return operator;
@@ -54,7 +54,7 @@ struct Windows {
     /// All have the same partition keys.
     functions: Vec<Arc<dyn WindowExpr>>,
     schema: SchemaRef,
-    /// The rows of the last partition so far; no batch is empty.
+    /// The rows of the last partition so far. None of the batches is empty.
     pending: Vec<RecordBatch>,
     pending_bytes: usize,
     is_exhausted: bool,
@@ -104,9 +104,9 @@ impl Windows {
         keys.iter().map(|key| key.evaluate(batch)?.into_array(batch.num_rows())).collect()
     }
 
-    /// `None` if the batch and the pending rows are all of one partition.
+    /// Returns `None` if the batch and the pending rows all belong to one partition.
     fn start_of_last_partition(&self, batch: &RecordBatch) -> DfResult<Option<usize>> {
-        // One more row in front shows whether the key changes with the first row.
+        // Prepend the previous row to detect a key change at the first row.
         let before = match self.pending.last() {
             Some(last) => last.slice(last.num_rows() - 1, 1),
             None => batch.slice(0, 1),

@@ -1,4 +1,4 @@
-//! An operator that is executed through a function of ours. In plans and in EXPLAIN ANALYZE it appears as the operator itself.
+//! Wraps the execution of an operator in one of our functions. Plans and EXPLAIN ANALYZE show the operator itself.
 
 use std::any::Any;
 use std::fmt;
@@ -14,7 +14,8 @@ pub(crate) type Plan = Arc<dyn ExecutionPlan>;
 
 type Execute = dyn Fn(&Plan, usize, Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> + Send + Sync;
 
-/// Wraps an operator of an optimized plan. `execute` gets the operator and the partition, and must keep schema and order.
+/// Wraps an operator of an optimized plan. `execute` receives the operator and the partition, and must preserve schema and
+/// order.
 pub(crate) fn wrap(
     operator: Plan,
     execute: impl Fn(&Plan, usize, Arc<TaskContext>) -> DfResult<SendableRecordBatchStream>

@@ -1,4 +1,5 @@
-//! Division: `a / b` gives a DOUBLE of any numbers but decimals, `a DIV b` the whole part. Both refuse zero.
+//! Division. `a / b` returns a DOUBLE for all numbers except decimals, and `a DIV b` returns the integer part. Both fail on a
+//! zero divisor.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -17,9 +18,9 @@ use stevedore_types::{Error, Result};
 use super::kernel::scalar_of;
 use crate::query::error::{division_by_zero, to_datafusion};
 
-/// The name of the function that `/` is.
+/// The name of the function that implements `/`.
 pub(crate) const DIVIDE: &str = "__divide";
-/// The name of the function that `DIV` is.
+/// The name of the function that implements `DIV`.
 pub(crate) const DIV: &str = "__div";
 
 pub(super) fn functions() -> Vec<ScalarUDF> {
@@ -33,7 +34,7 @@ pub(super) fn functions() -> Vec<ScalarUDF> {
         .into()
 }
 
-/// Whether `/` of these types is a DOUBLE; decimals divide as decimals.
+/// Whether `/` on these types returns a DOUBLE. Decimals use decimal division.
 pub(crate) fn divides_as_double(left: &DataType, right: &DataType) -> bool {
     let plain = |ty: &DataType| ty.is_integer() || ty.is_floating();
     plain(left) && plain(right)
@@ -41,7 +42,7 @@ pub(crate) fn divides_as_double(left: &DataType, right: &DataType) -> bool {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Division {
-    /// DIV.
+    /// True for DIV.
     whole: bool,
     signature: Signature,
 }
@@ -84,7 +85,7 @@ impl ScalarUDFImpl for Division {
         &self.signature
     }
 
-    /// Text is read as a number before it comes here.
+    /// Strings have already been cast to numbers at this point.
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
         let is_known = |ty: &DataType| ty.is_numeric() || ty.is_null() || *ty == DataType::Utf8;
         if types.len() != 2 || !types.iter().all(is_known) {

@@ -1,8 +1,9 @@
-//! Functions of DataFusion's, and `space`, the size of whose results an argument says: `lpad('a', 1000000000)`.
+//! Limits functions whose result size is set by an argument, such as `lpad('a', 1000000000)`. These are DataFusion's functions
+//! and `space`.
 //!
-//! Comes in: any function. Goes out: the same, which looks at its arguments first where it is one of these,
-//! and refuses what would take more than [`RESULT_BYTES`] for the rows at hand. Weighing may take a result
-//! for larger than it is, but only by what a character, or an element, may take.
+//! Takes any function and, if it is one of these, wraps it. The wrapper checks the arguments first and rejects a call whose
+//! results would exceed [`RESULT_BYTES`] for the current rows. The size may be overestimated, but only by assuming the maximum
+//! size of a character or element.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -29,16 +30,16 @@ use stevedore_types::Error;
 use super::text::cached;
 use crate::query::error::to_datafusion;
 
-/// What the results of a function may take for a batch of rows.
+/// The maximum size of a function's results for one batch.
 const RESULT_BYTES: usize = 8 * DecodeSpec::BATCH_BYTES;
-/// What an element of a list takes beside text and the like.
+/// The size of a list element, excluding variable-length data.
 const ELEMENT_BYTES: usize = 8;
 const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
 
-/// How large the results for the rows at hand would be.
+/// Estimates the size of the results for the current rows.
 type SizeEstimator = fn(&Arguments<'_>) -> DfResult<usize>;
 
-/// The function, bounded if it is one of those that must be.
+/// Wraps the function in a size check if it needs one.
 pub(crate) fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     let weigh: SizeEstimator = match function.name() {
         "repeat" => repeated_text,
@@ -60,7 +61,7 @@ fn repeated_text(arguments: &Arguments<'_>) -> DfResult<usize> {
 }
 
 fn padded(arguments: &Arguments<'_>) -> DfResult<usize> {
-    // `space(n)` has its length first, and characters of one byte; of others one takes up to four.
+    // `space(n)` takes the length first and produces one-byte characters. In the other functions a character takes up to four.
     let (length, bytes) = if arguments.count() == 1 { (0, 1) } else { (1, arguments.character_bytes()?) };
     Ok(total(&arguments.numbers(length)?, &[bytes]))
 }
@@ -80,7 +81,7 @@ fn replaced(arguments: &Arguments<'_>) -> DfResult<usize> {
 
 fn replaced_matches(arguments: &Arguments<'_>) -> DfResult<usize> {
     let replacements = arguments.texts(2)?;
-    // A reference to a group stands for at most the whole match.
+    // A group reference expands to at most the whole match.
     let references = |text: Option<&str>| text.map_or(0, |text| text.matches(['\\', '$']).count());
     let references: Vec<usize> = replacements.as_string::<i64>().iter().map(references).collect();
     let (sizes, new) = (arguments.sizes(0)?, arguments.sizes(2)?);
@@ -98,7 +99,7 @@ fn replaced_matches(arguments: &Arguments<'_>) -> DfResult<usize> {
             others if others.is_empty() => text_at(&patterns, row).to_owned(),
             others => format!("(?{others}){}", text_at(&patterns, row)),
         };
-        // The function itself reports a wrong pattern.
+        // The function itself reports an invalid pattern.
         let Some(regex) =
             cached(&mut known, &pattern, |pattern| Ok(Regex::new(pattern).ok())).map_err(to_datafusion)?
         else {
@@ -114,7 +115,7 @@ fn replaced_matches(arguments: &Arguments<'_>) -> DfResult<usize> {
     Ok(total(&counts, &new).saturating_add(total(&matched, &references)))
 }
 
-/// The text of a row, of a column from [`Arguments::texts`].
+/// Returns a row's string from a column that [`Arguments::texts`] returned.
 fn text_at(texts: &ArrayRef, row: usize) -> &str {
     texts.as_string::<i64>().value(row.min(texts.len() - 1))
 }
@@ -147,26 +148,26 @@ fn series(arguments: &Arguments<'_>) -> DfResult<usize> {
     let elements = (0..arguments.rows()).filter_map(|row| {
         let (start, stop, step) = (at(&start, row)?, at(&stop, row)?, at(&step, row)?);
         let span = stop - start;
-        // A step of nothing is refused by the function, and one that leads away gives nothing.
+        // The function rejects a zero step, and a step in the wrong direction produces no elements.
         (step != 0 && (span < 0) == (step < 0))
             .then(|| usize::try_from(span / step + 1).unwrap_or(usize::MAX))
     });
     Ok(elements.fold(0_usize, usize::saturating_add).saturating_mul(ELEMENT_BYTES))
 }
 
-/// The sum of the products of two columns, one of which may be one value for every row.
+/// The sum of the row-wise products of two columns, one of which may be a constant.
 fn total(left: &[usize], right: &[usize]) -> usize {
     let rows = left.len().max(right.len());
     (0..rows).fold(0, |sum: usize, row| sum.saturating_add(at(left, row).saturating_mul(at(right, row))))
 }
 
-/// The value of a row, of a column that may be one value for every row.
+/// Returns a row's value from a column that may be a constant.
 fn at<T: Copy + Default>(values: &[T], row: usize) -> T {
     let place = if values.len() == 1 { 0 } else { row };
     values.get(place).copied().unwrap_or_default()
 }
 
-/// The arguments of a call. Those that are constant are one value.
+/// The arguments of a call. A constant argument has a single value.
 struct Arguments<'a>(&'a ScalarFunctionArgs);
 
 impl Arguments<'_> {
@@ -187,7 +188,7 @@ impl Arguments<'_> {
         }
     }
 
-    /// Counts; nothing where a row has none.
+    /// An argument as counts. NULL and negative values become 0.
     fn numbers(&self, index: usize) -> DfResult<Vec<usize>> {
         let array = self.array(index)?;
         if let Some(numbers) = array.as_primitive_opt::<UInt64Type>() {
@@ -199,7 +200,7 @@ impl Arguments<'_> {
         Ok(numbers.iter().map(|number| usize::try_from(number.unwrap_or(0)).unwrap_or(0)).collect())
     }
 
-    /// Elements of lists.
+    /// The number of elements in each list.
     fn lengths(&self, index: usize) -> DfResult<Vec<usize>> {
         let array = self.array(index)?;
         match array.data_type() {
@@ -208,7 +209,7 @@ impl Arguments<'_> {
         }
     }
 
-    /// Bytes of the values.
+    /// The size of each value in bytes.
     fn sizes(&self, index: usize) -> DfResult<Vec<usize>> {
         let array = self.array(index)?;
         Ok(match array.data_type() {
@@ -227,7 +228,7 @@ impl Arguments<'_> {
         })
     }
 
-    /// Bytes of the values as elements of a list.
+    /// The size of each value as a list element, in bytes.
     fn element_sizes(&self, index: usize) -> DfResult<Vec<usize>> {
         let sizes = self.sizes(index)?;
         Ok(sizes.into_iter().map(|size| size.saturating_add(ELEMENT_BYTES)).collect())
@@ -237,7 +238,7 @@ impl Arguments<'_> {
         Ok(cast(&self.array(index)?, &DataType::LargeUtf8)?)
     }
 
-    /// What a character of the texts may take.
+    /// The maximum size of a character in the string arguments.
     fn character_bytes(&self) -> DfResult<usize> {
         for index in [0, 2] {
             if index < self.count() && !self.texts(index)?.as_string::<i64>().is_ascii() {
@@ -247,7 +248,7 @@ impl Arguments<'_> {
         Ok(1)
     }
 
-    /// Numbers as they are, times and spans of time in nanoseconds.
+    /// Returns numbers unchanged, and times and intervals in nanoseconds.
     fn points(&self, index: usize) -> DfResult<Vec<Option<i128>>> {
         let array = self.array(index)?;
         let scale = match array.data_type() {
@@ -273,7 +274,7 @@ impl Arguments<'_> {
     }
 }
 
-/// The least time that a step takes.
+/// The minimum duration of a step.
 fn step(months: i32, days: i32, nanoseconds: i64) -> i128 {
     let parts = [
         i128::from(months) * 28 * DAY_NANOSECONDS,
@@ -299,7 +300,7 @@ struct Bounded {
     weigh: SizeEstimator,
 }
 
-// How a function is weighed follows from what it is.
+// The size estimator is determined by the function.
 impl PartialEq for Bounded {
     fn eq(&self, other: &Self) -> bool {
         self.function == other.function

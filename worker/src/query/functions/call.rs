@@ -1,7 +1,7 @@
-//! One evaluation of a function: its arguments as columns of a known layout, and its values row by row.
+//! One evaluation of a function: typed access to its argument columns, and row-by-row construction of its result.
 //!
-//! A constant argument is one value and is not repeated. A row with a NULL argument is NULL, unless the
-//! function looks at NULLs itself. The first row that is wrong ends a batch, but of a `try_` function.
+//! A constant argument is a single value and is not repeated. A row with a NULL argument yields NULL, unless the function
+//! handles NULLs itself. The first bad row fails the batch, except in a `try_` function.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use stevedore_types::{Error, Result};
 use super::kernel;
 use crate::query::planning::normalize::natural_field;
 
-/// One evaluation.
+/// One evaluation of a function on a batch.
 pub(super) struct Call<'a> {
     pub(super) name: &'a str,
     pub(super) zone: Zone,
@@ -34,9 +34,9 @@ pub(super) struct Call<'a> {
 #[derive(Clone)]
 pub(super) struct Argument {
     pub(super) array: ArrayRef,
-    /// Describes the array.
+    /// The field of `array`.
     pub(super) field: FieldRef,
-    /// One value for every row.
+    /// Whether one value applies to every row.
     pub(super) constant: bool,
 }
 
@@ -59,7 +59,7 @@ impl Argument {
         }
     }
 
-    /// The argument as numbers.
+    /// The argument as a numeric column.
     pub(super) fn column<P: ArrowPrimitiveType>(&self) -> Result<Column<'_, PrimitiveArray<P>>> {
         let array = self.array.as_primitive_opt::<P>();
         let array = array.ok_or_else(|| Error::internal("an argument was cast to an unexpected type"))?;
@@ -67,7 +67,7 @@ impl Argument {
     }
 }
 
-/// An argument of a known layout.
+/// An argument with a known array type.
 #[derive(Clone, Copy)]
 pub(super) struct Column<'a, A> {
     array: &'a A,
@@ -78,7 +78,7 @@ impl<'a, A: Array> Column<'a, A>
 where
     &'a A: ArrayAccessor,
 {
-    /// The value of a row that is not NULL.
+    /// The value of a non-NULL row.
     pub(super) fn at(&self, row: usize) -> <&'a A as ArrayAccessor>::Item {
         self.array.value(if self.constant { 0 } else { row })
     }
@@ -119,13 +119,13 @@ impl Call<'_> {
         self.arguments.len()
     }
 
-    /// The array of an argument, one value where it is a constant, and its field.
+    /// Returns an argument's array, its field and whether it is a constant. A constant's array has one value.
     pub(super) fn raw(&self, index: usize) -> Result<(&ArrayRef, &FieldRef, bool)> {
         let argument = self.argument(index)?;
         Ok((&argument.array, &argument.field, argument.constant))
     }
 
-    /// The array of an argument with a value for every row.
+    /// Returns an argument's array, expanded to one value per row.
     pub(super) fn full(&self, index: usize) -> Result<ArrayRef> {
         let (array, _, constant) = self.raw(index)?;
         if !constant || self.rows == 1 {
@@ -135,7 +135,8 @@ impl Call<'_> {
         Ok(compute::take(array, &places, None)?)
     }
 
-    /// The same call with an argument of [`super::definition::Kind::Any`] cast to the type that its own asks for.
+    /// Returns the call with one [`super::definition::Kind::Any`] argument cast to the type that `to` derives from its current
+    /// type.
     pub(super) fn read_as(&self, index: usize, to: impl Fn(&SqlType) -> SqlType) -> Result<Self> {
         let mut arguments = self.arguments.clone();
         if let Some(argument) = arguments.get_mut(index) {
@@ -145,7 +146,7 @@ impl Call<'_> {
         Ok(Self { arguments, ..*self })
     }
 
-    /// An argument as another type, beside the one that its kind asks for. Messages do not name the function.
+    /// Casts an argument to a type other than the one that its kind requires. Error messages do not name the function.
     pub(super) fn argument_as(&self, index: usize, to: &SqlType) -> Result<Argument> {
         let Argument { array, field, constant } = self.argument(index)?;
         let cast = kernel::cast(array, field, to, self.options)?;
@@ -185,7 +186,7 @@ impl Call<'_> {
         self.column(index, |array| array.as_primitive_opt())
     }
 
-    /// An argument that may be left out.
+    /// Returns an optional integer argument.
     pub(super) fn optional_int(&self, index: usize) -> Result<Option<Column<'_, PrimitiveArray<Int64Type>>>> {
         (index < self.count()).then(|| self.int(index)).transpose()
     }
@@ -210,7 +211,7 @@ impl Call<'_> {
         }
     }
 
-    /// `md5 of 'x': reason`.
+    /// Builds an error of the form `md5 of 'x': reason`.
     pub(super) fn wrong(&self, value: impl std::fmt::Display, reason: impl std::fmt::Display) -> Error {
         let value: String = value.to_string().chars().take(100).collect();
         Error::invalid(format!("{} of '{value}': {reason}", self.name))
@@ -240,7 +241,7 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// A text for each row, which the body appends to an empty buffer; `false` is NULL.
+    /// Builds a string column. For each row, `body` appends to an empty buffer, or returns `false` for NULL.
     pub(super) fn texts(&self, mut body: impl FnMut(usize, &mut String) -> Result<bool>) -> Result<ArrayRef> {
         let mut builder = StringBuilder::with_capacity(self.rows, self.rows * 16);
         let mut buffer = String::new();
@@ -275,7 +276,7 @@ impl Call<'_> {
         )?)
     }
 
-    /// Integers, brought to the type of the result.
+    /// Builds an integer column, cast to the result type.
     pub(super) fn integers(&self, body: impl FnMut(usize) -> Result<Option<i64>>) -> Result<ArrayRef> {
         self.values::<Int64Type>(body)
     }

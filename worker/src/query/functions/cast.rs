@@ -1,8 +1,8 @@
-//! `__cast(expr, 'TYPE')` and `__try_cast(expr, 'TYPE')`, which every `::` and CAST is rendered to, and
-//! the functions that are casts by another name: `to_timestamp`, `to_date`, ….
+//! `__cast(expr, 'TYPE')` and `__try_cast(expr, 'TYPE')`, which every `::` and CAST is rendered as, and the functions that are
+//! casts under another name: `to_timestamp`, `to_date`, ….
 //!
-//! The type is a literal, so the result's type (and the extension of VARIANT) is known when the query
-//! is planned. A value that cannot be cast fails the query, or is NULL under TRY.
+//! The type is a literal, so the result type (including the VARIANT extension type) is known at planning time. A value that
+//! cannot be cast fails the query, or becomes NULL under TRY.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::query::planning::normalize::natural_field;
 
 /// The name of the strict cast.
 pub(crate) const CAST: &str = "__cast";
-/// The name of the cast that gives NULL where the strict one fails.
+/// The name of the cast that returns NULL where the strict one fails.
 pub(crate) const TRY_CAST: &str = "__try_cast";
 
 pub(super) fn functions(options: &CastOptions) -> Vec<ScalarUDF> {
@@ -67,14 +67,15 @@ pub(super) fn functions(options: &CastOptions) -> Vec<ScalarUDF> {
     functions
 }
 
-/// The same cast for fields of text files, whose numbers and dates are written so; `None` for other functions.
+/// Returns the cast for fields of text files, whose numbers and dates use `notation`. Returns `None` if the function is not a
+/// cast.
 pub(crate) fn cast_of_fields(function: &ScalarUDF, notation: Notation) -> Option<ScalarUDF> {
     let cast = function.inner().as_any().downcast_ref::<CastFunction>()?;
     Some(ScalarUDF::new_from_impl(CastFunction { notation, ..cast.clone() }))
 }
 
-/// The same cast with a rule for numbers that become timestamps; `None` for other functions. TRY_CAST takes no inferred
-/// unit: it would turn the numbers of other units into NULL.
+/// Returns the cast with a rule for converting numbers to timestamps, or `None` if the function is not a cast. TRY_CAST does
+/// not take an inferred unit, because it would turn numbers in other units into NULL.
 pub(crate) fn cast_with_epochs(function: &ScalarUDF, arguments: usize, epochs: &Epochs) -> Option<ScalarUDF> {
     let function = super::dates::without_format(function).filter(|_| arguments == 1).unwrap_or(function);
     let cast = function.inner().as_any().downcast_ref::<CastFunction>()?;
@@ -85,7 +86,7 @@ pub(crate) fn cast_with_epochs(function: &ScalarUDF, arguments: usize, epochs: &
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct CastFunction {
     name: String,
-    /// The type, where the name says it.
+    /// The target type, if the function's name implies it.
     fixed: Option<SqlType>,
     lenient: bool,
     timezone: String,
@@ -144,7 +145,7 @@ impl ScalarUDFImpl for CastFunction {
         &self.signature
     }
 
-    /// An unaliased cast is named after what it casts, as `SELECT a::INT` is in the dialect.
+    /// An unaliased cast is named after its operand, as `SELECT a::INT` is in the dialect.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
         match (&self.fixed, args) {
             (None, [value, Expr::Literal(ty, _)]) => Ok(format!(
@@ -200,7 +201,7 @@ impl ScalarUDFImpl for CastFunction {
         Ok(ColumnarValue::Array(outcome.values))
     }
 
-    /// Casts that lose nothing become DataFusion's own, which pruning sees through.
+    /// Lossless casts become DataFusion's own casts, which pruning can see through.
     fn simplify(&self, mut args: Vec<Expr>, info: &SimplifyContext) -> DfResult<ExprSimplifyResult> {
         let Some(Expr::Literal(literal, _)) = args.get(1) else {
             return Ok(ExprSimplifyResult::Original(args));
@@ -219,7 +220,7 @@ impl ScalarUDFImpl for CastFunction {
     }
 }
 
-/// Strings are left out: VARIANT and VARCHAR look the same here and are not.
+/// Strings are excluded, because VARIANT and VARCHAR have the same Arrow type here.
 fn loses_nothing(from: &DataType, to: &DataType) -> bool {
     use DataType::{
         Boolean, Date32, Float32, Float64, Int8, Int16, Int32, Int64, UInt8, UInt16, UInt32, UInt64,

@@ -1,7 +1,7 @@
-//! A long chain of checked arithmetic, `a + b - c + …`, as one call.
+//! Evaluates a long chain of checked arithmetic, `a + b - c + …`, as one call.
 //!
-//! Whenever DataFusion needs the type of a call, it renders the name of every call below it. Each pass over nested calls therefore
-//! takes time that grows with the cube of their number.
+//! Whenever DataFusion needs the type of a call, it renders the name of every call below it. Each pass over nested calls
+//! therefore takes time that is cubic in their number.
 
 use std::any::Any;
 use std::fmt::Write;
@@ -20,10 +20,10 @@ use stevedore_types::sql_type::SqlType;
 
 use super::checked::{Arithmetic, Checked};
 
-/// Shorter chains stay nested, so that their common parts are computed once.
+/// Shorter chains stay nested, so that their common subexpressions are computed once.
 const MIN_OPERATIONS: usize = 8;
 
-/// The operation and the operands of a call of checked arithmetic.
+/// Returns the operation and operands of a checked arithmetic call.
 fn binary_call(expr: &Expr) -> Option<(Arithmetic, &Expr, &Expr)> {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return None };
     let [left, right] = args.as_slice() else { return None };
@@ -33,7 +33,7 @@ fn binary_call(expr: &Expr) -> Option<(Arithmetic, &Expr, &Expr)> {
         .map(|found| (found, left, right))
 }
 
-/// The first operand, and each operation with its right operand, the last one first.
+/// Returns the first operand, and each operation with its right operand in reverse order.
 fn steps(mut expr: &Expr) -> (&Expr, Vec<(Arithmetic, &Expr)>) {
     let mut steps = Vec::new();
     while let Some((operation, left, right)) = binary_call(expr) {
@@ -50,7 +50,7 @@ fn result_type(operation: Arithmetic, left: DataType, right: DataType) -> DfResu
     operation.result(&types).ok_or_else(error)
 }
 
-/// Whether the expression is a VARIANT, without rendering the names of a chain: no operator returns one.
+/// Whether the expression is a VARIANT. No operator returns one, so the names of a chain need not be rendered.
 pub(crate) fn is_variant(expr: &Expr, schema: &dyn ExprSchema) -> bool {
     let is_operation = matches!(expr, Expr::BinaryExpr(_)) || binary_call(expr).is_some();
     let has_type = |(_, field): (_, FieldRef)| SqlType::from_arrow_field(&field) == Ok(SqlType::Variant);
@@ -68,7 +68,7 @@ pub(crate) fn type_of(expr: &Expr, schema: &dyn ExprSchema) -> DfResult<DataType
     steps.into_iter().rev().try_fold(first.get_type(schema)?, step)
 }
 
-/// Replaces each long chain in the expression by one call with the same name, type and values.
+/// Replaces each long chain in the expression with one call that has the same name, type and values.
 pub(crate) fn flatten(expr: Expr) -> DfResult<Transformed<Expr>> {
     expr.transform_down(|expr| {
         let (first, steps) = steps(&expr);
@@ -94,7 +94,7 @@ struct Chain {
 }
 
 impl Chain {
-    /// Splits the arguments into the first one, and the others with their operations.
+    /// Splits the arguments into the first one and the rest, each paired with its operation.
     fn steps<T>(
         &self,
         arguments: impl IntoIterator<Item = T>,

@@ -1,10 +1,9 @@
-//! `+`, `-`, `*` and unary minus of integers and decimals, and `/` of decimals, where a result that its type
-//! cannot hold is an error that names the operation and its values. DataFusion's own wrap around.
+//! Overflow-checked `+`, `-`, `*` and unary minus for integers and decimals, and `/` for decimals. An overflow is an error that
+//! names the operation and its values, whereas DataFusion's operators wrap around.
 //!
-//! Owns: the types of results. Of integers it is the next wider type, BIGINT at most, signed where a side is
-//! signed or one is subtracted; of decimals it is DataFusion's. Everything else (dates, intervals, floating
-//! point) stays DataFusion's. The functions are planned in place of the operators by
-//! [`crate::query::planning::variant_coercion`].
+//! This module defines the result types. For integers it is the next wider type, up to BIGINT, and it is signed if an operand
+//! is signed or the operation subtracts. For decimals it is DataFusion's. DataFusion still handles all other types (dates,
+//! intervals, floating point). [`crate::query::planning::variant_coercion`] replaces the operators with these functions.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -31,22 +30,22 @@ use super::kernel::scalar_of;
 use crate::query::error::{division_by_zero, to_datafusion};
 use crate::query::execution::control::check_planning;
 
-/// An operation that is checked.
+/// An overflow-checked operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Arithmetic {
     Add,
     Subtract,
     Multiply,
-    /// Of decimals.
+    /// For decimals only.
     Divide,
-    /// With zero on the left.
+    /// Treated as subtraction from zero.
     Negate,
 }
 
 impl Arithmetic {
     pub(crate) const ALL: [Self; 5] = [Self::Add, Self::Subtract, Self::Multiply, Self::Divide, Self::Negate];
 
-    /// The operation that an operator of two sides is.
+    /// The operation for a binary operator.
     pub(crate) fn of(op: Operator) -> Option<Self> {
         Some(match op {
             Operator::Plus => Self::Add,
@@ -57,7 +56,7 @@ impl Arithmetic {
         })
     }
 
-    /// The name of its function.
+    /// The name of the function that implements it.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Add => "__add",
@@ -86,7 +85,7 @@ impl Arithmetic {
         }
     }
 
-    /// The type of the result; `None` where the operation on these types is not one of ours.
+    /// The result type, or `None` if this module does not handle the operation on these types.
     pub(crate) fn result(self, operands: &[DataType]) -> Option<DataType> {
         match operands {
             [operand] if self == Self::Negate => negated(operand),
@@ -136,12 +135,12 @@ fn negated(ty: &DataType) -> Option<DataType> {
     }
 }
 
-/// Bytes of an integer.
+/// The width of an integer type in bytes.
 fn width(ty: &DataType) -> usize {
     ty.primitive_width().unwrap_or(8)
 }
 
-/// A side of an operation: a column, or one value for every row.
+/// An operand: a column or a constant.
 #[derive(Clone)]
 struct Operand {
     array: ArrayRef,
@@ -187,7 +186,7 @@ impl Checked {
         Self { operation, signature: Signature::user_defined(Volatility::Immutable) }
     }
 
-    /// The result, which has this type.
+    /// Computes the result, which has type `ty`.
     pub(super) fn invoke(&self, args: &[ColumnarValue], ty: &DataType) -> DfResult<ColumnarValue> {
         let constant = args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
         let operands = args
@@ -238,7 +237,7 @@ impl Checked {
             .hint(format!("cast an operand to {wider}"))
     }
 
-    /// The values; an arithmetic overflow where one does not fit.
+    /// Computes the values. Returns an arithmetic overflow error if one does not fit.
     fn compute(&self, operands: &[Operand], ty: &DataType) -> std::result::Result<ArrayRef, ArrowError> {
         match operands {
             [operand] => self.negate(operand, ty),
@@ -250,7 +249,7 @@ impl Checked {
 
     fn negate(&self, operand: &Operand, ty: &DataType) -> std::result::Result<ArrayRef, ArrowError> {
         match operand.array.data_type() {
-            // The least BIGINT is the negative of a value that no BIGINT holds.
+            // The minimum BIGINT is the negation of a value that does not fit in BIGINT.
             DataType::UInt64 => {
                 let zero =
                     Operand { array: Arc::new(PrimitiveArray::<Int64Type>::from(vec![0])), constant: true };
@@ -271,7 +270,7 @@ impl Checked {
         if lossy(left) || lossy(right) {
             return exact(self.operation, left, right);
         }
-        // The result of sides half as wide always fits.
+        // The result always fits if the operands are half as wide.
         let fits = width(ty) >= 2 * width(left.array.data_type()).max(width(right.array.data_type()));
         let (left, right) = (left.cast(ty)?, right.cast(ty)?);
         match (self.operation, fits) {
@@ -307,7 +306,7 @@ impl Checked {
     }
 }
 
-/// BIGINT of sides one of which may be beyond it.
+/// Computes a BIGINT result where one operand may be outside the BIGINT range.
 fn exact(
     operation: Arithmetic,
     left: &Operand,
@@ -341,7 +340,7 @@ fn whole_numbers(array: &ArrayRef) -> std::result::Result<Vec<Option<i128>>, Arr
     Ok(array.as_primitive::<Int64Type>().iter().map(|value| value.map(i128::from)).collect())
 }
 
-/// Decimals, none of which has more digits than its type; the kernels see to their memory only.
+/// Checks that no decimal exceeds its type's precision. The kernels only check for overflow of the storage type.
 pub(super) fn within_precision(values: ArrayRef) -> std::result::Result<ArrayRef, ArrowError> {
     match values.data_type() {
         DataType::Decimal128(precision, scale) => digits::<Decimal128Type>(&values, *precision, *scale)?,
@@ -356,7 +355,7 @@ fn digits<T: DecimalType + ArrowPrimitiveType>(
     precision: u8,
     scale: i8,
 ) -> std::result::Result<(), ArrowError> {
-    // What has room below the most digits was given enough of them for every value.
+    // A result type below the maximum precision was given enough digits for every value.
     if precision < T::MAX_PRECISION {
         return Ok(());
     }
@@ -380,7 +379,7 @@ impl ScalarUDFImpl for Checked {
         &self.signature
     }
 
-    /// Sides are cast where they are computed with.
+    /// Operands are cast during evaluation.
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
         Ok(types.to_vec())
     }

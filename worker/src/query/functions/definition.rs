@@ -1,10 +1,9 @@
-//! What the scalar functions of the families beside this file have in common.
+//! The shared framework for the scalar functions in the sibling modules.
 //!
-//! Owns: the reading of arguments (each is cast to the kind that its function asks for, so that a VARIANT
-//! or a number may stand where text is wanted), NULL in NULL out, constants that are not repeated for
-//! every row, errors that name the function and the value. Comes in: a table of definitions and the
-//! settings of a statement. Goes out: functions to register. A row that is wrong fails the batch, and
-//! whoever loads rows finds it by halving; a `try_` function gives NULL there.
+//! It casts each argument to the kind that its function requires, so a VARIANT or a number is accepted where a string is
+//! expected. It also propagates NULLs, avoids repeating constants for every row, and builds errors that name the function and
+//! the value. Takes a table of definitions and a statement's settings, and returns functions to register. A bad row fails the
+//! batch, and the loader finds the row by bisection. A `try_` function returns NULL for it instead.
 
 use std::any::Any;
 use std::hash::{Hash, Hasher};
@@ -28,29 +27,29 @@ use super::kernel;
 use crate::query::error::to_datafusion;
 use crate::query::planning::normalize::natural_field;
 
-/// What an argument is read as.
+/// The type that an argument is cast to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// As it stands.
+    /// Unchanged.
     Any,
     /// VARCHAR.
     Text,
-    /// BINARY as it stands, all else as the bytes of its text.
+    /// BINARY is unchanged. Other types become the bytes of their string form.
     Bytes,
     /// BIGINT.
     Int,
     /// DOUBLE.
     Float,
-    /// DATE as it stands, all else as TIMESTAMP.
+    /// DATE is unchanged. Other types become TIMESTAMP.
     Moment,
-    /// VARIANT; text is parsed as JSON.
+    /// VARIANT. A string is parsed as JSON.
     Variant,
-    /// BIGINT where it is an integer, else VARCHAR.
+    /// BIGINT for integers, otherwise VARCHAR.
     Key,
 }
 
 impl Kind {
-    /// What a value of some type is cast to; `None` where it stays as it is.
+    /// The type to cast `from` to, or `None` if no cast is needed.
     fn target(self, from: &SqlType) -> Option<SqlType> {
         Some(match self {
             Self::Any => return None,
@@ -69,19 +68,19 @@ impl Kind {
 type Returns = Arc<dyn Fn(&Inputs<'_>) -> Result<SqlType> + Send + Sync>;
 type Body = Arc<dyn Fn(&Call<'_>) -> Result<ArrayRef> + Send + Sync>;
 
-/// A function.
+/// The definition of a scalar function.
 #[derive(Clone)]
 pub(super) struct Definition {
     name: &'static str,
     aliases: &'static [&'static str],
     kinds: &'static [Kind],
-    /// How many of the last arguments may be left out.
+    /// The number of trailing arguments that may be omitted.
     optional: usize,
-    /// The last kind may stand any number of times more.
+    /// Whether the last argument may be repeated any number of times.
     repeats: bool,
-    /// The body sees NULL arguments; else one makes the result NULL.
+    /// Whether the body receives NULL arguments. Otherwise a NULL argument makes the result NULL.
     sees_nulls: bool,
-    /// A row that is wrong is NULL.
+    /// Whether a bad row yields NULL.
     lenient: bool,
     returns: Returns,
     body: Body,
@@ -127,12 +126,12 @@ impl Definition {
         self
     }
 
-    /// The same under another name, NULL where this one fails.
+    /// Returns a variant under another name that yields NULL where this one fails.
     pub(super) fn lenient(&self, name: &'static str, aliases: &'static [&'static str]) -> Self {
         Self { name, aliases, lenient: true, ..self.clone() }
     }
 
-    /// The function under each of its names, so that columns and messages have the one that was written.
+    /// Returns one function per name, so that column names and messages use the name that the user wrote.
     pub(super) fn functions(&self, options: &CastOptions) -> Vec<ScalarUDF> {
         std::iter::once(self.name)
             .chain(self.aliases.iter().copied())
@@ -165,7 +164,7 @@ impl Definition {
     }
 }
 
-/// The arguments while a query is planned.
+/// The arguments at planning time.
 pub(super) struct Inputs<'a> {
     name: &'a str,
     types: Vec<SqlType>,
@@ -199,12 +198,12 @@ impl Inputs<'_> {
         *self.ty(index) == SqlType::Date
     }
 
-    /// DATE for a DATE, TIMESTAMP for all else.
+    /// DATE for a DATE argument, otherwise TIMESTAMP.
     pub(super) fn moment(&self, index: usize) -> SqlType {
         if self.is_date(index) { SqlType::Date } else { SqlType::Timestamp }
     }
 
-    /// The text of an argument that must be a literal.
+    /// The value of an argument that must be a string literal.
     pub(super) fn literal(&self, index: usize, what: &str) -> Result<&str> {
         let literal = self.literals.get(index).copied().flatten();
         literal
@@ -297,7 +296,7 @@ impl std::fmt::Debug for Function {
     }
 }
 
-// A name stands for one definition; what else tells two functions apart are the settings.
+// A name identifies one definition, so two functions can otherwise differ only in their settings.
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
         self.definition.name == other.definition.name && self.options == other.options
@@ -326,7 +325,7 @@ impl ScalarUDFImpl for Function {
         &self.signature
     }
 
-    /// Arguments are cast where they are read.
+    /// Arguments are cast during evaluation.
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
         Ok(types.to_vec())
     }

@@ -1,5 +1,5 @@
-//! Hashes of text and BINARY, and their hexadecimal and base64 forms. Values of other types are hashed
-//! as their text.
+//! Hashes of strings and BINARY, and their hexadecimal and base64 encodings. Values of other types are hashed in their string
+//! form.
 
 use std::fmt::Write as _;
 
@@ -73,7 +73,7 @@ pub(super) fn definitions() -> Vec<Definition> {
             |call| numbers(call, |bytes| SipHasher13::new().hash(bytes)),
         )
         .or(&["siphash"]),
-        // A number in hexadecimal digits, or the bytes of anything else.
+        // Formats a number in hexadecimal, and hex-encodes the bytes of any other value.
         Definition::new("to_hex", &[Kind::Any], text, to_hex).or(&["hex"]),
         from_hex.lenient("try_unhex", &["try_from_hex"]),
         from_hex,

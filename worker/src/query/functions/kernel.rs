@@ -1,4 +1,4 @@
-//! The one door from expressions to the cast kernels.
+//! The single entry point from expressions to the cast kernels.
 
 use std::sync::Arc;
 
@@ -12,20 +12,19 @@ use stevedore_types::sql_type::SqlType;
 
 use crate::query::scans::storage_types::convert;
 
-/// What a cast gave.
+/// The result of a cast.
 #[derive(Debug)]
 pub(crate) struct Cast {
-    /// The values; NULL in rejected rows.
+    /// The values, with NULL in rejected rows.
     pub values: ArrayRef,
     /// The rejected rows in order, each with its message.
     pub rejects: Vec<(usize, String)>,
 }
 
-/// Casts a value of an expression, which no column's name belongs to: messages read
-/// `invalid value 'b' for INT: invalid digit`.
+/// Casts the value of an expression. There is no column name, so messages read `invalid value 'b' for INT: invalid digit`.
 ///
 /// # Errors
-/// Where no value of the one type can be cast to the other.
+/// Fails if no value of the source type can be cast to the target type.
 pub(crate) fn cast(array: &ArrayRef, field: &Field, to: &SqlType, options: &CastOptions) -> Result<Cast> {
     let context = CastContext { column_number: 0, column_name: String::new() };
     let mut cast = cast_column(array, field, to, options, &context)?;
@@ -36,10 +35,10 @@ pub(crate) fn cast(array: &ArrayRef, field: &Field, to: &SqlType, options: &Cast
     Ok(cast)
 }
 
-/// Casts the values of a column that messages name.
+/// Casts the values of a column, and names the column in messages.
 ///
 /// # Errors
-/// As [`cast`].
+/// Fails like [`cast`].
 pub(crate) fn cast_column(
     array: &ArrayRef,
     field: &Field,
@@ -51,13 +50,13 @@ pub(crate) fn cast_column(
         return Ok(Cast { values: new_null_array(&to.to_arrow(), array.len()), rejects: Vec::new() });
     }
     let result = cast::cast(array, field, to, options, context)?;
-    // Nested values carry the extension of a VARIANT inside their type.
+    // Nested values carry the VARIANT extension inside their type.
     let values = convert(&result.values, &to.to_arrow())?;
     Ok(Cast { values, rejects: result.rejects.map(|r| r.messages).unwrap_or_default() })
 }
 
-/// The only value of an array as a scalar of exactly the array's type (DataFusion's own way drops the
-/// extension of a VARIANT inside a nested value).
+/// Converts a one-value array to a scalar of exactly the array's type. DataFusion's conversion drops the VARIANT extension
+/// inside a nested value.
 pub(crate) fn scalar_of(array: &ArrayRef) -> datafusion::error::Result<ScalarValue> {
     Ok(match array.data_type() {
         DataType::List(_) => ScalarValue::List(Arc::new(array.as_list::<i32>().slice(0, 1))),
@@ -70,7 +69,7 @@ pub(crate) fn scalar_of(array: &ArrayRef) -> datafusion::error::Result<ScalarVal
     })
 }
 
-/// The declared field, unless the array has another type than was declared (a view of a string).
+/// Returns the declared field, unless the array has a different type than declared (a string view).
 pub(super) fn typed_field(field: &FieldRef, array: &ArrayRef) -> FieldRef {
     if field.data_type() == array.data_type() {
         return Arc::clone(field);

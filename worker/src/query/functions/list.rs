@@ -1,4 +1,4 @@
-//! `__functions()`: the functions of a session as a table, which coordinators show as `system.functions`.
+//! `__functions()` lists a session's functions as a table, which coordinators expose as `system.functions`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::Expr;
 
-/// The functions that a query may call, each with whether it is an aggregate.
+/// The functions that a query may call, each with a flag for aggregates.
 pub(crate) fn of(state: &SessionState) -> BTreeMap<String, bool> {
     let others = state.scalar_functions().keys().chain(state.window_functions().keys());
     let aggregates = state.aggregate_functions().keys().map(|name| (name.clone(), true));
@@ -21,7 +21,7 @@ pub(crate) fn of(state: &SessionState) -> BTreeMap<String, bool> {
         .collect()
 }
 
-/// The session with the table function, once it has all others.
+/// Adds the table function to a session. All other functions must already be registered.
 pub(crate) fn added_to(mut state: SessionState) -> SessionState {
     state.register_udtf("__functions", Arc::new(List(of(&state))));
     state

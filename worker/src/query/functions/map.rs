@@ -1,4 +1,4 @@
-//! Maps as they are written, `{key: value, …}`: keys and values may be computed from the row.
+//! Map literals, `{key: value, …}`. Keys and values may be computed from the row.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ fn map_type(inputs: &Inputs<'_>) -> Result<SqlType> {
     Ok(SqlType::Map(Box::new(of(0)), Box::new(of(1))))
 }
 
-/// A type that holds the values of both.
+/// A type that can hold the values of both types.
 fn common(a: SqlType, b: SqlType) -> SqlType {
     match (&a, &b) {
         _ if a == b => a,
@@ -46,7 +46,7 @@ fn map(call: &Call<'_>) -> Result<ArrayRef> {
         return Err(Error::internal("the entries of a map have an unexpected type"));
     };
     let (pairs, rows) = (call.count() / 2, call.rows());
-    // One after the other: the first key of all rows, the second, …; then row by row.
+    // Concatenate the arguments (the first key of all rows, then the second, …), then reorder them by row.
     let column = |first: usize, ty: &SqlType| -> Result<ArrayRef> {
         let columns = (0..pairs)
             .map(|pair| {

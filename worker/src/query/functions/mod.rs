@@ -1,8 +1,7 @@
-//! The functions of the dialect that DataFusion lacks or does differently.
+//! The functions of the dialect that DataFusion lacks or implements differently.
 //!
-//! Comes in: the settings of a statement. Goes out: scalar functions to register in its session. Casts,
-//! VARIANT paths and vectors are computed by `stevedore_decode`, so that a query, a transform and a
-//! decoder agree on every value.
+//! Takes a statement's settings and returns scalar functions to register in its session. `stevedore_decode` computes casts,
+//! VARIANT paths and vectors, so that queries, transforms and decoders agree on every value.
 
 mod arithmetic;
 mod bounded;
@@ -46,10 +45,10 @@ use stevedore_decode::spec::CastOptions;
 use stevedore_types::{Error, Result};
 pub(crate) use variant::{VARIANT_GET, VARIANT_TEXT};
 
-/// The settings of casts: `timezone` and `numeric_cast_option`.
+/// Reads the cast settings `timezone` and `numeric_cast_option`.
 ///
 /// # Errors
-/// Invalid input for a value that the dialect does not know.
+/// Returns an invalid-input error for an unknown value.
 pub fn cast_options(settings: &HashMap<String, String>) -> Result<CastOptions> {
     let mut options = CastOptions::default();
     if let Some(timezone) = settings.get("timezone").filter(|text| !text.is_empty()) {
@@ -94,7 +93,7 @@ pub(crate) fn aggregates() -> Vec<AggregateUDF> {
     vec![sum::function()]
 }
 
-/// `now()` of a statement that began then: the same wherever the statement says it, and whoever evaluates it.
+/// `now()` for a statement that started at `start`. It has the same value everywhere in the statement, wherever it is evaluated.
 pub(crate) fn now_at(start: DateTime<Utc>) -> ScalarUDF {
     now::function(Some(start))
 }

@@ -1,4 +1,4 @@
-//! Elements of TUPLE, MAP and ARRAY values by the path that VARIANTs have too: `t.field`, `m['key']`, `a[0]`.
+//! Accesses elements of TUPLE, MAP and ARRAY values with the same paths as VARIANT: `t.field`, `m['key']`, `a[0]`.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use stevedore_types::{Error, Result};
 
 use super::variant::{self, Step};
 
-/// The field that a path leads to.
+/// Returns the field at a path.
 ///
 /// # Errors
-/// Invalid input, where a value of the type has no such element.
+/// Returns an invalid-input error if the type has no such element.
 pub(super) fn field_at(field: &Field, path: &[Step]) -> Result<Field> {
     let [step, rest @ ..] = path else { return Ok(field.clone().with_nullable(true)) };
     if SqlType::from_arrow_field(field).is_ok_and(|ty| matches!(ty, SqlType::Variant | SqlType::String)) {
@@ -40,10 +40,10 @@ pub(super) fn field_at(field: &Field, path: &[Step]) -> Result<Field> {
     field_at(child, rest)
 }
 
-/// The values that a path leads to; NULL where there is none.
+/// Returns the values at a path, with NULL where there is none.
 ///
 /// # Errors
-/// As [`field_at`].
+/// Fails like [`field_at`].
 pub(super) fn get(array: &ArrayRef, field: &Field, path: &[Step]) -> Result<ArrayRef> {
     let [step, rest @ ..] = path else { return Ok(Arc::clone(array)) };
     let child_field = field_at(field, std::slice::from_ref(step))?;
@@ -68,7 +68,7 @@ pub(super) fn get(array: &ArrayRef, field: &Field, path: &[Step]) -> Result<Arra
             let places = (0..source.len()).map(|row| {
                 let (start, end) = (source.value_offsets()[row], source.value_offsets()[row + 1]);
                 let mut entries = (start..end).filter(|_| source.is_valid(row));
-                // Of equal keys the last one counts.
+                // For duplicate keys, the last one wins.
                 entries.rfind(|entry| keys.value(*entry as usize) == wanted).map(|entry| entry as u64)
             });
             let values = take(source.values(), &places.collect::<UInt64Array>(), None)?;
@@ -94,7 +94,7 @@ pub(super) fn get(array: &ArrayRef, field: &Field, path: &[Step]) -> Result<Arra
     }
 }
 
-/// The field of a TUPLE: by name, or by its place, from 1.
+/// Finds a TUPLE field by name or by 1-based position.
 fn child_index(fields: &arrow::datatypes::Fields, step: &Step) -> Option<usize> {
     let name = match step {
         Step::Path(PathStep::Field(name)) => name,

@@ -1,4 +1,4 @@
-//! `now()`: the statement's start, in microseconds UTC as every TIMESTAMP is.
+//! `now()`: the statement's start time, in UTC microseconds like every TIMESTAMP.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-/// `start`: that of the statement, where it is known; else what each planner says.
+/// `start` is the statement's start time, if known. Otherwise each planner supplies its own.
 pub(super) fn function(start: Option<DateTime<Utc>>) -> ScalarUDF {
     ScalarUDF::new_from_impl(Now {
         aliases: vec!["current_timestamp".to_owned()],

@@ -1,13 +1,13 @@
-//! Text that is computed with: `__number`, a DOUBLE that is the number of the text and no other.
+//! `__number` converts a string operand of arithmetic to a DOUBLE, and fails if that would change the number.
 
 use arrow::datatypes::Float64Type;
 use stevedore_types::sql_type::SqlType;
 
 use super::definition::{Definition, Kind};
 
-/// The name of the function that text is read with beside an arithmetic operator.
+/// The name of the function that converts a string operand of an arithmetic operator.
 pub(crate) const NUMBER: &str = "__number";
-/// The digits of an integer that a DOUBLE has in any case.
+/// The number of integer digits that a DOUBLE always represents exactly.
 const EXACT_DIGITS: usize = 15;
 
 pub(super) fn definitions() -> Vec<Definition> {
@@ -31,7 +31,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     )]
 }
 
-/// Whether a whole number has lost digits.
+/// Whether the conversion of an integer lost digits.
 fn is_changed(text: &str, number: f64) -> bool {
     text.len() > EXACT_DIGITS && text.parse::<i128>().is_ok_and(|exact| number as i128 != exact)
 }

@@ -1,4 +1,4 @@
-//! What regular expressions find in a text: `regexp_substr`, `regexp_extract`, `regexp_extract_all`.
+//! Functions that extract regular expression matches: `regexp_substr`, `regexp_extract`, `regexp_extract_all`.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     ]
 }
 
-/// The group that is asked for, 0 being the whole match.
+/// The requested group. 0 is the whole match.
 fn group_of(call: &Call<'_>, regex: &Regex, group: Option<i64>) -> Result<usize> {
     let group = group.unwrap_or(0);
     let known = regex.captures_len() - 1;
@@ -35,7 +35,7 @@ fn text_of<'t>(captures: &Captures<'t>, group: usize) -> &'t str {
     captures.get(group).map_or("", |found| found.as_str())
 }
 
-/// Empty where nothing matches.
+/// Returns an empty string if nothing matches.
 fn regexp_extract(call: &Call<'_>) -> Result<ArrayRef> {
     let (source, patterns, groups) = (call.text(0)?, call.text(1)?, call.optional_int(2)?);
     let mut known: Option<(String, Regex)> = None;
@@ -102,7 +102,7 @@ fn regexp_substr(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// Flags as MySQL: c and i for case, m for lines, n for a dot that is any character.
+/// Flags are as in MySQL: c and i set case sensitivity, m is multi-line, and n lets a dot match any character.
 fn compile(call: &Call<'_>, pattern: &str, flags: &str) -> Result<Regex> {
     let mut builder = RegexBuilder::new(pattern);
     for flag in flags.chars() {

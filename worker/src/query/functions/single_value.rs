@@ -1,8 +1,8 @@
-//! The aggregate of what has one row at most: its value, and whether there were more.
+//! An aggregate for input that should have at most one row. It returns the value and whether there were more rows.
 //!
-//! Comes in: a column. Goes out: for each group a struct of the value, NULL where the group has no row, and of
-//! whether a second row was there, whatever the value is then. Nothing fails here: who reads the struct knows
-//! whether a second row matters.
+//! Takes a column. For each group, returns a struct of the value (NULL for an empty group) and a flag for a second row. The
+//! value is arbitrary if the flag is set. The aggregate never fails: the reader of the struct decides whether a second row
+//! matters.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -20,11 +20,10 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility,
 };
 
-/// The columns of the struct.
+/// The field indexes of the struct.
 pub(crate) const VALUE: usize = 0;
 pub(crate) const MORE: usize = 1;
 
-/// See the module.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SingleValue {
     signature: Signature,
@@ -53,7 +52,7 @@ impl AggregateUDFImpl for SingleValue {
         internal_err!("the type depends on the field of the argument")
     }
 
-    /// A field of the struct keeps what makes a VARIANT of text.
+    /// The struct field keeps the metadata that marks a string as a VARIANT.
     fn return_field(&self, arguments: &[FieldRef]) -> DfResult<FieldRef> {
         let [argument] = arguments else { return internal_err!("the single-value aggregate takes one argument") };
         let value = argument.as_ref().clone().with_name("value").with_nullable(true);
@@ -93,16 +92,16 @@ fn fields_of(field: &Field) -> DfResult<Fields> {
     }
 }
 
-/// The first values of groups.
+/// The first value of each group.
 #[derive(Debug)]
 struct Groups {
     fields: Fields,
-    /// Values in the order in which they came. The first batch is one NULL, for groups without a row.
+    /// Values in arrival order. The first batch is a single NULL, for empty groups.
     batches: Vec<ArrayRef>,
     bytes: usize,
-    /// Where in the batches the value of each group is.
+    /// The position of each group's value in `batches`.
     places: Vec<(usize, usize)>,
-    /// How many rows each group has; 2 are any larger number.
+    /// The row count of each group, capped at 2.
     rows: Vec<u8>,
 }
 
@@ -117,10 +116,10 @@ impl Groups {
         self.rows.resize(groups, 0);
     }
 
-    /// Adds rows, given as the group and the number of rows that each stands for.
+    /// Adds rows, each given as its group and the number of rows that it represents.
     fn add(&mut self, values: &ArrayRef, rows: impl Iterator<Item = (usize, u8)>) -> DfResult<()> {
         let batch = self.batches.len();
-        // Only first rows are kept, so that memory is that of the groups.
+        // Only first rows are kept, so memory is proportional to the number of groups.
         let mut first = Vec::new();
         for (row, (group, count)) in rows.enumerate() {
             if count > 0 && self.rows[group] == 0 {
@@ -220,7 +219,7 @@ impl GroupsAccumulator for Groups {
     }
 }
 
-/// One group of all rows.
+/// Aggregates all rows as one group.
 #[derive(Debug)]
 struct OfAll(Groups);
 

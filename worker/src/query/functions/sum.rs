@@ -1,6 +1,5 @@
-//! `sum` of integers and decimals, where a sum that its type cannot hold is an error; DataFusion's wraps
-//! around. A sum of BIGINT may not leave BIGINT on its way either. Sums of floating point and durations, and
-//! those of DISTINCT values, are DataFusion's.
+//! Overflow-checked `sum` for integers and decimals. DataFusion's `sum` wraps around. Intermediate BIGINT sums must not
+//! overflow either. DataFusion still sums floating-point numbers, durations and DISTINCT values.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -34,7 +33,7 @@ struct CheckedSum {
     of_others: Sum,
 }
 
-/// The accumulator `$make` of the layout of a sum that is checked; `$other` for the rest.
+/// Selects the accumulator `$make` for the type of a checked sum, and `$other` for all other types.
 macro_rules! checked_or {
     ($args:ident, $make:ident, $other:expr) => {
         match $args.return_field.data_type() {
@@ -110,12 +109,12 @@ fn out_of_range(ty: &DataType) -> datafusion::error::DataFusionError {
     to_datafusion(error.hint(format!("cast the argument to {wider}")))
 }
 
-/// The sum of one group, or of a window, from which rows go as others come.
+/// The sum of one group, or of a sliding window.
 #[derive(Debug)]
 struct Total<T> {
     ty: DataType,
     sum: i128,
-    /// Values in it: none is NULL.
+    /// The number of values in the sum. The sum of zero values is NULL.
     count: u64,
     layout: std::marker::PhantomData<fn() -> T>,
 }
@@ -185,7 +184,7 @@ where
 struct Totals<T> {
     sums: Box<dyn GroupsAccumulator>,
     ty: DataType,
-    /// A sum left its type.
+    /// Whether any sum overflowed its type.
     overflowed: Arc<AtomicBool>,
     layout: std::marker::PhantomData<fn() -> T>,
 }

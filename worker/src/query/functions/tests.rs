@@ -12,7 +12,7 @@ use crate::query::test_support::{Fixture, rows_relation, text_rows};
 
 const NULL: &str = "∅";
 
-/// Runs `SELECT <expression>` for each and compares its only value.
+/// Runs `SELECT <expression>` for each entry and compares the single result.
 async fn check(timezone: &str, table: &[(&str, &str)]) {
     let fixture = Fixture::new();
     let settings: HashMap<String, String> = [("timezone".to_owned(), timezone.to_owned())].into();
@@ -37,7 +37,7 @@ async fn check(timezone: &str, table: &[(&str, &str)]) {
 const D: &str = "__cast('2024-02-29', 'DATE')";
 const T: &str = "__cast('2024-02-29 23:30:15.25', 'TIMESTAMP')";
 
-/// Puts a DATE for `$d` and a TIMESTAMP for `$t`.
+/// Substitutes a DATE for `$d` and a TIMESTAMP for `$t`.
 async fn check_dates(timezone: &str, table: &[(&str, &str)]) {
     let table: Vec<(String, &str)> =
         table.iter().map(|(sql, expected)| (sql.replace("$d", D).replace("$t", T), *expected)).collect();
@@ -81,7 +81,7 @@ async fn dates_have_parts() {
 
 #[tokio::test]
 async fn the_calendar_is_that_of_the_session() {
-    // 23:30 in Tokyo is 14:30 in UTC; 2024-03-31 has no 02:30 in Berlin, 2024-10-27 has two.
+    // 23:30 in Tokyo is 14:30 UTC. In Berlin, 02:30 does not exist on 2024-03-31 and occurs twice on 2024-10-27.
     check_dates(
         "Asia/Tokyo",
         &[
@@ -398,7 +398,7 @@ async fn types_and_arrays_are_looked_into() {
     .await;
 }
 
-/// Columns of several rows with NULLs, beside constants, through views and dictionaries of strings too.
+/// Covers multi-row columns with NULLs, mixed with constants, including string views and dictionaries.
 #[tokio::test]
 async fn columns_are_computed_row_by_row() {
     let fixture = Fixture::new();

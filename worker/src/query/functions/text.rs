@@ -1,4 +1,4 @@
-//! Functions of text. Positions and lengths count characters, from 1.
+//! String functions. Positions and lengths count characters, and positions start at 1.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ use stevedore_types::{Error, Result};
 use super::call::Call;
 use super::definition::{Definition, Inputs, Kind};
 
-/// The longest text that `space` makes.
+/// The maximum length of the result of `space`.
 const MAX_SPACE: i64 = 1_000_000;
 
 pub(super) fn definitions() -> Vec<Definition> {
@@ -31,7 +31,7 @@ pub(super) fn definitions() -> Vec<Definition> {
                 call.integers(|row| Ok(Some(a.at(row).cmp(b.at(row)) as i64)))
             },
         ),
-        // As MySQL: the bytes of the first character as one number.
+        // As in MySQL, returns the bytes of the first character as one number.
         Definition::new("ord", &[Text], number, |call| {
             let source = call.text(0)?;
             call.integers(|row| {
@@ -125,7 +125,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     ]
 }
 
-/// What was made of a text, made once while the text stays the same.
+/// Caches the value built from a string for as long as the string stays the same.
 pub(super) fn cached<'k, T>(
     known: &'k mut Option<(String, T)>,
     text: &str,
@@ -165,7 +165,7 @@ fn split(call: &Call<'_>) -> Result<ArrayRef> {
     Ok(std::sync::Arc::new(builder.finish()))
 }
 
-/// The byte at which the n-th character begins (from 1); the end for one that is not there.
+/// The byte offset of the n-th character (1-based), or the end of the string if there is no such character.
 pub(super) fn byte_of(text: &str, character: usize) -> usize {
     text.char_indices().nth(character.saturating_sub(1)).map_or(text.len(), |(at, _)| at)
 }
@@ -193,7 +193,7 @@ fn insert(call: &Call<'_>) -> Result<ArrayRef> {
         match usize::try_from(positions.at(row)) {
             Ok(position) if (1..=count).contains(&position) => {
                 let start = byte_of(text, position);
-                // A length that is negative, or too long, reaches the end.
+                // A negative or excessive length extends to the end.
                 let length = usize::try_from(lengths.at(row)).unwrap_or(usize::MAX);
                 let end = byte_of(text, position.saturating_add(length));
                 out.push_str(&text[..start]);
@@ -206,7 +206,7 @@ fn insert(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// A position that is negative counts from the end; 0 is none.
+/// A negative position counts from the end. Position 0 returns an empty string.
 fn substr(call: &Call<'_>) -> Result<ArrayRef> {
     let (source, positions, lengths) = (call.text(0)?, call.int(1)?, call.optional_int(2)?);
     call.texts(|row, out| {
@@ -247,7 +247,7 @@ fn quote(c: char, out: &mut String) {
     out.push(escaped);
 }
 
-/// As MySQL: as long as the text asks for, and of four characters at least.
+/// As in MySQL, the code is not truncated and has at least four characters.
 fn soundex(text: &str, out: &mut String) {
     let code = |c: char| match c.to_ascii_uppercase() {
         'B' | 'F' | 'P' | 'V' => Some('1'),
@@ -274,7 +274,7 @@ fn soundex(text: &str, out: &mut String) {
             out.push(digit);
             length += 1;
         }
-        // H and W do not part equal codes, vowels do not either in this dialect.
+        // H and W do not separate equal codes. In this dialect, vowels do not either.
         if digit.is_some() {
             last = digit;
         }
@@ -284,7 +284,7 @@ fn soundex(text: &str, out: &mut String) {
     }
 }
 
-/// `976.56 KiB`: two places at most.
+/// Formats a number like `976.56 KiB`, with at most two decimal places.
 fn humanize(call: &Call<'_>, step: f64, units: &[&str]) -> Result<ArrayRef> {
     let source = call.float(0)?;
     call.texts(|row, out| {

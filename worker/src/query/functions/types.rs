@@ -1,4 +1,4 @@
-//! `typeof`, what looks into an ARRAY, and what is known of the session: `version()`, `timezone()`.
+//! `typeof`, ARRAY functions, and session information: `version()`, `timezone()`.
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, UInt32Array};
 use arrow::compute::kernels::cmp;
@@ -57,7 +57,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     all
 }
 
-/// Whether a list has an element, or text a part.
+/// Whether a list contains an element, or a string contains a substring.
 fn contains(call: &Call<'_>) -> Result<ArrayRef> {
     let item = match SqlType::from_arrow_field(call.raw(0)?.1)? {
         SqlType::Array(item) => *item,
@@ -94,14 +94,14 @@ fn contains(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// The elements of the lists, from the first one's to the last one's.
+/// The elements of all the lists as one array.
 fn elements(lists: &ListArray) -> Result<ArrayRef> {
     let offsets = lists.value_offsets();
     let (first, last) = (offsets.first().copied().unwrap_or(0), offsets.last().copied().unwrap_or(0));
     Ok(lists.values().slice(first as usize, (last - first) as usize))
 }
 
-/// BIGINT of integers, DOUBLE of all else.
+/// BIGINT for integers, otherwise DOUBLE.
 fn sum_type(inputs: &Inputs<'_>) -> Result<SqlType> {
     match inputs.ty(0) {
         SqlType::Array(item) if item.is_integer() => Ok(SqlType::Int64),

@@ -1,5 +1,5 @@
-//! VARIANT: `__variant_get(v, '["a",0]')` that `v:a[0]` is rendered to, `parse_json`, `try_parse_json`,
-//! and `__variant_text`, which gives a JSON string without its quotes where text is wanted.
+//! VARIANT primitives: `__variant_get(v, '["a",0]')`, which `v:a[0]` is rendered as; `parse_json` and `try_parse_json`; and
+//! `__variant_text`, which unquotes a JSON string where a string is expected.
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -20,9 +20,9 @@ use super::nested;
 use crate::query::error::to_datafusion;
 use crate::query::planning::normalize::natural_array;
 
-/// The name of the function that gives an element.
+/// The name of the function that returns an element.
 pub(crate) const VARIANT_GET: &str = "__variant_get";
-/// The name of the function that reads a VARIANT as text.
+/// The name of the function that converts a VARIANT to a string.
 pub(crate) const VARIANT_TEXT: &str = "__variant_text";
 
 pub(super) fn functions() -> Vec<ScalarUDF> {
@@ -65,11 +65,11 @@ struct VariantFunction {
 pub(super) enum Step {
     /// A name or an index.
     Path(PathStep),
-    /// What was written `.n`.
+    /// A step written as `.n`.
     Field(usize),
 }
 
-/// The elements at a path into VARIANTs. `.n` is the element n of an array, from 0, else an object's of that name.
+/// Returns the elements of VARIANTs at a path. `.n` is element n (0-based) of an array, or the object member with that name.
 pub(super) fn get_path(json: &StringArray, path: &[Step]) -> StringArray {
     let mut found = json.clone();
     let mut known: Vec<PathStep> = Vec::new();
@@ -89,7 +89,7 @@ pub(super) fn get_path(json: &StringArray, path: &[Step]) -> StringArray {
     variant::get_path(&found, &known)
 }
 
-/// Reads `["a", 0, {"field": 1}]`.
+/// Parses a path such as `["a", 0, {"field": 1}]`.
 fn parse_path(text: &str) -> Result<Vec<Step>> {
     let broken = || Error::internal(format!("'{text}' is not a valid VARIANT path"));
     let number = |value: Option<&serde_json::Value>| usize::try_from(value?.as_u64()?).ok();
@@ -106,7 +106,7 @@ fn parse_path(text: &str) -> Result<Vec<Step>> {
         .collect()
 }
 
-/// JSON strings without quotes and escapes, JSON null as NULL, everything else as it stands.
+/// Unquotes and unescapes JSON strings, converts JSON null to NULL, and leaves other values unchanged.
 pub(crate) fn variant_text(json: &StringArray) -> StringArray {
     json.iter()
         .map(|value| {

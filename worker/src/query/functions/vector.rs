@@ -1,4 +1,4 @@
-//! `cosine_distance`, `l1_distance`, `l2_distance` over VECTOR columns, arrays and text like `[1,2]`.
+//! `cosine_distance`, `l1_distance` and `l2_distance` for VECTOR columns, arrays and strings like `[1,2]`.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl DistanceFunction {
     }
 }
 
-/// Text like `[1, 2]` is a vector of as many dimensions as it has elements.
+/// A string like `[1, 2]` is a vector with one dimension per element.
 fn vectors(value: &ColumnarValue) -> Result<ArrayRef> {
     let array = match value {
         ColumnarValue::Array(array) => Arc::clone(array),

@@ -1,10 +1,9 @@
-//! How many rows the batches of a query have.
+//! Chooses the number of rows per batch for a query.
 //!
-//! DataFusion's operators gather, merge and join by rows: 8192 rows of a number are nothing, 8192 documents of a
-//! megabyte are more memory than a machine has. Comes in: a physical plan. Goes out: the same plan for batches of
-//! fewer rows where its rows are wide, and how many that are. Rows of tables are as wide as their manifests let expect,
-//! those of a stage as the first that are read. Must never read a stage ahead that the query does not read at once:
-//! what is read ahead holds memory that others may wait for.
+//! DataFusion's operators coalesce, merge and join by row count. 8192 numbers are tiny, but 8192 documents of a megabyte each
+//! can exhaust a machine's memory. Takes a physical plan, and returns it with a smaller batch size if its rows are wide, along
+//! with that size. Row widths are estimated from the manifests for tables, and from the first rows read for stages. Never reads
+//! ahead in a stage that the query does not read immediately, because read-ahead holds memory that others may be waiting for.
 
 use std::sync::Arc;
 
@@ -17,14 +16,14 @@ use stevedore_decode::spec::DecodeSpec;
 
 use crate::query::scans::stage_scan::StageExec;
 
-/// The rows of a batch, unless they are wide.
+/// The number of rows per batch, unless the rows are wide.
 pub(crate) const DEFAULT_ROWS: usize = 8192;
 
-/// Makes a plan gather no more rows than fit [`DecodeSpec::BATCH_BYTES`], and no more than `most`. Its context must
-/// be given the same number.
+/// Limits a plan's batches to the rows that fit in [`DecodeSpec::BATCH_BYTES`], and to at most `most` rows. The plan's context
+/// must be given the same batch size.
 ///
 /// # Errors
-/// Where DataFusion cannot make the plan anew.
+/// Fails if DataFusion cannot rebuild the plan.
 pub(crate) async fn fit(
     plan: Arc<dyn ExecutionPlan>,
     most: usize,
@@ -49,7 +48,7 @@ pub(crate) async fn fit(
     let rows = (DecodeSpec::BATCH_BYTES / widest.max(1)).clamp(1, most);
     let plan = plan.transform_up(|node| {
         Ok(match node.as_any().downcast_ref::<FilterExec>() {
-            // All others ask their context.
+            // All other operators take the batch size from their context.
             Some(filter) if rows < DEFAULT_ROWS => {
                 Transformed::yes(Arc::new(filter.with_batch_size(rows)?) as _)
             }

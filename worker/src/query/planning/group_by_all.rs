@@ -78,7 +78,7 @@ fn number(value: usize) -> Expr {
 /// Breaks at an aggregate or window function outside of subqueries.
 struct KeySearch<'a> {
     is_aggregate: &'a dyn Fn(&str) -> bool,
-    /// Subqueries around the current expression.
+    /// The number of subqueries that enclose the current expression.
     depth: usize,
     uses_column: bool,
 }

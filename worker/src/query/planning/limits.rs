@@ -1,6 +1,7 @@
-//! Refuses queries whose plan would be far larger than their text, before any of it is built.
+//! Rejects queries whose plan would be far larger than their text, before any of it is built.
 //!
-//! A WITH query is planned once for each reference, COALESCE and BETWEEN repeat their operands, and CUBE doubles with each column.
+//! A WITH query is planned once for each reference, COALESCE and BETWEEN repeat their operands, and CUBE doubles with each
+//! column.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -13,16 +14,16 @@ use stevedore_types::schema::check_column_count;
 use stevedore_types::{Error, Result};
 use stevedore_walk::walk;
 
-/// Of one FROM clause.
+/// Per FROM clause.
 const MAX_JOINS: usize = 256;
-/// These are reordered in one step that cannot be cancelled, and that takes about a second for so many.
+/// Inner joins are reordered in one step that cannot be cancelled, which takes about a second at this limit.
 const MAX_INNER_JOINS: usize = 128;
 const MAX_GROUPING_SETS: usize = 4096;
-/// The next three hold after each reference to a WITH query or view is replaced by its query.
+/// The next three limits apply after each reference to a WITH query or view is expanded.
 const MAX_RELATIONS: usize = 10_000;
 const MAX_QUERY_DEPTH: usize = 256;
 const MAX_TERMS: usize = 2_000_000;
-/// The terms that one expression may gain by repeating operands.
+/// The maximum number of terms that one expression may gain by repeating operands.
 const MAX_REPEATED_TERMS: usize = 25_000;
 
 const STORE_HINT: &str = "store an intermediate result: CREATE TABLE … AS SELECT";
@@ -33,7 +34,7 @@ const REPEATING_FUNCTIONS: [&str; 3] = ["coalesce", "nvl", "ifnull"];
 const SHORT_LIST: usize = 3;
 
 /// # Errors
-/// Resource exhausted, naming the limit.
+/// Returns a resource-exhausted error that names the limit.
 pub(crate) fn check(statement: &Statement) -> Result<()> {
     walk(statement, &mut Measure::default()).break_value().map_or(Ok(()), Err)
 }
@@ -52,7 +53,7 @@ struct Size {
 #[derive(Default)]
 struct Open {
     size: Size,
-    /// The terms of its first and last part.
+    /// The term counts of its first and last parts.
     first: Option<usize>,
     last: usize,
 }
@@ -62,7 +63,7 @@ struct Measure {
     open: Vec<Open>,
     /// The names of WITH queries that are not measured yet, by the address of their syntax tree.
     unmeasured: HashMap<*const Query, String>,
-    /// By name in lower case. Of several with one name, the largest counts.
+    /// Keyed by lower-case name. If several share a name, the largest is kept.
     with_queries: HashMap<String, Size>,
 }
 
@@ -229,7 +230,7 @@ mod tests {
         format!("WITH c0 AS (SELECT {first}), {queries} SELECT * FROM C{count}")
     }
 
-    /// The query of this size is the largest that is accepted.
+    /// Asserts that `largest` is the largest query size that is accepted.
     fn assert_limit(largest: usize, why: &str, query: impl Fn(usize) -> String) {
         let checked = |size| parse(&query(size)).map(drop);
         assert_eq!(checked(largest), Ok(()), "{why}");

@@ -1,4 +1,4 @@
-//! The steps from the text of a query to its running operators. They never yield, and run on a thread of their own.
+//! The steps from a query's text to its running operators. They never yield, so they run on a dedicated thread.
 
 pub(super) mod batch_rows;
 pub(super) mod float_order;
@@ -55,7 +55,7 @@ use super::scans::relations::{Mentions, Sources, read_ipc};
 pub(super) const CATALOG: &str = "stevedore";
 pub(super) const SCHEMA: &str = "query";
 
-/// The logical plan of a query, the session that has its relations, and its result schema.
+/// Returns a query's logical plan, the session that holds its relations, and its result schema.
 pub(super) async fn analyze(
     mut state: SessionState,
     spec: QuerySpec,
@@ -103,7 +103,7 @@ pub(super) async fn analyze(
         .verify_plan(&plan)
         .map_err(|e| from_datafusion(&e))?;
     if is_batch || is_small && reads_once(&plan) {
-        // Rows then come in their order, and one thread does it as fast.
+        // This keeps the rows in order, and one thread is just as fast.
         state.config_mut().options_mut().execution.target_partitions = 1;
     }
     if extremes::are_wanted(&plan) && reads_once(&plan) {
@@ -113,7 +113,7 @@ pub(super) async fn analyze(
     Ok((state, plan, schema))
 }
 
-/// Whether a plan makes its rows of those of one relation, so that there are no more to compute than it has.
+/// Whether a plan derives its rows from a single relation, so that it computes no more rows than that relation has.
 fn reads_once(plan: &LogicalPlan) -> bool {
     let mut scans = 0;
     let visited = plan.apply_with_subqueries(|node| {
@@ -127,7 +127,7 @@ fn reads_once(plan: &LogicalPlan) -> bool {
     visited.is_ok() && scans == 1
 }
 
-/// Starts a logical plan. No operator may hold more than `memory_bytes`.
+/// Starts executing a logical plan. No operator may hold more than `memory_bytes`.
 pub(super) async fn run(
     state: &SessionState,
     plan: &LogicalPlan,
@@ -146,7 +146,7 @@ pub(super) async fn run(
         interruptible(window_partitions::by_partition(operator, memory_bytes), control).map(Transformed::yes)
     })?;
     let config = state.config().clone().with_batch_size(rows);
-    // Without the session's functions, which would be copied: a physical plan has those that it calls.
+    // Omit the session's functions, which would be copied. A physical plan already holds the ones that it calls.
     let (scalars, aggregates, windows) = Default::default();
     let (id, runtime) = (state.session_id().to_owned(), Arc::clone(state.runtime_env()));
     execute_stream(
@@ -155,13 +155,13 @@ pub(super) async fn run(
     )
 }
 
-/// What `now()` and its like are in a query.
+/// The time that `now()` and similar functions return in a query.
 fn started_on(spec: &QuerySpec) -> DateTime<Utc> {
     let given = DateTime::from_timestamp_millis(spec.started_on_ms);
     given.filter(|_| spec.started_on_ms != 0).unwrap_or_else(Utc::now)
 }
 
-/// The session with these relations.
+/// Returns the session with these relations registered.
 pub(crate) fn with_tables(mut state: SessionState, schema: MemorySchemaProvider) -> Result<SessionState> {
     let catalog = MemoryCatalogProvider::new();
     catalog.register_schema(SCHEMA, Arc::new(schema)).map_err(|e| from_datafusion(&e))?;
@@ -174,7 +174,8 @@ pub(crate) fn with_tables(mut state: SessionState, schema: MemorySchemaProvider)
 /// Parses one SELECT, or EXPLAIN of one.
 ///
 /// # Errors
-/// Invalid input; not supported for every other statement; resource exhausted beyond the [`limits`].
+/// Returns invalid input for a malformed query, not supported for any other statement, and resource exhausted beyond the
+/// [`limits`].
 pub(crate) fn parse(sql: &str) -> Result<Statement> {
     let statement = parse_query(sql)?;
     limits::check(&statement)?;
@@ -194,7 +195,7 @@ fn parse_query(sql: &str) -> Result<Statement> {
         {
             Ok(*statement)
         }
-        // DataFusion's parser makes a statement of its own of every EXPLAIN.
+        // DataFusion's parser has its own statement type for EXPLAIN.
         DfStatement::Explain(explain) if explain.format.is_none() => match *explain.statement {
             DfStatement::Statement(query) if matches!(*query, Statement::Query(_)) => {
                 Ok(Statement::Explain {
@@ -226,7 +227,7 @@ async fn logical_plan(
 ) -> datafusion::error::Result<LogicalPlan> {
     let plan = state.statement_to_plan(DfStatement::Statement(Box::new(statement))).await?;
     let plan = match parameters {
-        // Only described: the values come with the execution.
+        // The query is only being described. The values arrive when it is executed.
         None if plan.get_parameter_names().is_ok_and(|names| !names.is_empty()) => return Ok(plan),
         None => plan,
         Some(rows) => row_parameters::bound(plan, rows)?,
@@ -234,7 +235,7 @@ async fn logical_plan(
     state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})
 }
 
-/// The values of `$1`, `$2`, …, a row for each run of the statement.
+/// The values of `$1`, `$2`, …, with one row for each execution of the statement.
 fn parameters(messages: &[Vec<u8>]) -> Result<Option<RecordBatch>> {
     let Some(bytes) = messages.first() else { return Ok(None) };
     let (schema, batches) = read_ipc(bytes).map_err(|e| e.context("the parameters of the query"))?;

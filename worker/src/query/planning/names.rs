@@ -1,13 +1,12 @@
-//! Names in a rendered query: which columns it mentions, and the columns that it means.
+//! Resolves the names in a rendered query: finds the columns that it mentions and matches them to real columns.
 //!
-//! Identifiers of the dialect are case-insensitive, DataFusion's are not. So before planning, every
-//! identifier that is no exact name of a column in scope is replaced by the first one that equals it in
-//! another case. Relations have their columns in lower case here; how results are spelt is told in
-//! `spelling`. Stage relations get two rules of theirs here: `*` leaves out `$1` and `metadata$…`, and is
-//! refused on CSV and TSV.
+//! Identifiers are case-insensitive in the dialect, but case-sensitive in DataFusion. So before planning, every identifier that
+//! does not exactly match a column in scope is replaced by the first column that matches it case-insensitively. Relations have
+//! lower-case column names here, and `spelling` describes how result columns are spelled. Two rules for stage relations are
+//! also applied here: `*` excludes `$1` and `metadata$…`, and is rejected for CSV and TSV.
 //!
-//! Comes in: the statement as parsed, and the columns of each relation. Goes out: the statement, changed.
-//! A name that matches nothing is left for the planner to report.
+//! Takes the parsed statement and the columns of each relation, and rewrites the statement. A name that matches nothing is left
+//! for the planner to report.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
@@ -22,16 +21,16 @@ use stevedore_walk::{walk, walk_mut};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RelationColumns {
-    /// All of them, in order.
+    /// All columns, in order.
     pub columns: Vec<String>,
-    /// Those that `*` leaves out.
+    /// The columns that `*` excludes.
     pub hidden: BTreeSet<String>,
-    /// Why `*` is refused, if it is.
+    /// The reason why `*` is rejected, if it is.
     pub star_refused: Option<&'static str>,
 }
 
-/// A column of VALUES where one row calls PARSE_JSON is a VARIANT in every row: the planner wants all rows
-/// of one kind, so the literals of the others (NULL, JSON text) are parsed too.
+/// If one row of VALUES calls PARSE_JSON in a column, that column is a VARIANT in every row. The planner requires one type for
+/// all rows, so the literals of the other rows (NULL, JSON text) are parsed too.
 fn align_variants(values: &mut Values) {
     let parses = |expr: &Expr| match expr {
         Expr::Function(function) => {
@@ -63,10 +62,10 @@ fn align_variants(values: &mut Values) {
     }
 }
 
-/// The columns of the relations of a query, by generated name.
+/// The columns of a query's relations, by generated name.
 pub(crate) type Relations = HashMap<String, RelationColumns>;
 
-/// Every identifier that stands where a column may stand, and every alias, as written.
+/// Every identifier that appears where a column is allowed, and every alias, as written.
 pub(crate) fn mentioned(statement: &Statement) -> BTreeSet<String> {
     struct Mentioned(BTreeSet<String>);
     impl Visitor for Mentioned {
@@ -118,10 +117,10 @@ fn for_each_select(body: &SetExpr, f: &mut impl FnMut(&Select)) {
     }
 }
 
-/// Replaces the names of a statement by those of the columns that they mean.
+/// Replaces the names in a statement with the names of the columns that they refer to.
 ///
 /// # Errors
-/// Invalid input for `*` where it is refused.
+/// Returns an invalid-input error for a `*` that is not allowed.
 pub(crate) fn resolve(statement: &mut Statement, relations: &Relations) -> Result<()> {
     let mut aliases = Aliases::default();
     let _ = walk(statement, &mut aliases);
@@ -129,7 +128,7 @@ pub(crate) fn resolve(statement: &mut Statement, relations: &Relations) -> Resul
     resolver.statement(statement)
 }
 
-/// The names that the query itself gives.
+/// The aliases that the query defines.
 #[derive(Debug, Default)]
 struct Aliases {
     columns: BTreeSet<String>,
@@ -165,18 +164,18 @@ impl Visitor for Aliases {
     }
 }
 
-/// A table of a FROM list.
+/// A table in a FROM list.
 #[derive(Debug, Clone)]
 struct ScopeTable {
     alias: String,
-    /// The generated name, where it is a relation of the query rather than a subquery.
+    /// The generated name, if this is a relation of the query rather than a subquery.
     relation: Option<String>,
 }
 
 struct Resolver<'a> {
     relations: &'a Relations,
     aliases: Aliases,
-    /// The FROM lists around the expression, innermost last.
+    /// The FROM lists that enclose the expression, innermost last.
     scopes: Vec<Vec<ScopeTable>>,
 }
 
@@ -201,7 +200,7 @@ impl Resolver<'_> {
             && let OrderByKind::Expressions(exprs) = &mut order_by.kind
         {
             for expr in exprs {
-                // In ORDER BY the query's own aliases come first.
+                // In ORDER BY, the query's own aliases take precedence.
                 if let Expr::Identifier(ident) = &expr.expr
                     && self.aliases.columns.contains(&ident.value)
                 {
@@ -292,7 +291,7 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Resolves the identifiers of a part of the tree; queries inside it get scopes of their own.
+    /// Resolves the identifiers in a subtree. Nested queries get their own scopes.
     fn expressions<T: VisitMut>(&mut self, part: &mut T) -> Result<()> {
         let mut visitor = Identifiers { resolver: self, depth: 0 };
         match walk_mut(part, &mut visitor) {
@@ -329,7 +328,7 @@ impl Resolver<'_> {
         let [qualifier, rest @ ..] = idents else { return };
         let table = self.scopes.iter().rev().find_map(|scope| find_table(scope, &qualifier.value));
         let Some(table) = table else {
-            // Perhaps a struct column and its field.
+            // This may be a struct column and its field.
             match find_name(self.aliases.tables.iter().map(String::as_str), &qualifier.value) {
                 FoundNames::Other(name) => replace(qualifier, name),
                 FoundNames::Exact => {}
@@ -438,7 +437,7 @@ enum FoundNames<'n> {
     Nothing,
 }
 
-/// The first name that equals the wanted one in another case, unless one equals it exactly.
+/// Finds an exact match for `wanted`, or else the first case-insensitive match.
 fn find_name<'n>(names: impl Iterator<Item = &'n str>, wanted: &str) -> FoundNames<'n> {
     let folded = wanted.to_lowercase();
     let mut other: Option<&str> = None;

@@ -1,8 +1,8 @@
-//! The last step of every query: results in the natural Arrow types of the dialect.
+//! The last step of every query: converts results to the dialect's natural Arrow types.
 //!
-//! Comes in: whatever type an expression has in DataFusion (string views, nanoseconds without a zone,
-//! dictionaries, nulls). Goes out: exactly what `SqlType::to_arrow` says, with the `arrow.json`
-//! extension on VARIANT. Types that the dialect lacks (intervals) come out as text.
+//! Takes any type that an expression can have in DataFusion (string views, nanoseconds without a zone, dictionaries, nulls).
+//! Returns exactly the type of `SqlType::to_arrow`, with the `arrow.json` extension on VARIANT. Types that the dialect lacks
+//! (intervals) are returned as strings.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use stevedore_types::{Error, Result};
 
 use crate::query::scans::storage_types::convert;
 
-/// The field of a result.
+/// Converts a result field to its natural type.
 pub(crate) fn natural_field(field: &Field) -> Field {
     match SqlType::from_arrow_field(field) {
         Ok(ty) => ty.to_field(field.name(), field.is_nullable()),
@@ -22,12 +22,12 @@ pub(crate) fn natural_field(field: &Field) -> Field {
     }
 }
 
-/// The schema of a result.
+/// Converts a result schema to natural types.
 pub(crate) fn natural_schema(schema: &Schema) -> SchemaRef {
     Arc::new(Schema::new(schema.fields().iter().map(|field| natural_field(field)).collect::<Vec<_>>()))
 }
 
-/// Brings a batch into a schema that [`natural_schema`] made.
+/// Converts a batch to a schema returned by [`natural_schema`].
 pub(crate) fn natural_batch(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
     let columns = batch
         .columns()

@@ -36,7 +36,7 @@ impl AnalyzerRule for NotIn {
     }
 }
 
-/// Rewrites a part of a WHERE that has only AND and OR above it, so that NULL and false have the same effect.
+/// Rewrites a part of a WHERE that has only AND and OR above it, where NULL and false have the same effect.
 fn rewrite(condition: Expr, schema: &DFSchema, is_conjunct: bool) -> DfResult<Transformed<Expr>> {
     match condition {
         Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) => {
@@ -44,7 +44,7 @@ fn rewrite(condition: Expr, schema: &DFSchema, is_conjunct: bool) -> DfResult<Tr
         }
         Expr::InSubquery(InSubquery { negated: false, .. }) => Ok(Transformed::no(condition)),
         Expr::InSubquery(mut test) if is_conjunct && test.subquery.outer_ref_columns.is_empty() => {
-            // Other conditions on a plain column would be applied to the subquery too, and drop its NULLs.
+            // Other conditions on a plain column would also be applied to the subquery, and would drop its NULLs.
             let is_column = matches!(*test.expr, Expr::Column(_));
             if is_column {
                 let ty = test.expr.get_type(schema)?;

@@ -1,5 +1,5 @@
-//! Which of DataFusion's optimizations a session uses: none where DataFusion 53 would change a result, and none that reads less
-//! of a relation if `enable_scan_optimizations` is off.
+//! Selects the DataFusion optimizations that a session uses. It excludes those with which DataFusion 53 would change a result
+//! and, if `enable_scan_optimizations` is off, those that read less of a relation.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -26,7 +26,8 @@ use crate::query::execution::control::check_planning;
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// Pushes the conditions of filters into Parquet scans, matching columns by name. Tables take theirs from the logical plan instead.
+/// Pushes filter conditions into Parquet scans, matching columns by name. Tables take their filters from the logical plan
+/// instead.
 const STATIC_FILTERS: &str = "FilterPushdown";
 const DYNAMIC_FILTERS: &str = "FilterPushdown(Post)";
 const FROM_STATISTICS: &str = "aggregate_statistics";
@@ -56,9 +57,9 @@ pub(crate) fn has_full_scans(session: &dyn Session) -> bool {
 pub(crate) fn configure(mut session: SessionStateBuilder, optimizes_scans: bool) -> SessionStateBuilder {
     let config = session.config().get_or_insert_default();
     let options = &mut config.options_mut().optimizer;
-    // Drops NULL keys and groups whose aggregate is NULL.
+    // This optimization drops NULL keys and groups whose aggregate is NULL.
     options.enable_topk_aggregation = false;
-    // Skips rows for `max(a)` that `min(b + 1)` needs.
+    // This optimization skips rows for `max(a)` that `min(b + 1)` needs.
     options.enable_aggregate_dynamic_filter_pushdown = false;
     if !optimizes_scans {
         config.set_extension(Arc::new(FullScans));
@@ -121,8 +122,8 @@ impl PhysicalOptimizerRule for Cancellable<PhysicalRule> {
     }
 }
 
-/// Keeps a rule that moves join keys away from joins on IS NOT DISTINCT FROM. A join has one treatment of NULL for all its keys,
-/// so a key that is moved into or out of such a join changes its meaning.
+/// Prevents a rule that moves join keys from touching joins on IS NOT DISTINCT FROM. A join treats NULL the same way for all
+/// its keys, so moving a key into or out of such a join changes its meaning.
 #[derive(Debug)]
 struct UnlessNullSafe(LogicalRule);
 
@@ -163,7 +164,7 @@ impl PhysicalOptimizerRule for InSafeSubtrees {
         config: &ConfigOptions,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let optimized = plan.transform_down(|node| {
-            // Each iteration would need dynamic filters of its own.
+            // Each iteration would need its own dynamic filters.
             if node.as_any().is::<RecursiveQueryExec>() {
                 return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
             }
@@ -184,7 +185,7 @@ impl PhysicalOptimizerRule for InSafeSubtrees {
     }
 }
 
-/// A limit reports exactly 0 rows if the mere estimate of its input is within its OFFSET.
+/// A limit reports exactly 0 rows if its input's estimated row count is within its OFFSET, although that is only an estimate.
 fn has_no_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
     !is_limit(node) && node.children().into_iter().all(has_no_limit)
 }
@@ -196,7 +197,7 @@ fn is_limit(node: &Arc<dyn ExecutionPlan>) -> bool {
 /// Whether the joins and top-k sorts of a subtree may prune the scans below them.
 fn allows_dynamic_filters(node: &Arc<dyn ExecutionPlan>) -> bool {
     let any = node.as_any();
-    // The filter of a join is made of its non-NULL keys, and other join types pass filters to the wrong side.
+    // A join builds its filter from its non-NULL keys, and other join types pass filters to the wrong side.
     let is_unsafe_join = any.downcast_ref::<HashJoinExec>().is_some_and(|join| {
         *join.join_type() != JoinType::Inner || join.null_equality() == NullEquality::NullEqualsNull
     });

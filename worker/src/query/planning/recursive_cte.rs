@@ -56,7 +56,7 @@ fn name_anchor(cte: &mut Cte) -> Result<()> {
     Err(Error::internal("the anchor of a recursive query cannot be rewritten"))
 }
 
-/// Gives select items unique names, without which DataFusion refuses `SELECT 1, 1`.
+/// Gives select items unique names, because DataFusion otherwise rejects `SELECT 1, 1`.
 fn name_expressions(term: &mut SetExpr) {
     let SetExpr::Select(select) = term else { return };
     for (position, item) in select.projection.iter_mut().enumerate() {

@@ -5,7 +5,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-/// Applies `change`, which must keep types, to each expression of one node.
+/// Applies `change`, which must preserve types, to each expression of one node.
 pub(crate) fn rewrite_expressions(
     plan: LogicalPlan,
     change: &impl Fn(Expr) -> DfResult<Transformed<Expr>>,

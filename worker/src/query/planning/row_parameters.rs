@@ -1,7 +1,7 @@
-//! The parameters of a statement: one row of values, or many rows for which an INSERT is one statement.
+//! Binds the parameters of a statement: one row of values, or many rows that an INSERT handles as one statement.
 //!
-//! Comes in: a plan with `$1`, `$2`, … and the rows. Goes out: the plan with the values in it. Where there are several
-//! rows they are a relation, which takes the place of the one row that VALUES, or a SELECT without FROM, is made of.
+//! Takes a plan with `$1`, `$2`, … and the rows, and returns the plan with the values bound. Multiple rows become a relation,
+//! which replaces the single input row of VALUES or of a SELECT without FROM.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Values};
 
-/// The relation of the rows.
+/// The name of the relation that holds the parameter rows.
 const ROWS: &str = "__parameters";
 
-/// The types of `$1`, `$2`, … as far as their places tell them; text for the others.
+/// Infers the types of `$1`, `$2`, … from where they are used. The default is a string.
 pub(crate) fn types(plan: &LogicalPlan) -> Result<Vec<DataType>> {
     let found = plan.get_parameter_types()?;
     let number = |name: &String| name.strip_prefix('$')?.parse::<usize>().ok();
@@ -26,7 +26,7 @@ pub(crate) fn types(plan: &LogicalPlan) -> Result<Vec<DataType>> {
     Ok((1..=count).map(ty).collect())
 }
 
-/// The plan with these values.
+/// Binds the values into the plan.
 pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan> {
     if rows.num_rows() == 1 {
         let values = rows.columns().iter().map(|column| ScalarValue::try_from_array(column, 0));
@@ -74,7 +74,7 @@ pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan>
     Ok(plan.data)
 }
 
-/// The expression over the relation of the rows.
+/// Rewrites an expression to read its parameters from the relation of parameter rows.
 fn of_rows(expr: Expr) -> Result<Expr> {
     let replaced = expr.transform_up(|expr| {
         Ok(match expr {

@@ -1,11 +1,12 @@
-//! A subquery that stands for a value gives one row at most.
+//! Enforces that a scalar subquery returns at most one row.
 //!
-//! Comes in: a plan after DataFusion has coerced types, and before it turns such subqueries into joins, which
-//! would give a row for each of theirs. Goes out: the same plan where a subquery that may give several rows is
-//! aggregated to one: its value, NULL where there is none, and whether there was a second. What reads the subquery fails where there was.
-//! It fails there and not in the subquery: one that is correlated is computed for all of its rows, and may have
-//! several for values that no row outside has. One that is correlated and ends in LIMIT 1, which DataFusion does
-//! not turn into a join, becomes the aggregate of its first row.
+//! This rule runs after DataFusion has coerced types and before it turns such subqueries into joins, which would produce one
+//! output row per subquery row. A subquery that may return several rows is aggregated to one, holding its value (NULL if there
+//! is none) and a flag for a second row.
+//!
+//! The expression that reads the subquery fails if the flag is set. The subquery itself must not fail, because a correlated
+//! subquery is computed for all its rows and may have several rows for keys that no outer row has. DataFusion does not turn a
+//! correlated subquery that ends in LIMIT 1 into a join, so that becomes an aggregate of its first row.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -31,7 +32,6 @@ use crate::query::error::to_datafusion;
 use crate::query::functions::single_value;
 use crate::query::functions::single_value::SingleValue;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct ScalarSubqueries {
     single_value: Arc<AggregateUDF>,
@@ -65,12 +65,12 @@ impl ScalarSubqueries {
     fn rewrite(&self, expr: Expr) -> DfResult<Transformed<Expr>> {
         let Expr::ScalarSubquery(subquery) = expr else { return Ok(Transformed::no(expr)) };
         let plan = subquery.subquery.as_ref();
-        // More columns are an error, which DataFusion's check tells.
+        // DataFusion's own check reports a subquery with more columns.
         let [_] = plan.schema().fields().as_ref() else {
             return Ok(Transformed::no(Expr::ScalarSubquery(subquery)));
         };
         let correlated = !subquery.outer_ref_columns.is_empty();
-        // DataFusion knows what a correlated aggregate of no rows is.
+        // DataFusion handles a correlated aggregate over no rows correctly.
         let is_sure = if correlated { has_one_row_at_most(plan) } else { has_one_row(plan) };
         if !is_sure {
             let single = aggregated(plan.clone(), &self.single_value, only_column(plan), Vec::new())?;
@@ -101,8 +101,8 @@ fn has_one_row_at_most(plan: &LogicalPlan) -> bool {
     plan.max_rows().is_some_and(|rows| rows <= 1)
 }
 
-/// Whether a plan has a row whatever its tables hold, and no other. One that may have none gives NULL, which
-/// DataFusion, going by the type of its column, does not expect.
+/// Whether a plan returns exactly one row, whatever its tables contain. A plan that may return none yields NULL, which
+/// DataFusion does not expect from the type of its column.
 fn has_one_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => has_one_row(&projection.input),
@@ -139,14 +139,14 @@ fn is_first_row(limit: &Limit) -> bool {
     (limit.skip.is_none() || is(&limit.skip, 0)) && is(&limit.fetch, 1)
 }
 
-/// What a plan gives first, as an aggregate.
+/// Rewrites the first row of a plan as an aggregate.
 fn first_row(plan: &LogicalPlan) -> DfResult<LogicalPlan> {
     let first = first_value_udaf();
     match plan {
         LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
             aggregated(sort.input.as_ref().clone(), &first, only_column(&sort.input), sort.expr.clone())
         }
-        // ORDER BY of what is not selected.
+        // The ORDER BY uses expressions that are not selected.
         LogicalPlan::Projection(projection) => {
             match (projection.input.as_ref(), projection.expr.as_slice()) {
                 (LogicalPlan::Sort(sort), [value]) if sort.fetch.is_none() => {
@@ -160,7 +160,7 @@ fn first_row(plan: &LogicalPlan) -> DfResult<LogicalPlan> {
     }
 }
 
-/// Reads what [`SingleValue`] gave.
+/// Unpacks the result of [`SingleValue`].
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct OfSingleRow {
     signature: Signature,
@@ -168,7 +168,7 @@ struct OfSingleRow {
 
 impl Default for OfSingleRow {
     fn default() -> Self {
-        // It fails, and so must be computed for no other rows than those that ask.
+        // It can fail, so it must be evaluated only for the rows that need it.
         Self { signature: Signature::any(1, Volatility::Volatile) }
     }
 }
@@ -212,7 +212,7 @@ impl ScalarUDFImpl for OfSingleRow {
 fn values(found: &StructArray) -> DfResult<ArrayRef> {
     only_single(found).map_err(to_datafusion)?;
     let value = found.column(single_value::VALUE);
-    // Where a row outside has no row inside.
+    // The struct is NULL for an outer row that matches no inner row.
     Ok(if found.null_count() == 0 { Arc::clone(value) } else { nullif(value, &is_null(found)?)? })
 }
 

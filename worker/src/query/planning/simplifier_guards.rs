@@ -68,7 +68,7 @@ fn is_non_null_constant(expr: &Expr) -> bool {
     }
 }
 
-/// The simplifier also makes lists of `x = 1 OR x = 2`.
+/// The simplifier also turns `x = 1 OR x = 2` into a list.
 fn may_become_list(expr: &Expr) -> bool {
     let is_element = |expr: &Expr| {
         matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::Eq, .. })) || may_become_list(expr)

@@ -1,8 +1,7 @@
-//! How result columns are spelt.
+//! Determines the spelling of result column names.
 //!
-//! Relations are planned with column names in lower case, since identifiers match in any case. A result
-//! column that is just a column of a relation is spelt as the table or file has it; the others as the
-//! statement has them.
+//! Identifiers are case-insensitive, so relations are planned with lower-case column names. A result column that is a plain
+//! column of a relation is spelled as in the table or file. Other columns are spelled as in the statement.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -15,14 +14,14 @@ use stevedore_walk::walk;
 /// The spellings of the columns of a query's relations.
 #[derive(Debug, Default)]
 pub(crate) struct Spelling {
-    /// By the name that a relation has in the statement, then by the planned name.
+    /// Keyed by the relation's name in the statement, then by the planned column name.
     relations: HashMap<String, HashMap<String, String>>,
-    /// For columns that come through a subquery: the first relation that has them.
+    /// For columns that come through a subquery: the spelling in the first relation that has them.
     any: HashMap<String, String>,
 }
 
-/// Names to plan with, in the order of the columns: in lower case; where that is taken by an earlier
-/// column, something that nobody can write.
+/// Returns the planned name of each column: its lower-case name or, if an earlier column already has that, a name that users
+/// cannot write.
 pub(crate) fn planned_names<'n>(names: impl Iterator<Item = &'n str>) -> Vec<String> {
     let mut planned: Vec<String> = Vec::new();
     for (index, name) in names.enumerate() {
@@ -33,7 +32,7 @@ pub(crate) fn planned_names<'n>(names: impl Iterator<Item = &'n str>) -> Vec<Str
 }
 
 impl Spelling {
-    /// Adds a relation: planned names and spellings.
+    /// Adds a relation with its planned names and their spellings.
     pub(crate) fn add(&mut self, relation: &str, columns: Vec<(String, String)>) {
         for (planned, spelt) in &columns {
             self.any.entry(planned.clone()).or_insert_with(|| spelt.clone());
@@ -41,12 +40,12 @@ impl Spelling {
         self.relations.insert(relation.to_owned(), columns.into_iter().collect());
     }
 
-    /// Learns the aliases of the relations.
+    /// Records the aliases of the relations.
     pub(crate) fn aliases(&mut self, statement: &Statement) {
         let _ = walk(statement, self);
     }
 
-    /// The schema of the result as it is spelt.
+    /// Returns the result schema with the final spellings.
     pub(crate) fn output(&self, schema: &DFSchema) -> Schema {
         let fields = schema
             .iter()

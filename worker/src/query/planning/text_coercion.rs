@@ -1,10 +1,12 @@
-//! What text means beside a number, a date or a boolean: it is read as one, as in `$1 + 1` and `$2 > 10` over the
-//! fields of a CSV file.
+//! Implicitly casts a string that is combined with a number, date or boolean, as in `$1 + 1` and `$2 > 10` on the fields of a
+//! CSV file.
 //!
-//! Text that is computed with is a DOUBLE, text that is put in order with a number is a number; one that is none is an
-//! error that names it. Where a column of a table is only held to be equal to a number, texts are compared, as always:
-//! there `'abc' = 5` is false. The fields of CSV and TSV files, which are text whatever they mean, are marked as such.
-//! Comes in: the sides of an operator. Goes out: the same, the text under a cast.
+//! In arithmetic, a string becomes a DOUBLE. In an ordering comparison with a number, it becomes a number. A string that is not
+//! a number causes an error that quotes it. An equality comparison between a table column and a number compares strings, so
+//! `'abc' = 5` is false there. Fields of CSV and TSV files are strings whatever they represent, so they are marked to
+//! distinguish them from table columns.
+//!
+//! Takes the operands of an operator and returns them with the string wrapped in a cast.
 
 use std::sync::Arc;
 
@@ -20,7 +22,7 @@ use crate::query::functions::{CAST, NUMBER, is_variant, type_of};
 /// Marks the columns that hold fields of text files.
 const OF_TEXT_FILE: &str = "stevedore.of_text_file";
 
-/// The column of a CSV or TSV file: its text may mean a number or a date.
+/// Marks a column of a CSV or TSV file, whose strings may represent numbers or dates.
 pub(crate) fn of_text_file(column: Field) -> Field {
     if *column.data_type() != DataType::Utf8 {
         return column;
@@ -28,7 +30,7 @@ pub(crate) fn of_text_file(column: Field) -> Field {
     column.with_metadata([(OF_TEXT_FILE.to_owned(), String::new())].into())
 }
 
-/// What an operator does with its sides.
+/// How an operator uses its operands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Use {
     Compute,
@@ -54,7 +56,6 @@ impl Use {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct TextCoercion {
     cast: Arc<ScalarUDF>,
@@ -62,7 +63,7 @@ pub(crate) struct TextCoercion {
 }
 
 impl TextCoercion {
-    /// Takes its functions from those of the session.
+    /// Looks up the functions that it needs among the session's.
     pub(crate) fn new(functions: &[Arc<ScalarUDF>]) -> Option<Self> {
         let find = |name: &str| functions.iter().find(|function| function.name() == name).cloned();
         Some(Self { cast: find(CAST)?, number: find(NUMBER)? })
@@ -73,12 +74,12 @@ impl TextCoercion {
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(&self.cast), arguments))
     }
 
-    /// The number that a text is.
+    /// Converts a string expression to a number.
     pub(crate) fn as_number(&self, expr: Expr) -> Expr {
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(&self.number), vec![expr]))
     }
 
-    /// Both sides of an operator, and whether one of them has changed.
+    /// Returns both operands after coercion, and whether either changed.
     pub(crate) fn sides(
         &self,
         op: Operator,
@@ -103,7 +104,7 @@ impl TextCoercion {
         }
     }
 
-    /// What a side is read as beside the other.
+    /// The type to cast one operand to, given the other.
     fn target(
         &self,
         used: Use,
@@ -134,7 +135,7 @@ impl TextCoercion {
         }
     }
 
-    /// A text that is to lie between two numbers, or to be one of some.
+    /// Coerces a string that is tested against numbers with BETWEEN or IN.
     pub(crate) fn among(&self, op: Operator, expr: Expr, others: &[Expr], schema: &dyn ExprSchema) -> Expr {
         let Some(used) = Use::of(op) else { return expr };
         let Some(ty) = TextType::of(&expr, schema) else { return expr };
@@ -142,7 +143,7 @@ impl TextCoercion {
             others.iter().map(|other| TextType::of(other, schema)).collect();
         let of_others = of_others.unwrap_or_default();
         let Some(first) = of_others.first() else { return expr };
-        // Beside other texts it stays one.
+        // If any other operand is a string, it stays a string.
         if of_others.iter().any(|other| matches!(other, TextType::Text { .. })) {
             return expr;
         }
@@ -156,10 +157,10 @@ enum CoercedType {
     Type(SqlType),
 }
 
-/// A type, as far as text beside it cares.
+/// The classification of a type for string coercion.
 enum TextType {
     Text {
-        /// Whether it comes from a file whose fields all are text.
+        /// Whether it comes from a file whose fields are all strings.
         of_file: bool,
     },
     Number(DataType),
@@ -171,7 +172,7 @@ enum TextType {
 }
 
 impl TextType {
-    /// `None`: not known yet.
+    /// Returns `None` if the type is not known yet.
     fn of(expr: &Expr, schema: &dyn ExprSchema) -> Option<Self> {
         Some(match type_of(expr, schema).ok()? {
             _ if is_variant(expr, schema) => Self::Other,
@@ -188,12 +189,12 @@ impl TextType {
     }
 }
 
-/// Neither rounds large integers (as DOUBLE does) nor fractions (as BIGINT does).
+/// The chosen type rounds neither large integers (as DOUBLE does) nor fractions (as BIGINT does).
 fn compared_as(number: &DataType) -> SqlType {
     if number.is_floating() { SqlType::Float64 } else { SqlType::Decimal(38, 10) }
 }
 
-/// Whether the value is that of such a field, or made of it.
+/// Whether the expression is a field of a text file, or is computed from one.
 fn is_field(expr: &Expr, schema: &dyn ExprSchema) -> bool {
     let is_marked = |expr: &Expr| match expr {
         Expr::Column(column) => {
@@ -204,7 +205,7 @@ fn is_field(expr: &Expr, schema: &dyn ExprSchema) -> bool {
     expr.exists(|expr| Ok(is_marked(expr))).unwrap_or(false)
 }
 
-/// Whether this is the literal of a number in quotes.
+/// Whether this is a string literal that contains a number.
 fn is_number(expr: &Expr) -> bool {
     match expr {
         Expr::Literal(text, _) => {

@@ -1,12 +1,14 @@
-//! What a VARIANT means beside a value of another type.
+//! Implicitly casts a VARIANT that is combined with a value of another type. This rule runs before DataFusion coerces types.
 //!
-//! Comes in: a plan before DataFusion coerces types. Goes out: the same plan where a VARIANT that is
-//! compared with text, or given to a function of text, is read as text (`v:a = 'x'`), one that is
-//! compared with another type is cast to it, NULL where that fails (`v:n > 5`), and one that is computed
-//! with is a DOUBLE. Two VARIANTs are compared as they are. Other functions, `sum` among them, take a VARIANT
-//! only under a cast of the user's. Numbers are computed with as the dialect does, integers and decimals
-//! checked, and EXTRACT, which knows no zone, gets the civil time of a TIMESTAMP. What other text means beside a number is
-//! for [`super::text_coercion`] to say. Names of result columns do not change.
+//! - A VARIANT that is compared with a string, or passed to a string function, is read as a string (`v:a = 'x'`).
+//! - A VARIANT that is compared with another type is cast to that type, or to NULL if the cast fails (`v:n > 5`).
+//! - A VARIANT in arithmetic becomes a DOUBLE.
+//! - Two VARIANTs are compared unchanged.
+//! - Other functions, including `sum`, accept a VARIANT only with an explicit cast.
+//!
+//! The rule also applies the dialect's arithmetic, with overflow checks for integers and decimals, and passes the local time of
+//! a TIMESTAMP to EXTRACT, which ignores time zones. [`super::text_coercion`] handles plain strings that are combined with
+//! numbers. Result column names do not change.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,7 +39,7 @@ use crate::query::functions::{
     flatten, is_variant, type_of,
 };
 
-/// Functions whose arguments are text.
+/// Functions that take string arguments.
 const OF_TEXT: &[&str] = &[
     "upper",
     "lower",
@@ -76,28 +78,27 @@ const OF_TEXT: &[&str] = &[
     "levenshtein",
     "translate",
 ];
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct VariantCoercion {
-    /// Of text that is no VARIANT.
+    /// Coerces strings that are not VARIANTs.
     plain: TextCoercion,
     text: Arc<ScalarUDF>,
     get: Arc<ScalarUDF>,
     map: Arc<ScalarUDF>,
     try_cast: Arc<ScalarUDF>,
     divide: Arc<ScalarUDF>,
-    /// A function for each operation.
+    /// The checked function for each operation.
     checked: HashMap<Arithmetic, Arc<ScalarUDF>>,
     substr: Arc<ScalarUDF>,
-    /// Where the session is not in UTC.
+    /// Set if the session's time zone is not UTC.
     local_time: Option<Arc<ScalarUDF>>,
 }
 
 impl VariantCoercion {
-    /// Takes its functions from those of the session.
+    /// Looks up the functions that it needs among the session's.
     pub(crate) fn new(functions: &[Arc<ScalarUDF>], is_utc: bool) -> Option<Self> {
         let find = |name: &str| functions.iter().find(|function| function.name() == name).cloned();
-        // In UTC there is nothing to do, and filters on parts of a date go on being pushed down.
+        // UTC needs no conversion, so filters on date parts can still be pushed down.
         let local_time = if is_utc { None } else { Some(find(LOCAL_TIME)?) };
         let (text, try_cast, divide) = (find(VARIANT_TEXT)?, find(TRY_CAST)?, find(DIVIDE)?);
         let checked = Arithmetic::ALL
@@ -120,7 +121,7 @@ impl VariantCoercion {
         ))
     }
 
-    /// Reads a VARIANT as what stands beside it.
+    /// Casts a VARIANT to match the other operand.
     fn beside(&self, expr: Expr, other: &Expr, schema: &dyn ExprSchema) -> DfResult<Expr> {
         if !is_variant(&expr, schema) || is_variant(other, schema) {
             return Ok(expr);
@@ -130,7 +131,7 @@ impl VariantCoercion {
             DataType::Null => expr,
             data_type if is_text(data_type) => self.as_text(expr),
             data_type if data_type.is_integer() || matches!(data_type, DataType::Decimal128(..)) => {
-                // Neither rounds large integers (as DOUBLE does) nor fractions (as BIGINT does).
+                // This type rounds neither large integers (as DOUBLE does) nor fractions (as BIGINT does).
                 self.as_type(expr, &SqlType::Decimal(38, 10))
             }
             _ => match SqlType::from_arrow_field(&field) {
@@ -140,7 +141,7 @@ impl VariantCoercion {
         })
     }
 
-    /// Arithmetic of integers and decimals as a function that checks it; anything else as it came.
+    /// Replaces integer and decimal arithmetic with a checked function. Other operations are unchanged.
     fn checked(&self, op: Operator, left: Expr, right: Expr, schema: &dyn ExprSchema) -> Transformed<Expr> {
         if let Some(operation) = Arithmetic::of(op)
             && let (Ok(l), Ok(r)) = (type_of(&left, schema), type_of(&right, schema))
@@ -167,7 +168,7 @@ impl VariantCoercion {
                 };
                 Transformed::yes(Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right))))
             }
-            // Planned so already, unless a parameter had no type then.
+            // The planner already did this, unless a parameter had no type at the time.
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 let (left, right, changed) = self.plain.sides(op, *left, *right, schema);
                 let mut planned = self.checked(op, left, right, schema);
@@ -240,7 +241,7 @@ impl VariantCoercion {
                 let expr = Expr::ScalarFunction(ScalarFunction { func, args });
                 if changed { Transformed::yes(expr) } else { Transformed::no(expr) }
             }
-            // `EXTRACT(HOUR FROM t)`; only the epoch is that of the instant.
+            // `EXTRACT(HOUR FROM t)` uses local time. Only the epoch is taken from the instant.
             Expr::ScalarFunction(ScalarFunction { func, mut args })
                 if self.local_time.is_some()
                     && func.name() == "date_part"
@@ -277,9 +278,9 @@ impl VariantCoercion {
     }
 }
 
-/// Arithmetic has its type checked while the text is planned, before any rule can run.
+/// Arithmetic is type-checked while the SQL is planned, before any rule can run.
 impl ExprPlanner for VariantCoercion {
-    /// `value[n]`: DataFusion takes lists and maps only.
+    /// `value[n]`, which DataFusion supports only for lists and maps.
     fn plan_field_access(
         &self,
         expr: RawFieldAccessExpr,
@@ -314,12 +315,12 @@ impl ExprPlanner for VariantCoercion {
         }
     }
 
-    /// `{key: value}`: DataFusion's own panics where only the keys are constants.
+    /// `{key: value}`. DataFusion's implementation panics if only the keys are constants.
     fn plan_make_map(&self, args: Vec<Expr>) -> DfResult<PlannerResult<Vec<Expr>>> {
         Ok(PlannerResult::Planned(self.map.call(args)))
     }
 
-    /// SUBSTR and SUBSTRING are syntax of their own.
+    /// SUBSTR and SUBSTRING have their own syntax.
     fn plan_substring(&self, args: Vec<Expr>) -> DfResult<PlannerResult<Vec<Expr>>> {
         Ok(PlannerResult::Planned(self.substr.call(args)))
     }
@@ -370,7 +371,7 @@ impl ExprPlanner for VariantCoercion {
     }
 }
 
-/// The operator that the type of text beside it depends on.
+/// Maps the operators that affect how a string operand is cast.
 fn operator_of(op: &BinaryOperator) -> Option<Operator> {
     Some(match op {
         BinaryOperator::Plus => Operator::Plus,
@@ -391,7 +392,7 @@ fn operator_of(op: &BinaryOperator) -> Option<Operator> {
     })
 }
 
-/// The path of one index, in the form that `__variant_get` takes: of a VARIANT from 0, of a TUPLE from 1.
+/// Builds the `__variant_get` path for one index, which is 0-based for a VARIANT and 1-based for a TUPLE.
 fn path_of(key: &Expr, of_tuple: bool) -> Option<Expr> {
     let Expr::Literal(ScalarValue::Int64(Some(index)), _) = key else { return None };
     let index = u64::try_from(*index).ok()?;
@@ -408,7 +409,7 @@ impl AnalyzerRule for VariantCoercion {
     }
 }
 
-/// An integer that is not negative counts as unsigned beside BIGINT UNSIGNED.
+/// Treats a non-negative integer literal as unsigned if the other operand is BIGINT UNSIGNED.
 fn of_unsigned(expr: Expr, other: &DataType) -> Expr {
     match expr {
         Expr::Literal(ScalarValue::Int64(Some(value)), _) if *other == DataType::UInt64 && value >= 0 => {
@@ -418,7 +419,7 @@ fn of_unsigned(expr: Expr, other: &DataType) -> Expr {
     }
 }
 
-/// Whether `date_part` is asked for something that depends on the zone.
+/// Whether the requested `date_part` depends on the time zone.
 fn is_local_part(args: &[Expr], schema: &dyn ExprSchema) -> bool {
     let [part, moment] = args else { return false };
     let is_epoch = matches!(part, Expr::Literal(part, _)

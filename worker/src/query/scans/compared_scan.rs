@@ -1,9 +1,9 @@
-//! The rows of the files that went, without those that only moved: the older half of what a stream compares.
+//! Returns the old side of a stream's comparison: the rows of removed files, excluding rows that only moved.
 //!
-//! Comes in: numbered rows of the files that only the earlier snapshot has, and of those that stand for them in the
-//! later one. Goes out: the former that are gone or have other values now, with a column that says which. Which rows
-//! the later files hold is read first and kept as sets of positions, by the file that each row was first written
-//! to: a bit a row at most, within the memory of queries. More than that fails the query.
+//! Takes the numbered rows of the files that only the earlier snapshot has, and of the files that replace them in the later
+//! one. Returns the earlier rows that were deleted or updated, with a column that distinguishes the two. The later files are
+//! read first, and their rows are kept as sets of positions, keyed by the file that each row was first written to. This takes
+//! at most one bit per row from the query memory pool. The query fails if the pool is exhausted.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -34,15 +34,15 @@ use super::numbered_scan::{Number, NumberedTable};
 use super::row_set::RowSet;
 use super::scan::{Scan, ScanResult, scan_of};
 
-/// The column that says whether a row is there with other values; else it is gone.
+/// The column that is true for an updated row and false for a deleted one.
 pub(crate) const IS_UPDATED: &str = "__target_is_updated";
 
-/// The rows of `old` that are not, or are others, in `new`.
+/// The rows of `old` that are missing or changed in `new`.
 #[derive(Debug)]
 pub(crate) struct ComparedTable {
     old: NumberedTable,
     new: NumberedTable,
-    /// Rows that last changed with a later sequence number have other values.
+    /// Rows whose last change has a later sequence number count as updated.
     since: i64,
     schema: SchemaRef,
 }
@@ -81,7 +81,7 @@ impl Scan for ComparedTable {
             .iter()
             .map(|number| self.new.schema().index_of(number.name()))
             .collect::<Result<Vec<_>, _>>()?;
-        // Whatever filters say of the rows that went, any row may stand for them.
+        // Do not push the filters down here: any new row may replace an old row that matches them.
         let new = self.new.scan(state, Some(&numbers), &[], None).await?;
         let schema = Arc::new(self.schema.project(&wanted)?);
         let properties = Arc::new(PlanProperties::new(
@@ -123,16 +123,16 @@ impl TableProvider for ComparedTable {
     }
 }
 
-/// Has no children, so that no optimizer splits what it reads, as [`NumberedTable`]'s.
+/// Like [`NumberedTable`]'s plan, it has no children, so that no optimizer splits its input.
 struct ComparedScanExec {
     old: Arc<dyn ExecutionPlan>,
     new: Arc<dyn ExecutionPlan>,
     since: i64,
-    /// What the later files hold, once it is known.
+    /// The rows of the later files, once they have been read.
     standing: Arc<OnceCell<Arc<RowsByOrigin>>>,
-    /// Columns of what is read; `None` is [`IS_UPDATED`].
+    /// Indexes of the input columns. `None` is [`IS_UPDATED`].
     output: Vec<Option<usize>>,
-    /// Where the origin of a row and its position there are.
+    /// The column indexes of a row's origin file and of its position in that file.
     keys: [usize; 2],
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
@@ -181,7 +181,7 @@ impl ExecutionPlan for ComparedScanExec {
         }
     }
 
-    /// Those that are read, at most.
+    /// The input's statistics are an upper bound.
     fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
         let Statistics { num_rows, total_byte_size, .. } =
             self.old.partition_statistics(partition)?.to_inexact();
@@ -211,7 +211,7 @@ struct OriginRows {
     updated: RowSet,
 }
 
-/// Which rows files hold, by origin.
+/// The rows that some files contain, by origin file.
 #[derive(Debug)]
 struct RowsByOrigin {
     origins: HashMap<i64, OriginRows>,
@@ -220,7 +220,7 @@ struct RowsByOrigin {
 }
 
 impl RowsByOrigin {
-    /// Reads the numbers of all rows.
+    /// Reads the lineage of all rows.
     async fn read(
         files: &Arc<dyn ExecutionPlan>,
         since: i64,
@@ -249,14 +249,14 @@ impl RowsByOrigin {
         Ok(Arc::new(standing.into_inner()))
     }
 
-    /// Adds a batch of origins, positions and when the rows last changed.
+    /// Adds a batch of origins, positions and last-updated sequence numbers.
     fn add(&mut self, batch: &RecordBatch, since: i64) -> DfResult<()> {
         let [origins, rows, updated] =
             [0, 1, 2].map(|index| batch.column(index).as_primitive::<Int64Type>().values());
         let mut first = 0;
         while first < batch.num_rows() {
             let (origin, row, is_updated) = (origins[first], rows[first], updated[first] > since);
-            // Rows that came from one file mostly stand together there.
+            // Rows from the same origin usually have consecutive positions.
             let goes_on = |next: &usize| {
                 origins[*next] == origin
                     && rows[*next] == row + (*next - first) as i64
@@ -274,7 +274,7 @@ impl RowsByOrigin {
         self.memory.try_resize(usize::try_from(self.bytes).unwrap_or(usize::MAX))
     }
 
-    /// The rows of a batch that are gone or have other values now.
+    /// Returns the rows of a batch that were deleted or updated.
     fn compare(
         &self,
         batch: &RecordBatch,

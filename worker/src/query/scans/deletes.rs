@@ -1,10 +1,9 @@
 //! Row-level deletes of Iceberg v2.
 //!
-//! Comes in: the delete files of a snapshot and the data files that a scan reads. Goes out: for each data
-//! file the rows that are gone by position (as a row selection, so that they are never decoded) and the
-//! sets of keys that are gone by equality (as a filter above the scan). A delete file applies by the
-//! sequence-number and partition rules of the format. Fails on delete files of formats other than
-//! Parquet.
+//! Takes the delete files of a snapshot and the data files that a scan reads. For each data file, returns its position deletes
+//! as a row selection, so that deleted rows are never decoded, and its equality deletes as key sets for a filter above the
+//! scan. Delete files apply according to Iceberg's sequence number and partition rules. Fails on delete files in formats other
+//! than Parquet.
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -33,16 +32,14 @@ use stevedore_types::{Error, Result};
 use super::storage_types::convert;
 use super::table_files::ParquetFiles;
 
-/// Which delete files apply to a data file.
+/// The delete files that apply to a data file, as indexes into the list of delete files.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Applicable {
-    /// Places in the list of delete files.
     pub(crate) position: Vec<usize>,
-    /// As above.
     pub(crate) equality: Vec<usize>,
 }
 
-/// Finds the delete files of a data file.
+/// Finds the delete files that apply to a data file.
 pub(crate) fn applicable(data: &TableFile, deletes: &[TableFile], metadata: &TableMetadata) -> Applicable {
     let mut found = Applicable::default();
     for (index, delete) in deletes.iter().enumerate() {
@@ -67,7 +64,7 @@ fn check_format(delete: &TableFile) -> Result<()> {
     )))
 }
 
-/// Reads position delete files: for each data file the deleted rows, in order, each once.
+/// Reads position delete files. Returns the deleted positions of each data file, sorted and deduplicated.
 pub(crate) async fn positions(
     files: &ParquetFiles,
     deletes: &[&TableFile],
@@ -122,7 +119,7 @@ async fn read_columns(
     builder.with_projection(mask).build().map_err(bad)?.try_collect().await.map_err(bad)
 }
 
-/// The rows of a data file that remain, for its reader.
+/// Selects the live rows of a data file for its reader.
 pub(crate) async fn access_plan(
     files: &ParquetFiles,
     file: &TableFile,
@@ -142,7 +139,7 @@ pub(crate) async fn access_plan(
     Ok(select_rows(&rows, deleted))
 }
 
-/// `deleted` is in order.
+/// `deleted` must be sorted.
 fn select_rows(row_groups: &[u64], deleted: &[u64]) -> ParquetAccessPlan {
     let mut plan = ParquetAccessPlan::new_all(row_groups.len());
     let mut start = 0u64;
@@ -173,10 +170,10 @@ fn select_rows(row_groups: &[u64], deleted: &[u64]) -> ParquetAccessPlan {
     plan
 }
 
-/// Keys that are deleted by equality, over some columns of the table.
+/// The keys of equality deletes on some columns of the table.
 #[derive(Debug)]
 pub(crate) struct KeySet {
-    /// Names of the table's columns that make the key.
+    /// The names of the key columns.
     pub(crate) columns: Vec<String>,
     types: Vec<DataType>,
     keys: HashSet<Box<[u8]>>,
@@ -188,7 +185,7 @@ impl KeySet {
     }
 }
 
-/// Reads equality delete files; `columns` gives the name and type of a field id of the table.
+/// Reads equality delete files. `columns` maps a field id of the table to its name and type.
 pub(crate) async fn key_sets(
     files: &ParquetFiles,
     deletes: &[&TableFile],
@@ -240,12 +237,12 @@ pub(crate) async fn key_sets(
     Ok(sets.into_values().collect())
 }
 
-/// Leaves out the rows whose key is deleted, and the columns that only the keys needed.
+/// Drops the rows whose key is deleted, and the columns that were read only for the keys.
 #[derive(Debug)]
 pub(crate) struct EqualityDeleteExec {
     input: Arc<dyn ExecutionPlan>,
     sets: Arc<Vec<KeySet>>,
-    /// The number of leading columns of the input that are output.
+    /// The number of leading input columns that are output.
     width: usize,
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
@@ -316,7 +313,7 @@ impl ExecutionPlan for EqualityDeleteExec {
     }
 }
 
-/// Which rows of a batch remain; it has the key columns under their names.
+/// Returns a mask of the live rows in a batch. The key columns are looked up by name.
 pub(crate) fn remaining(batch: &RecordBatch, sets: &[KeySet]) -> Result<BooleanArray> {
     let mut keep = vec![true; batch.num_rows()];
     for set in sets {

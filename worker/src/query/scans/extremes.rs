@@ -1,7 +1,7 @@
-//! The smallest and the largest value of a column, from manifests alone: `min` and `max` of a table then read no file.
+//! Computes a column's minimum and maximum from manifests alone, so that `min` and `max` on a table read no data files.
 //!
-//! Iceberg's bounds need only be true, not tight. They are known to be values of the column only in files that workers
-//! wrote, and only for types that are never cut short and have no NaN.
+//! Iceberg's bounds must be valid but need not be tight. They are known to be actual column values only in files that our
+//! workers wrote, and only for types that are never truncated and have no NaN.
 
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -11,12 +11,13 @@ use iceberg::spec::DataFile;
 use super::literals;
 use crate::write::is_written_by_worker;
 
-/// Marks the session of a query whose scan reports them, and NULL counts. Other plans do without: DataFusion takes a column
-/// whose extremes are equal for a constant, although it may have NULLs, and its join estimates overflow on NULL counts under a LIMIT.
+/// Marks a session whose scans report minimums, maximums and NULL counts. Other plans must not get them: DataFusion treats a
+/// column whose minimum equals its maximum as a constant although it may have NULLs, and its join estimates overflow on NULL
+/// counts under a LIMIT.
 #[derive(Debug)]
 pub(crate) struct Wanted;
 
-/// Whether a plan makes one row of all rows of a table.
+/// Whether a plan aggregates all rows of a table into one row.
 pub(crate) fn are_wanted(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => are_wanted(&projection.input),
@@ -33,7 +34,8 @@ fn is_scan(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Of the column with this field id, in files of which no row was deleted. `None`: only the rows can tell.
+/// Returns the minimum and maximum of the column with this field id, in files that have no deleted rows. Returns `None` if the
+/// rows must be read.
 pub(crate) fn of<'a>(
     files: impl Iterator<Item = &'a DataFile>,
     id: i32,
@@ -51,7 +53,7 @@ pub(crate) fn of<'a>(
         }
         let (lower, upper) = (file.lower_bounds().get(&id)?, file.upper_bounds().get(&id)?);
         let (least, greatest) = extremes.get_or_insert((lower, upper));
-        // Bounds from before and after a column was widened do not compare.
+        // Bounds from before and after a column was widened are not comparable.
         if lower.partial_cmp(*least)?.is_lt() {
             *least = lower;
         }

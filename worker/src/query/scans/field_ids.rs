@@ -1,8 +1,8 @@
-//! A table's columns in its files.
+//! Maps a table's columns to the columns of its files.
 //!
-//! Comes in: an expression over the table's columns and the schema of one file. Goes out: the same over the
-//! file's columns, found by field id at every depth (they may have been renamed, added, dropped, reordered
-//! since), in the SQL types. Pruning sees through what is a plain cast.
+//! Takes an expression on the table's columns and the schema of one file. Returns the expression on the file's columns,
+//! converted to their SQL types. Columns are matched by field id at every depth, because they may have been renamed, added,
+//! dropped or reordered. Pruning can see through conversions that are plain casts.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -29,22 +29,22 @@ use super::stored_fields::{Names, Parts, arranged, field_id, parts_of, place_of}
 use super::table_files::file_column_index;
 use crate::query::error::to_datafusion;
 
-/// The column of a field id in a file's schema.
+/// The index of the column with this field id in a file's schema.
 pub(crate) fn field_of_id(schema: &Schema, id: i32) -> Option<usize> {
     schema.fields().iter().position(|field| field_id(field) == Some(id))
 }
 
-/// Values that columns have in files which lack them, by the place of the file and field id.
+/// Constant values for columns that files lack, by file index and field id.
 pub(crate) type Constants = HashMap<usize, HashMap<i32, ScalarValue>>;
 
-/// Finds a table's columns in its files and turns storage types into SQL types. Columns that a file lacks have the
-/// value of its partition, else that which the table says for rows older than them, mostly NULL.
+/// Finds a table's columns in its files and converts storage types to SQL types. A column that a file lacks gets the file's
+/// partition value, or else the column's initial default, which is usually NULL.
 #[derive(Debug)]
 pub(crate) struct FieldIdAdapterFactory {
-    /// By planned name.
+    /// Keyed by planned name.
     pub(crate) columns: HashMap<String, NestedFieldRef>,
     pub(crate) names: Arc<Names>,
-    /// Files of which some have them say their places.
+    /// If any file has constants, the files carry their indexes in their metadata.
     pub(crate) constants: Constants,
 }
 
@@ -91,7 +91,7 @@ impl PhysicalExprAdapterFactory for FieldIdAdapterFactory {
     }
 }
 
-/// Where a column is in a file.
+/// The source of a column's values in a file.
 #[derive(Debug)]
 enum FieldSource {
     Stored(usize, Parts),
@@ -106,7 +106,7 @@ struct FieldIdAdapter {
 
 impl PhysicalExprAdapter for FieldIdAdapter {
     fn rewrite(&self, expr: Arc<dyn PhysicalExpr>) -> DfResult<Arc<dyn PhysicalExpr>> {
-        // Down, and never into what was put in: a file's column may have the name of another column.
+        // Traverse top-down and never into a replacement, because a file's column may have the name of another table column.
         expr.transform_down(|expr| {
             let Some(column) = expr.as_any().downcast_ref::<ColumnExpr>() else {
                 return Ok(Transformed::no(expr));
@@ -136,7 +136,7 @@ impl PhysicalExprAdapter for FieldIdAdapter {
     }
 }
 
-/// A conversion that Arrow's cast does not do as we need it (vectors, structs by field id).
+/// A conversion that Arrow's cast does not perform as needed (vectors, structs matched by field id).
 #[derive(Debug)]
 struct StorageCast {
     input: Arc<dyn PhysicalExpr>,
@@ -144,7 +144,7 @@ struct StorageCast {
     field: FieldRef,
 }
 
-// Written out: deriving moves the trait object.
+// Implemented manually, because the derived code would move the trait object.
 impl PartialEq for StorageCast {
     fn eq(&self, other: &Self) -> bool {
         self.input.eq(&other.input) && self.parts == other.parts && self.field == other.field

@@ -1,6 +1,6 @@
-//! Columns that say something of the file that a row comes from: `metadata$…` and folder columns.
+//! Columns that describe the source file of a row: `metadata$…` and Hive partition columns.
 //!
-//! Most have one value a file, so a condition on them alone says which files need not be read ([`wanted_files`]).
+//! Most have one value per file, so a condition on only these columns can prune files ([`wanted_files`]).
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use stevedore_types::sql_type::SqlType;
 use super::hive_partitions::{HivePartitionColumn, HivePartitionValues};
 use super::stage_scan::StageFile;
 
-/// A column that says where a row comes from.
+/// A `metadata$…` column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Metadata {
     Filename,
@@ -60,7 +60,7 @@ impl Metadata {
             Self::RowNumber => Arc::new(Int64Array::from_iter_values(
                 rows.iter().map(|row| i64::try_from(*row).unwrap_or(i64::MAX)),
             )),
-            // Not every store tells it.
+            // Not every store reports it.
             Self::LastModified if file.last_modified_ms == 0 => {
                 let times = TimestampMicrosecondArray::new_null(rows.len());
                 Arc::new(times.with_timezone("UTC"))
@@ -71,7 +71,7 @@ impl Metadata {
     }
 }
 
-/// A column of the file that a row comes from.
+/// A column that describes the source file of a row.
 #[derive(Debug, Clone)]
 pub(crate) enum FileColumn {
     Metadata(Metadata),
@@ -86,7 +86,7 @@ impl FileColumn {
         }
     }
 
-    /// The values for some rows of a file, by their numbers.
+    /// Returns the values for the given row numbers of a file.
     pub(crate) fn values(
         &self,
         file: &StageFile,
@@ -107,7 +107,7 @@ impl FileColumn {
         !matches!(self, Self::Metadata(Metadata::RowNumber | Metadata::StartScanTime))
     }
 
-    /// The value of each file; `None` where the rows of a file differ or a value does not fit.
+    /// Returns one value per file, or `None` if the value varies within a file or cannot be cast.
     fn of_files(&self, files: &[Arc<StageFile>], cast: &CastOptions) -> Option<ArrayRef> {
         match self {
             Self::Metadata(Metadata::Filename) => {
@@ -126,8 +126,9 @@ impl FileColumn {
     }
 }
 
-/// Whether each file may have rows for which the condition holds, by those of its parts that are about the files alone.
-/// `None`: there is no such part, or it cannot be judged here. `columns` has the place of each file column in `schema`.
+/// Evaluates the parts of a condition that reference only file columns, and returns whether each file may have matching rows.
+/// Returns `None` if there is no such part or it cannot be evaluated here. `columns` gives the index of each file column in
+/// `schema`.
 pub(crate) fn wanted_files(
     condition: &Arc<dyn PhysicalExpr>,
     schema: &SchemaRef,

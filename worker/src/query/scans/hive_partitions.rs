@@ -1,7 +1,8 @@
-//! Folder columns: what the folders of a file's path say (`year=2024/month=01/`), as columns that the file lacks.
+//! Hive partition columns: values in the directory names of a file's path (`year=2024/month=01/`), exposed as columns that the
+//! file lacks.
 //!
-//! Comes in: a scan whose message says from where on the paths of its files are looked at. Goes out: names and types
-//! over all files, and the values for the rows of one, which are made once a batch and repeated.
+//! Takes a scan, whose message gives the offset at which parsing of its file paths starts. Returns the column names and types
+//! over all files, and the values for one file's rows, which are built once per batch and repeated.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -21,14 +22,14 @@ use crate::infer::InferredColumn;
 use crate::query::functions::kernel;
 use crate::query::functions::kernel::Cast;
 
-/// What the path of a file says.
+/// Parses the partition values in a file's path.
 pub(crate) fn path_values(scan: &StageScan, task: &FileTask) -> Vec<HivePartitionValue> {
     let path = scan.folders_from.and_then(|from| task.path.get(from as usize..));
     path.map(folder_values).unwrap_or_default()
 }
 
-/// The folder columns of a scan in order of appearance, each with a type for its values in all files. Names that differ
-/// in case only are one.
+/// Returns the partition columns of a scan in order of appearance, each with a type that fits its values in all files. Names
+/// are case-insensitive.
 pub(crate) fn columns_of(scan: &StageScan) -> Vec<(String, SqlType)> {
     let mut columns: Vec<(String, HivePartitionType)> = Vec::new();
     for folder in scan.files.iter().flat_map(|task| path_values(scan, task)) {
@@ -41,7 +42,7 @@ pub(crate) fn columns_of(scan: &StageScan) -> Vec<(String, SqlType)> {
     columns.into_iter().map(|(name, ty)| (name, ty.sql_type())).collect()
 }
 
-/// Adds the folder columns of a scan behind the columns of its files.
+/// Appends the partition columns of a scan after the columns of its files.
 pub(crate) fn add_inferred(scan: &StageScan, columns: &mut Vec<InferredColumn>) {
     for (name, ty) in columns_of(scan) {
         if columns.iter().any(|column| is_same_name(&column.name, &name)) {
@@ -55,40 +56,39 @@ pub(crate) fn add_inferred(scan: &StageScan, columns: &mut Vec<InferredColumn>) 
     }
 }
 
-/// Whether two names are those of one column.
+/// Whether two names refer to the same column.
 pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
     one == other || one.to_lowercase() == other.to_lowercase()
 }
 
-/// A column of which a file has one value.
+/// A column with one value per file, taken from the file's path.
 #[derive(Debug, Clone)]
 pub(crate) struct HivePartitionColumn {
-    /// The name of the folders.
+    /// The key in the directory names.
     pub(crate) folder: String,
-    /// The type of the values.
     pub(crate) ty: SqlType,
-    /// The column that they are for, as messages name it.
+    /// Names the target column in messages.
     pub(crate) context: CastContext,
 }
 
-/// The values of a folder column for some rows of a file.
+/// The values of a partition column for some rows of a file.
 pub(crate) enum HivePartitionValues {
-    /// These.
+    /// The values from the path.
     Said(ArrayRef),
-    /// The text does not fit the type; why.
+    /// The string cannot be cast to the type. Holds the reason.
     Unfit(String),
-    /// No folder of the path has the name.
+    /// No directory in the path has this key.
     Absent,
 }
 
 impl HivePartitionColumn {
-    /// A column that is called as its folders are.
+    /// Creates a column that is named after its directory key.
     pub(crate) fn new(folder: &str, ty: SqlType) -> Self {
         let context = CastContext { column_number: 1, column_name: folder.to_owned() };
         Self { folder: folder.to_owned(), ty, context }
     }
 
-    /// The values for so many rows of a file; text is cast as that of a file is.
+    /// Returns the values for a number of rows of a file. The string is cast the same way as strings in a file.
     pub(crate) fn values(
         &self,
         file: &StageFile,
@@ -107,7 +107,7 @@ impl HivePartitionColumn {
         Ok(HivePartitionValues::Said(take(&one, &UInt32Array::from(vec![0; rows]), None)?))
     }
 
-    /// The value of each file, NULL where its path says none; `None` where one does not fit.
+    /// Returns one value per file, NULL if its path has none. Returns `None` if a value cannot be cast.
     pub(crate) fn of_files(&self, files: &[Arc<StageFile>], cast: &CastOptions) -> Option<ArrayRef> {
         let texts = files.iter().map(|file| self.path_values(file)?.value.as_deref());
         self.cast(texts, cast).ok().filter(|cast| cast.rejects.is_empty()).map(|cast| cast.values)
@@ -133,13 +133,13 @@ impl HivePartitionColumn {
             .collect();
         let texts: ArrayRef = Arc::new(texts);
         let from = SqlType::String.to_field(&self.folder, true);
-        // Paths are not written as the fields of the files are.
+        // Paths do not use the notation of the files' fields.
         let options = CastOptions { notation: Notation::default(), ..options.clone() };
         kernel::cast_column(&texts, &from, &self.ty, &options, &self.context)
     }
 }
 
-/// A whole number without the zeros before it, which say nothing: `01` is 1 under LOSSLESS too. Other text as it is.
+/// Strips leading zeros from an integer, so that `01` is 1 even under LOSSLESS. Other strings are unchanged.
 fn plain(text: &str) -> Cow<'_, str> {
     match text.parse::<i64>() {
         Ok(number) if text.trim_start_matches('-').starts_with('0') => number.to_string().into(),
@@ -147,7 +147,8 @@ fn plain(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// A value in a VARIANT: whole numbers as such, `01` as text, which an expression reads as a number where it needs one.
+/// Converts a value to a VARIANT. Integers become numbers, but `01` stays a string, which an expression casts if it needs a
+/// number.
 fn json_of(text: &str) -> String {
     match text.parse::<i64>() {
         Ok(number) if number.to_string() == text => text.to_owned(),

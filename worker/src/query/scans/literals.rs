@@ -1,4 +1,4 @@
-//! Single values of Iceberg metadata (bounds, partition values, defaults) as values of queries.
+//! Converts scalar values in Iceberg metadata (bounds, partition values, defaults) to query values.
 
 use std::sync::Arc;
 
@@ -9,19 +9,19 @@ use stevedore_types::Result;
 
 use super::storage_types::convert;
 
-/// A bound, in its natural type. `None`: it cannot be compared with values of the column.
+/// Converts a bound to its natural type. Returns `None` if it cannot be compared with the column's values.
 pub(crate) fn bound(datum: &Datum) -> Option<ScalarValue> {
     match datum.data_type() {
-        // Their columns are text.
+        // These columns are strings in SQL.
         PrimitiveType::Uuid | PrimitiveType::Time => None,
         ty => natural_value(ty, datum.literal()),
     }
 }
 
-/// A value as its column has it in SQL.
+/// Converts a value to its column's SQL type.
 ///
 /// # Errors
-/// Bad data where it does not fit.
+/// Returns a bad-data error if the value does not fit.
 pub(crate) fn column_value(
     ty: &PrimitiveType,
     value: &PrimitiveLiteral,
@@ -32,10 +32,10 @@ pub(crate) fn column_value(
     Ok(Some(ScalarValue::try_from_array(&array, 0).map_err(arrow_error)?))
 }
 
-/// The value of a field in rows that are older than it.
+/// The value of a field in rows that were written before it was added.
 ///
 /// # Errors
-/// As [`column_value`].
+/// Fails like [`column_value`].
 pub(crate) fn initial_value(field: &NestedField, to: &DataType) -> Result<ScalarValue> {
     let default = match (field.field_type.as_ref(), &field.initial_default) {
         (Type::Primitive(ty), Some(Literal::Primitive(value))) => column_value(ty, value, to)?,

@@ -1,7 +1,6 @@
-//! The files of a snapshot: table metadata, manifest list, manifests.
+//! Finds the files of a snapshot through the table metadata, the manifest list and the manifests.
 //!
-//! Comes in: a metadata location. Goes out: the live data and delete files with what a scan needs to
-//! know of them.
+//! Takes a metadata location. Returns the live data and delete files, with the information that a scan needs.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,10 +16,10 @@ use stevedore_types::{Error, Result};
 
 use crate::query::error::from_iceberg;
 
-/// Manifests read at a time.
+/// The number of manifests read concurrently.
 const CONCURRENCY: usize = 8;
 
-/// Reads table metadata and manifests, each once.
+/// Reads and caches table metadata and manifests.
 #[derive(Debug)]
 pub(crate) struct MetadataReader(MetadataCache);
 
@@ -29,7 +28,7 @@ impl MetadataReader {
         Self(MetadataCache::new(cache_bytes))
     }
 
-    /// The metadata file of a table.
+    /// Reads the metadata file of a table.
     pub(crate) async fn table(
         &self,
         file_io: &FileIO,
@@ -98,8 +97,8 @@ impl MetadataReader {
         self.live(file_io, manifests).await
     }
 
-    /// The data files that only one of two snapshots has, each side with the delete files of its snapshot. `from`
-    /// `None`: before the first one. Manifests of data files that both have are not read.
+    /// Returns the data files that are in only one of two snapshots, each side with the delete files of its snapshot. If `from`
+    /// is `None`, the comparison starts before the first snapshot. Data manifests that both snapshots share are not read.
     pub(crate) async fn changed_files(
         &self,
         file_io: &FileIO,
@@ -134,12 +133,12 @@ impl MetadataReader {
     }
 }
 
-/// The data files that only one of two snapshots has.
+/// The data files that are in only one of two snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct ChangedFiles {
-    /// Those of the later one.
+    /// Only in the later snapshot.
     pub(crate) added: SnapshotFiles,
-    /// Those of the earlier one.
+    /// Only in the earlier snapshot.
     pub(crate) removed: SnapshotFiles,
 }
 

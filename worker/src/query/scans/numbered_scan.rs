@@ -1,10 +1,12 @@
-//! A table whose rows say which they are, for DELETE, UPDATE and MERGE INTO, and for streams.
+//! Scans a table with row identifiers, for DELETE, UPDATE, MERGE INTO and streams.
 //!
-//! Comes in: files of a table: a snapshot of it, a share of one, or what changed. Goes out: a relation with more
-//! columns: the place of each row's file among those files and the row's position in it; which row it is across
-//! rewrites (`stevedore_iceberg::row_lineage`), from the file's own columns or, where they say nothing, from the file.
-//! The same scan of the same files gives the same numbers, whatever filters leave out files: each file is read from
-//! its beginning to its end by one stream, and no filter goes down into it.
+//! Takes files of a table: a snapshot, a share of one, or the changed files. Returns a relation with extra columns. Two give
+//! the index of each row's file and the row's position in that file. The others identify the row across rewrites
+//! (`stevedore_iceberg::row_lineage`). They come from the file's lineage columns or, where those have no value, from the file
+//! itself.
+//!
+//! The same scan of the same files always produces the same numbers, whichever files the filters prune. Each file is read from
+//! start to end by one stream, and no filter is pushed into it.
 
 use std::any::Any;
 use std::fmt;
@@ -35,31 +37,30 @@ use super::scan::{Scan, ScanResult, scan_of};
 use super::table_scan::{FileScan, FileTotals, IcebergTable};
 use crate::query::error::to_datafusion;
 
-/// A column that follows those of the table.
+/// An extra column that follows the table's columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Number {
-    /// The place of the row's file.
+    /// The index of the row's file.
     File,
-    /// Its position there.
+    /// The row's position in that file.
     Row,
-    /// The file that it was first written to, by its number in [`Origins`].
+    /// The file that the row was first written to, as its number in [`Origins`].
     Origin,
-    /// Its position there.
+    /// The row's position in its origin file.
     OriginRow,
-    /// The sequence number with which it was inserted.
+    /// The sequence number at which the row was inserted.
     Added,
-    /// The sequence number with which it last changed.
+    /// The sequence number at which the row last changed.
     Updated,
-    /// Origin and position as a text.
+    /// The origin and position as a string.
     RowId,
 }
 
 impl Number {
-    /// Those of every table, in their order.
+    /// The columns that every numbered table has, in order.
     pub(crate) const ALL: [Self; 6] =
         [Self::File, Self::Row, Self::Origin, Self::OriginRow, Self::Added, Self::Updated];
 
-    /// The name of the column.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::File => "__target_file",
@@ -88,18 +89,18 @@ pub(crate) struct NumberedTable {
     table: IcebergTable,
     numbers: Vec<Number>,
     schema: SchemaRef,
-    /// Places of the files that are read; empty: all.
+    /// The indexes of the files to read. Empty means all.
     only: Vec<u32>,
     origins: Arc<Origins>,
 }
 
 impl NumberedTable {
-    /// A table, or some of its files.
+    /// Numbers the rows of a table, or of some of its files.
     pub(crate) fn new(table: IcebergTable, only: Vec<u32>, origins: Arc<Origins>) -> Self {
         Self::with_numbers(table, Number::ALL.to_vec(), only, origins)
     }
 
-    /// With [`Number::RowId`] as well.
+    /// Also adds [`Number::RowId`].
     pub(crate) fn with_row_ids(table: IcebergTable, origins: Arc<Origins>) -> Self {
         let numbers = Number::ALL.into_iter().chain([Number::RowId]).collect();
         Self::with_numbers(table, numbers, Vec::new(), origins)
@@ -116,7 +117,7 @@ impl NumberedTable {
         Self { schema: Arc::new(Schema::new(fields)), table, numbers, only, origins }
     }
 
-    /// The filters over columns of the table alone: what the manifests know of.
+    /// Returns the filters that reference only table columns, which are the ones that manifests have statistics for.
     fn of_table(&self, filters: &[Expr]) -> Vec<Expr> {
         let table = self.table.schema();
         let known =
@@ -138,7 +139,7 @@ impl Scan for NumberedTable {
             projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let filters = self.of_table(filters);
         if self.only.is_empty() && wanted.iter().all(|index| *index < width) {
-            // Nobody asks which rows they are.
+            // The query uses no row identifiers.
             return self.table.scan(state, Some(&wanted), &filters, limit).await;
         }
         let mut read: Vec<usize> = wanted.iter().copied().filter(|index| *index < width).collect();
@@ -203,22 +204,21 @@ enum Output {
     Number(Number),
 }
 
-/// How batches of files become numbered ones.
+/// Describes how to add the identifier columns to a file's batches.
 #[derive(Debug)]
 struct Numbering {
     output: Vec<Output>,
-    /// Where the columns of lineage begin among those that were read, if they were.
+    /// The index of the first lineage column in the input, if those columns were read.
     lineage: Option<usize>,
     schema: SchemaRef,
     origins: Arc<Origins>,
 }
 
-/// Reads files one after the other, and numbers their rows. Has no children, so that no optimizer splits or
-/// filters what it reads.
+/// Reads files sequentially and numbers their rows. It has no children, so that no optimizer splits or filters its input.
 #[derive(Debug)]
 struct NumberedScanExec {
     partitions: Vec<Vec<FileScan>>,
-    /// Files that hold no row that the filters let through.
+    /// The files that were pruned because no row can match the filters.
     passed: FileTotals,
     numbering: Arc<Numbering>,
     properties: Arc<PlanProperties>,
@@ -273,7 +273,7 @@ impl ExecutionPlan for NumberedScanExec {
         }
     }
 
-    /// Rows and bytes, so that a join keeps the smaller side in memory.
+    /// Reports rows and bytes, so that a join keeps the smaller side in memory.
     fn partition_statistics(&self, partition: Option<usize>) -> DfResult<Statistics> {
         let Numbering { output, schema, .. } = self.numbering.as_ref();
         let numbers = output.iter().filter(|output| matches!(output, Output::Number(_))).count() as u64;
@@ -308,9 +308,9 @@ impl ExecutionPlan for NumberedScanExec {
     }
 }
 
-/// The positions of the rows of a file that are not gone, in order.
+/// The positions of a file's live rows, in order.
 struct Positions {
-    /// Those that are, ascending.
+    /// The deleted positions, ascending.
     gone: Arc<Vec<u64>>,
     passed: usize,
     next: u64,
@@ -330,7 +330,7 @@ impl Positions {
     }
 }
 
-/// Which rows those of a batch are.
+/// The lineage of the rows in a batch.
 struct Lineage {
     origins: Int64Array,
     rows: Int64Array,
@@ -401,7 +401,7 @@ impl Numbering {
         let origins = if names.null_count() == rows {
             Int64Array::from_value(own, rows)
         } else {
-            // Rows that came from one file mostly stand together.
+            // Rows from the same origin are usually adjacent.
             let mut last: Option<(&str, i64)> = None;
             let mut numbers = Vec::with_capacity(rows);
             for name in names {
@@ -435,7 +435,7 @@ impl Numbering {
                 last = self.origins.name(*origin).map(|name| (*origin, name));
             }
             let name = last.as_ref().map_or("", |(_, name)| unique_part(name));
-            // A builder of text takes what is written; it cannot fail.
+            // Writing to a string builder cannot fail.
             let _ = write!(ids, "{name}:{row:x}");
             ids.append_value("");
         }

@@ -1,14 +1,14 @@
-//! The files that rows were first written to, by number.
+//! Assigns numbers to the files that rows were first written to.
 //!
-//! Rows that were copied from file to file name the file that they come from. Within one query such a name is a
-//! number, so that rows are compared, joined and kept by numbers; the names stand here once each.
+//! A row that was copied to another file records the name of its origin file. Within one query each name is interned as a
+//! number, so that rows are compared, joined and stored by number. Each name is stored here once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The names that a query met.
+/// The names that a query has encountered.
 #[derive(Debug, Default)]
 pub(crate) struct Origins(Mutex<Names>);
 
@@ -19,7 +19,7 @@ struct Names {
 }
 
 impl Origins {
-    /// The number of a name: the same for the same name.
+    /// Interns a name. The same name always gets the same number.
     pub(crate) fn number(&self, name: &str) -> i64 {
         let mut known = self.0.lock();
         if let Some(number) = known.numbers.get(name) {
@@ -31,13 +31,13 @@ impl Origins {
         number
     }
 
-    /// The name of a number.
+    /// Looks up the name for a number.
     pub(crate) fn name(&self, number: i64) -> Option<Arc<str>> {
         self.0.lock().names.get(usize::try_from(number).ok()?).cloned()
     }
 }
 
-/// The part of a file's name that no other file has: the random one, where it is one of ours.
+/// The unique part of a file name. For files that we wrote, this is the random part.
 pub(crate) fn unique_part(name: &str) -> &str {
     let stem = name.strip_suffix(".parquet").unwrap_or(name);
     match stem.rsplit_once('-') {

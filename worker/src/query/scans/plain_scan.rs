@@ -1,4 +1,4 @@
-//! Queries that give columns of one table as they are, in no order: of all its rows, or of those that a WHERE lets pass.
+//! Recognizes queries that return unmodified columns of one table in no particular order, with an optional WHERE.
 
 use std::sync::Arc;
 
@@ -23,23 +23,23 @@ use crate::query::session::simplified;
 
 pub(crate) struct PlainScan {
     pub(crate) table: IcebergTable,
-    /// For each column of the result its place in the table.
+    /// The table column index of each result column.
     places: Vec<usize>,
-    /// Over the table's columns.
+    /// Conditions on the table's columns.
     conditions: Vec<Expr>,
 }
 
-/// The WHERE of a scan, as a decoder takes it.
+/// The WHERE of a scan, in the form that a decoder takes.
 pub(crate) struct ScanFilter {
-    /// The columns to decode: those of the result, then the others that it looks at.
+    /// The columns to decode: the result columns, then the others that the filter references.
     pub(crate) columns: Vec<Column>,
     pub(crate) rows: Arc<dyn RowFilter>,
-    /// The data files of which a row may pass.
+    /// The data files in which a row may pass.
     pub(crate) files: Vec<TableFile>,
 }
 
 impl PlainScan {
-    /// Of a plan that was not optimised yet.
+    /// The plan must not have been optimized yet.
     pub(crate) fn of(plan: &LogicalPlan) -> Option<Self> {
         match plan {
             LogicalPlan::TableScan(scan)
@@ -74,13 +74,13 @@ impl PlainScan {
         }
     }
 
-    /// The same scan, giving these columns of its result.
+    /// Projects the scan to these columns of its result.
     pub(crate) fn project(self, columns: &[usize]) -> Option<Self> {
         let places = columns.iter().map(|column| self.places.get(*column).copied()).collect::<Option<_>>()?;
         Some(Self { places, ..self })
     }
 
-    /// The table's column for each of the result.
+    /// The table column for each result column.
     pub(crate) fn columns(&self) -> Vec<Column> {
         self.columns_at(&self.places)
     }
@@ -93,7 +93,7 @@ impl PlainScan {
         !self.conditions.is_empty()
     }
 
-    /// Its WHERE over some files; `None` unless a decoder can evaluate all of it.
+    /// Returns the WHERE as a filter on some files, or `None` unless a decoder can evaluate all of it.
     pub(crate) fn filter(&self, state: &SessionState, files: Vec<TableFile>) -> Option<ScanFilter> {
         let (table, now) = (self.table.schema(), state.execution_props().query_execution_start_time);
         let schema = DFSchema::try_from(Arc::clone(&table)).ok()?;
@@ -115,7 +115,7 @@ impl PlainScan {
     }
 }
 
-/// Such a plan over other files of its table.
+/// Redirects such a plan to other files of its table.
 pub(crate) fn reading(plan: LogicalPlan, table: IcebergTable) -> Result<LogicalPlan> {
     let source = provider_as_source(Arc::new(table));
     let changed = plan.transform_up(|mut node| {

@@ -1,5 +1,5 @@
-//! Conditions in the form in which DataFusion's `PruningPredicate` may see them. Every condition that is compared with statistics
-//! passes through here: those of data files, row groups and pages.
+//! Rewrites conditions into a form that is safe for DataFusion's `PruningPredicate`. Every condition that is evaluated against
+//! the statistics of data files, row groups or pages passes through here.
 
 use std::sync::Arc;
 

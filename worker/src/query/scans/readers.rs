@@ -1,4 +1,4 @@
-//! Since when queries read tables: files that a table had then must stay until they have ended.
+//! Tracks when each query started reading tables. The files that a table had at that time must be kept until the query ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// The queries that are planned or run.
+/// The queries that are being planned or run.
 #[derive(Debug, Default)]
 pub(crate) struct Readers(Mutex<Running>);
 
@@ -25,13 +25,13 @@ impl Readers {
         Reader { readers: Arc::clone(self), number }
     }
 
-    /// For how long the oldest one has been reading; nothing, if there is none.
+    /// How long the oldest query has been reading, or zero if there is none.
     pub(crate) fn oldest(&self) -> Duration {
         self.0.lock().since.first_key_value().map(|(_, since)| since.elapsed()).unwrap_or_default()
     }
 }
 
-/// A query, until it is dropped.
+/// Keeps a query registered until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Reader {
     readers: Arc<Readers>,

@@ -1,8 +1,7 @@
-//! The relations of a query as table providers.
+//! Builds table providers for the relations of a query.
 //!
-//! Comes in: what the spec says a generated name stands for. Goes out: a provider for each, and its
-//! columns for the resolution of names. Stage relations get their columns from the names that the
-//! statement mentions.
+//! Takes the spec's definition of each generated name. Returns a provider for each, and its columns for name resolution. The
+//! columns of a stage relation depend on the names that the statement mentions.
 
 use std::collections::BTreeSet;
 use std::io::Cursor;
@@ -31,10 +30,10 @@ use crate::query::planning::names::RelationColumns;
 use crate::query::planning::spelling::planned_names;
 use crate::storage_access::storage_spec;
 
-/// Files of a stage that are read in their order, in bytes as they are stored.
+/// Stage files up to this total stored size are read in order.
 const SMALL_FILES: u64 = 1 << 20;
 
-/// What relations are built with.
+/// The resources for building relations.
 pub(crate) struct Sources {
     pub(crate) stores: Arc<Stores>,
     pub(crate) cache: Arc<MetadataReader>,
@@ -42,7 +41,7 @@ pub(crate) struct Sources {
     pub(crate) io: Handle,
 }
 
-/// What a statement mentions.
+/// The names that a statement mentions.
 pub(crate) struct Mentions {
     /// Every identifier that may be a column.
     pub(crate) names: BTreeSet<String>,
@@ -55,9 +54,9 @@ pub(crate) struct Provided {
     pub(crate) name: String,
     pub(crate) provider: Arc<dyn TableProvider>,
     pub(crate) columns: RelationColumns,
-    /// Planned names and how they are spelt.
+    /// Planned names and their spellings.
     pub(crate) spelling: Vec<(String, String)>,
-    /// Whether so little is read that it may as well come in its order.
+    /// Whether the relation is small enough to be read in order at no extra cost.
     pub(crate) is_small: bool,
 }
 
@@ -145,7 +144,7 @@ impl Sources {
         if scan.empty {
             table.forget_snapshot();
         }
-        // Numbers of files are places in the order that shares have.
+        // File numbers are indexes into the file order of a share.
         if scan.parts > 1 || scan.numbered {
             table.take_part(scan.part as usize, scan.parts.max(1) as usize);
         }

@@ -1,10 +1,9 @@
-//! The WHERE of a statement over files, as their decoder takes it: row groups that cannot match are not
-//! read, and rows that do not match are dropped before their other columns are decoded.
+//! Pushes a statement's WHERE down to the file decoder. Row groups that cannot match are not read, and rows that do not match
+//! are dropped before their other columns are decoded.
 //!
-//! Comes in: a condition over decoded columns and those that say where a row comes from. Goes out: a
-//! [`RowFilter`] for the part of it that looks at decoded columns alone. The statement still evaluates its
-//! whole WHERE on what is left. Must never drop a row that the WHERE lets pass, nor one for which it fails:
-//! only conditions that cannot fail are taken.
+//! Takes a condition on decoded columns and on columns that describe the source file. Returns a [`RowFilter`] for the part that
+//! references only decoded columns. The statement still evaluates its whole WHERE on the remaining rows. The filter must never
+//! drop a row that passes the WHERE or that makes it fail, so only conditions that cannot fail are pushed down.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -28,8 +27,8 @@ use super::pruning;
 use crate::query::from_datafusion;
 use crate::query::planning::float_order::canonical_argument;
 
-/// The filter that a condition makes; `None` where none of it can be taken. `decoded` says for each column
-/// of `input` which wanted column it is, if it is one.
+/// Builds the filter for a condition, or returns `None` if no part can be pushed down. `decoded` maps each column of `input` to
+/// its requested column, if it has one.
 pub(crate) fn row_filter(
     condition: &Arc<dyn PhysicalExpr>,
     input: &SchemaRef,
@@ -54,7 +53,7 @@ pub(crate) fn row_filter(
     Some(Arc::new(Condition { condition, schema, columns, pruning: pruning.map(Arc::new) }))
 }
 
-/// The same, where it lets no row pass that the condition does not.
+/// Like [`row_filter`], but only if the filter covers the whole condition.
 pub(crate) fn exact_row_filter(
     condition: &Arc<dyn PhysicalExpr>,
     input: &SchemaRef,
@@ -64,20 +63,20 @@ pub(crate) fn exact_row_filter(
     is_whole.then(|| row_filter(condition, input, decoded))?
 }
 
-/// Whether a part of a condition looks at columns, and at decoded ones alone.
+/// Whether a part of a condition references at least one column, and only decoded columns.
 fn is_decoded(part: &Arc<dyn PhysicalExpr>, decoded: &[Option<usize>]) -> bool {
     let columns = collect_columns(part);
     !columns.is_empty()
         && columns.iter().all(|column| decoded.get(column.index()).is_some_and(Option::is_some))
 }
 
-/// A condition over decoded columns.
+/// A condition on decoded columns.
 #[derive(Debug)]
 struct Condition {
     condition: Arc<dyn PhysicalExpr>,
-    /// What it looks at.
+    /// The columns that it references.
     schema: SchemaRef,
-    /// The wanted column that each of these is.
+    /// The requested column for each field of `schema`.
     columns: Vec<usize>,
     pruning: Option<Arc<PruningPredicate>>,
 }
@@ -112,7 +111,7 @@ impl Bounds<'_> {
     fn of(&self, column: &Column) -> Option<stevedore_decode::parquet::ColumnBounds> {
         let place = self.condition.schema.index_of(column.name()).ok()?;
         let bounds = self.bounds.of(*self.condition.columns.get(place)?)?;
-        // The decoder's types are those of the statement, but for the names within nested ones.
+        // The decoder's types equal the statement's, except for field names inside nested types.
         (bounds.least.data_type() == self.condition.schema.field(place).data_type()).then_some(bounds)
     }
 }
@@ -143,7 +142,7 @@ impl PruningStatistics for Bounds<'_> {
     }
 }
 
-/// Whether a condition gives a truth value for every row, whatever it holds.
+/// Whether a condition evaluates without error for every possible row.
 fn cannot_fail(expr: &Arc<dyn PhysicalExpr>, input: &SchemaRef) -> bool {
     let any = expr.as_any();
     let known = any.is::<PhysicalColumn>()
@@ -168,7 +167,7 @@ fn cannot_fail(expr: &Arc<dyn PhysicalExpr>, input: &SchemaRef) -> bool {
     known && expr.children().into_iter().all(|child| cannot_fail(child, input))
 }
 
-/// Whether every value of one type is one of another.
+/// Whether every value of `from` can be represented in `to`.
 fn widens(from: &DataType, to: &DataType) -> bool {
     use DataType::{Float32, Float64, Int8, Int16, Int32, Int64, UInt8, UInt16, UInt32, UInt64};
     let bits = |ty: &DataType| match ty {
@@ -203,7 +202,8 @@ mod tests {
 
     use super::*;
 
-    /// Three row groups: `a` is 0 to 9, 10 to 19, unknown; `b` has no NULLs in the first, only NULLs in the second.
+    /// Three row groups, in which `a` is 0 to 9, 10 to 19 and unknown. `b` has no NULLs in the first and only NULLs in the
+    /// second.
     struct Three;
 
     impl PartBounds for Three {

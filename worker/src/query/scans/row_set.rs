@@ -1,28 +1,28 @@
-//! Sets of rows of a file, by position: a bit a row at most, and hardly anything for rows that stand together.
+//! Sets of row positions in a file. They take at most one bit per row, and almost nothing for consecutive rows.
 
 use std::ops::Range;
 
 use roaring::RoaringTreemap;
 
-/// Positions that share a container of the bitmap, and its bytes when it is full of them.
+/// The number of positions per bitmap container, and the size of a full container in bytes.
 const BLOCK: u64 = 1 << 16;
 const BLOCK_BYTES: u64 = BLOCK / 8;
-/// What a container takes beside its positions, with its place in the bitmap.
+/// The size of a container excluding its positions, including its entry in the bitmap.
 const BLOCK_OVERHEAD: u64 = 64;
-/// A position in a container that has few, in a vector that may have grown to twice of what is in it.
+/// The size of a position in a sparse container, whose vector may have twice the needed capacity.
 const POSITION_BYTES: u64 = 4;
 
-/// Positions of rows.
+/// A set of row positions.
 #[derive(Debug, Default)]
 pub(crate) struct RowSet {
     rows: RoaringTreemap,
     count: u64,
-    /// After the last one.
+    /// One past the last position.
     end: u64,
 }
 
 impl RowSet {
-    /// False: it is in there already.
+    /// Returns false if the row was already in the set.
     pub(crate) fn insert(&mut self, row: u64) -> bool {
         let new = self.rows.insert(row);
         self.count += u64::from(new);
@@ -30,7 +30,7 @@ impl RowSet {
         new
     }
 
-    /// Adds rows that stand together.
+    /// Adds consecutive rows.
     pub(crate) fn insert_range(&mut self, rows: Range<u64>) {
         self.end = self.end.max(rows.end);
         self.count += self.rows.insert_range(rows);
@@ -44,7 +44,7 @@ impl RowSet {
         self.count
     }
 
-    /// The memory that it takes, at most.
+    /// An upper bound on its memory use.
     pub(crate) fn bytes(&self) -> u64 {
         let blocks = self.end.div_ceil(BLOCK).min(self.count);
         blocks * BLOCK_OVERHEAD + (self.count * POSITION_BYTES).min(blocks * BLOCK_BYTES)
@@ -65,7 +65,7 @@ mod tests {
         let mut all = RowSet::default();
         (0..1_000_000).for_each(|row| assert!(all.insert(row)));
         assert!((125_000..140_000).contains(&all.bytes()), "{}", all.bytes());
-        // Few rows of a huge file take no bit for each of the others.
+        // A few rows of a huge file do not cost a bit for each row that is absent.
         let mut few = RowSet::default();
         (0..1_000).for_each(|row| assert!(few.insert(row * 1_000_000_000)));
         assert!(few.bytes() < 100_000, "{}", few.bytes());

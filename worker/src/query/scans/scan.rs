@@ -1,8 +1,8 @@
-//! How relations plan their scans.
+//! The trait through which relations plan their scans.
 //!
-//! `TableProvider::scan` is written for `async_trait`, whose signature makes the compiler look at all types of
-//! DataFusion's plans anew for each relation: seconds each time. A relation is a [`Scan`] instead, and [`scan_of!`] stands
-//! in its `TableProvider`.
+//! `TableProvider::scan` uses `async_trait`, whose signature makes the compiler check all of DataFusion's plan types again for
+//! each relation, which takes seconds each time. So a relation implements [`Scan`] instead, and uses [`scan_of!`] in its
+//! `TableProvider`.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use futures::future::BoxFuture;
 
 use crate::query::planning::optimizer::has_full_scans;
 
-/// What `TableProvider::scan` gives.
+/// The result of `TableProvider::scan`.
 pub(crate) type ScanResult = DfResult<Arc<dyn ExecutionPlan>>;
 
-/// A relation that can be read; the arguments are those of `TableProvider::scan`.
+/// A relation that can be scanned. The arguments are those of `TableProvider::scan`.
 pub(crate) trait Scan: Sync {
     fn plan(
         &self,
@@ -40,7 +40,7 @@ pub(crate) fn boxed<'a>(
     Box::pin(relation.plan(state, projection, filters, limit))
 }
 
-/// `TableProvider::scan` of a [`Scan`].
+/// Implements `TableProvider::scan` for a [`Scan`].
 macro_rules! scan_of {
     () => {
         fn scan<'s, 'e, 'p, 'f, 'r>(

@@ -1,9 +1,8 @@
-//! What files are like, as a relation: `infer_schema`, `infer_format` and `inspect_parquet`.
+//! The table functions that inspect files: `infer_schema`, `infer_format` and `inspect_parquet`.
 //!
-//! Comes in: files, and what is asked about them. Goes out: a provider with the columns of the table
-//! function, so that WHERE, ORDER BY and CREATE TABLE AS work on it as on any table. Planning reads
-//! nothing; the files are looked at when the rows are wanted, on the I/O runtime, and no more once the
-//! stream is dropped.
+//! Takes files and the kind of inspection. Returns a provider with the table function's columns, so that WHERE, ORDER BY and
+//! CREATE TABLE AS work as on any table. Planning reads nothing. The files are read on the I/O runtime when the rows are
+//! requested, and reading stops when the stream is dropped.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -67,10 +66,10 @@ static FACTS: LazyLock<SchemaRef> = LazyLock::new(|| {
     ]))
 });
 
-/// The relation of a question about files.
+/// Builds the relation for a file inspection.
 ///
 /// # Errors
-/// Internal, for a message that asks nothing known.
+/// Returns an internal error for an unknown kind of inspection.
 pub(crate) fn provider(
     scan: SchemaScan,
     reader: Arc<dyn StageReader>,
@@ -93,7 +92,7 @@ pub(crate) fn provider(
     Ok(Arc::new(table))
 }
 
-/// The rows, made when they are wanted.
+/// Produces the rows on demand.
 struct LazyRows {
     files: Arc<StageScan>,
     question: SchemaQuestion,

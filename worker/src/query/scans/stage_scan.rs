@@ -1,15 +1,18 @@
-//! Stage files as relations: previews, and INSERT … SELECT from a stage.
+//! Exposes stage files as relations, for previews and for INSERT … SELECT from a stage.
 //!
-//! Comes in: a stage scan and the names that the statement mentions. Goes out: a plan that reads the
-//! files, a group of them per core, and decodes only the columns that the query uses. CSV and TSV have
-//! the columns `$1` … `$n` (as many as are mentioned) and, under PARSE_HEADER, those that the header names; the other
-//! formats those of their files, and `$1` for the whole row. `metadata$…` columns are there when they are mentioned,
-//! folder columns also for a *. A LIMIT stops reading: the stream is dropped. A WHERE on what is one value a file leaves
-//! files out before they are read, any on Parquet files goes down to the decoder. The first bad row fails the query with
-//! its file and line.
-//! The columns of Parquet, ORC, Avro and Arrow files are those of the first file, and a file whose values would change as
-//! such fails the query, or, where MISSING_FIELD_AS is set, those of all files merged.
-//! So does a value that does not fit the type that a sample gave its column.
+//! Takes a stage scan and the names that the statement mentions. Returns a plan that reads one group of files per core and
+//! decodes only the columns that the query uses.
+//!
+//! CSV and TSV have the columns `$1` … `$n` (as many as are mentioned) and, under PARSE_HEADER, the columns in the header.
+//! Other formats have the columns of their files, and `$1` for the whole row. `metadata$…` columns exist only if they are
+//! mentioned. Hive partition columns exist if they are mentioned, and are also included in `*`.
+//!
+//! Parquet, ORC, Avro and Arrow use the columns of the first file, and a file whose values would change under those types fails
+//! the query. If MISSING_FIELD_AS is set, they use the merged columns of all files instead. A value that does not fit a type
+//! inferred from a sample also fails the query.
+//!
+//! A LIMIT stops reading by dropping the stream. A WHERE on per-file values prunes files before they are read, and any WHERE on
+//! Parquet files is pushed down to the decoder. The first bad row fails the query with its file and line.
 
 use std::any::Any;
 use std::fmt;
@@ -59,24 +62,23 @@ use crate::query::planning::text_coercion::of_text_file;
 
 /// The largest `$n` of a CSV or TSV file.
 pub(crate) const MAX_POSITION: usize = 10_000;
-/// Columns that a * stands for, at most: planning takes the square of their number.
+/// The maximum number of columns that `*` expands to. Planning time is quadratic in this number.
 const MAX_DISPLAYED: usize = 10_000;
-/// The whole row of a named format.
+/// The whole-row column of formats that have named columns.
 pub(crate) const WHOLE_ROW: &str = "$1";
 
-/// A file that a batch comes from.
+/// The source file of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StageFile {
-    /// Relative to the stage: what users see.
+    /// The path relative to the stage, as users see it.
     pub name: String,
     /// Milliseconds since 1970.
     pub last_modified_ms: i64,
-    /// What the folders of its path say.
+    /// The Hive partition values in its path.
     pub folders: Vec<HivePartitionValue>,
 }
 
 impl StageFile {
-    /// A file of a scan.
     pub fn new(scan: &StageScan, task: &FileTask) -> Self {
         Self {
             name: task.name.clone(),
@@ -90,73 +92,73 @@ impl StageFile {
 #[derive(Debug, Clone)]
 pub struct StageBatch {
     pub file: Arc<StageFile>,
-    /// Its rows, and those that were rejected.
+    /// The decoded rows and the rejects.
     pub rows: DecodedBatch,
 }
 
-/// The rows of stage files, in their order.
+/// The rows of stage files, in file order.
 pub type Batches = BoxStream<'static, Result<StageBatch>>;
 
-/// Reads stage files; what `read` does, seen from a query.
+/// Reads stage files. This is the interface through which queries use the `read` module.
 #[async_trait]
 pub trait StageReader: Send + Sync + 'static {
-    /// The columns of the files by name (of CSV and TSV by their headers): of JSON from a sample, else those of the
-    /// first file or, where MISSING_FIELD_AS is not ERROR, of all.
+    /// Returns the named columns of the files. CSV and TSV use their headers, and JSON uses a sample. Other formats use the
+    /// first file, or all files if MISSING_FIELD_AS is not ERROR.
     ///
     /// # Errors
-    /// Where no file can be read, or their schemas do not go together.
+    /// Fails if no file can be read, or if the schemas are incompatible.
     async fn infer(&self, scan: &StageScan) -> Result<Vec<(String, SqlType)>>;
 
-    /// The columns of the files, merged; of text files from the first `max_records` of each.
+    /// Returns the merged columns of the files. For text files, uses the first `max_records` records of each.
     ///
     /// # Errors
-    /// Where a file cannot be read.
+    /// Fails if a file cannot be read.
     async fn describe(&self, scan: &StageScan, max_records: usize) -> Result<Vec<InferredColumn>>;
 
-    /// What the first bytes of the first files call for, where the format of the scan leaves that open.
+    /// Detects the format from the first bytes of the first `files` files, as far as the scan's format leaves it unspecified.
     ///
     /// # Errors
-    /// Where a file cannot be read or is no table.
+    /// Fails if a file cannot be read or is not tabular.
     async fn look(&self, scan: &StageScan, files: usize) -> Result<Vec<FormatDetection>>;
 
-    /// As [`StageReader::look`], with the first record of each file where the reader reports it.
+    /// Like [`StageReader::look`], but also returns the first record of each file if the reader reports it.
     ///
     /// # Errors
-    /// As there.
+    /// Fails if a file cannot be read or is not tabular.
     async fn detect(&self, scan: &StageScan, files: usize) -> Result<Vec<FileDetection>> {
         let detection =
             |file: FormatDetection| FileDetection { name: file.name, detection: file.look.into() };
         Ok(self.look(scan, files).await?.into_iter().map(detection).collect())
     }
 
-    /// What the footers of Parquet files say.
+    /// Returns information from the footers of Parquet files.
     ///
     /// # Errors
-    /// Where a file cannot be read or is no Parquet file.
+    /// Fails if a file cannot be read or is not a Parquet file.
     async fn inspect_parquet(&self, scan: &StageScan) -> Result<Vec<ParquetInfo>>;
 
-    /// The rows of the files, in their order, of Parquet files only those that pass the filter, as far as
-    /// that is possible. Dropping the stream stops the reads.
+    /// Streams the rows of the files in order. For Parquet files, the filter is applied where possible. Dropping the stream
+    /// stops the reads.
     fn read(&self, scan: StageScan, spec: DecodeSpec, filter: Option<Arc<dyn RowFilter>>) -> Batches;
 }
 
 /// The format of a stage scan.
 ///
 /// # Errors
-/// Internal, where the message holds none.
+/// Returns an internal error if the message has no valid format.
 pub(crate) fn file_format(scan: &StageScan) -> Result<FileFormat> {
     serde_json::from_str(&scan.file_format)
         .map_err(|e| Error::internal(format!("the file format of a stage cannot be read: {e}")))
 }
 
-/// The same scan, with what a look at the first file finds where it has no format.
+/// Returns the scan with a format. If it has none, the format is detected from the first file.
 ///
 /// # Errors
-/// As [`StageReader::look`].
+/// Fails like [`StageReader::look`].
 pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> Result<StageScan> {
     let mut scan = scan.clone();
     if scan.file_format.is_empty() {
-        // Files that say their columns are known by their names, which spares a request.
+        // Self-describing formats are recognized by file name, which saves a request.
         let first = scan.files.iter().find(|file| file.size > 0);
         let by_name =
             first.and_then(|file| FormatKind::of_path(&file.path)).filter(|kind| kind.says_columns());
@@ -164,7 +166,7 @@ pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> R
             Some(kind) => Some(FileFormat::defaults(kind)),
             None => reader.look(&scan, 1).await?.pop().map(|file| file.look.format),
         };
-        // Nothing can be wrong with files that are not there.
+        // If there are no files, any format works.
         let format = format.unwrap_or_else(|| FileFormat::defaults(FormatKind::Parquet));
         scan.file_format = serde_json::to_string(&format)
             .map_err(|e| Error::internal(format!("a file format cannot be encoded: {e}")))?;
@@ -172,7 +174,7 @@ pub(crate) async fn with_format(scan: &StageScan, reader: &dyn StageReader) -> R
     Ok(scan)
 }
 
-/// Whether a name is one that columns without names get: `c1`.
+/// Whether this is a generated name for an unnamed column, such as `c1`.
 fn is_made_up(name: &str) -> bool {
     let digits = name.strip_prefix(['c', 'C']);
     digits.is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
@@ -184,7 +186,7 @@ pub(crate) fn position(name: &str) -> Option<usize> {
     digits.parse().ok().filter(|n| (1..=MAX_POSITION).contains(n))
 }
 
-/// What a column of the relation is made of.
+/// The source of a column's values.
 #[derive(Debug, Clone)]
 enum StageColumnSource {
     Decoded(Box<OutputColumn>),
@@ -196,7 +198,7 @@ pub struct StageTable {
     scan: StageScan,
     format: FileFormat,
     cast: CastOptions,
-    /// What the columns of each file are held against.
+    /// The expected columns that each file is checked against.
     expected: Option<Arc<ExpectedColumns>>,
     schema: SchemaRef,
     sources: Vec<StageColumnSource>,
@@ -254,7 +256,7 @@ impl StageTable {
             }
         }
         if format.is_positional() {
-            // `c1`, `c2`, … as infer_schema has them.
+            // `c1`, `c2`, …, as `infer_schema` names them.
             if mentions.star || mentions.names.iter().any(|name| is_made_up(name)) {
                 for (place, (name, ty)) in reader.infer(&scan).await?.into_iter().enumerate() {
                     let source = decoded(&name, Some(ty.clone()), ColumnSource::Position(place));
@@ -278,7 +280,7 @@ impl StageTable {
                     ))
                     .hint("list the columns, or select $1 for the whole row"));
                 }
-                // Where columns are not merged, those of the first file hold for all.
+                // If columns are not merged, those of the first file apply to all files.
                 let first = scan.files.iter().find(|file| file.size > 0);
                 if let Some(first) = first
                     && !format.kind.is_json()
@@ -309,7 +311,7 @@ impl StageTable {
             |name: &str| mentions.star || mentions.names.iter().any(|other| is_same_name(other, name));
         for (name, ty) in hive_partitions::columns_of(&scan) {
             let planned = name.to_lowercase();
-            // What the files say themselves goes first.
+            // Columns in the files take precedence.
             if is_mentioned(&name) && !columns.columns.contains(&planned) {
                 fields.push(ty.to_field(&planned, true));
                 columns.columns.push(planned);
@@ -317,7 +319,7 @@ impl StageTable {
                     .push(StageColumnSource::File(FileColumn::Folder(HivePartitionColumn::new(&name, ty))));
             }
         }
-        // A preview shows the rows that lack a field, unless the format says that they are errors.
+        // A preview shows rows that lack a field, unless the format declares them to be errors.
         let mut format = format;
         let says = |option: &str| format.explicit.iter().any(|set| set == option);
         if format.kind.is_json() && !says("MISSING_FIELD_AS") {
@@ -337,7 +339,7 @@ impl StageTable {
         Ok((table, columns))
     }
 
-    /// The planned names of the columns and how the files spell them.
+    /// The planned column names and their spellings in the files.
     pub(crate) fn spelling(&self) -> Vec<(String, String)> {
         let spelt = self.sources.iter().zip(self.schema.fields()).map(|(source, field)| match source {
             StageColumnSource::Decoded(column) => column.name.clone(),
@@ -381,7 +383,7 @@ impl Scan for StageTable {
         if let Some(limit) = limit {
             spec.batch_rows = spec.batch_rows.min(limit.max(1));
         }
-        // A small LIMIT is better served by one reader than by one per core.
+        // For a small LIMIT, one reader is better than one per core.
         let partitions = if limit.is_some() { 1 } else { state.config().target_partitions() };
         let groups = spread(&self.scan, &files, partitions);
         let properties = PlanProperties::new(
@@ -441,7 +443,7 @@ impl TableProvider for StageTable {
 }
 
 impl StageTable {
-    /// The files that may have rows for which all filters hold.
+    /// The files that may have rows that match all filters.
     fn wanted_files(&self, state: &dyn Session, filters: &[Expr]) -> Vec<FileTask> {
         let columns: Vec<(usize, &FileColumn)> = (0..)
             .zip(&self.sources)
@@ -468,7 +470,7 @@ impl StageTable {
         }
     }
 
-    /// What the decoder can do of the filters, which are evaluated again above the scan.
+    /// The part of the filters that the decoder can apply. All filters are evaluated again above the scan.
     fn filter(
         &self,
         state: &dyn Session,
@@ -492,7 +494,7 @@ impl StageTable {
     }
 }
 
-/// Cuts the files into runs of similar size, in order, so that one partition keeps the files' order.
+/// Splits the files into consecutive groups of similar size, so that a single partition preserves file order.
 fn spread(scan: &StageScan, files: &[FileTask], partitions: usize) -> Vec<StageScan> {
     let total: u64 = files.iter().map(|file| file.size + 1).sum();
     let share = total.div_ceil(partitions.max(1) as u64).max(1);
@@ -519,7 +521,7 @@ fn spread(scan: &StageScan, files: &[FileTask], partitions: usize) -> Vec<StageS
 pub(crate) struct StageExec {
     groups: Vec<StageScan>,
     progress: Arc<ScanProgress>,
-    /// The first partition, where its first rows were read already.
+    /// The stream of the first partition, if its first rows have already been read.
     begun: Mutex<Option<Batches>>,
     spec: DecodeSpec,
     filter: Option<Arc<dyn RowFilter>>,
@@ -533,13 +535,13 @@ pub(crate) struct StageExec {
 }
 
 impl StageExec {
-    /// What a row takes, in bytes, going by the first that are read. They are kept for [`ExecutionPlan::execute`].
+    /// Estimates the bytes per row from the first rows. They are kept for [`ExecutionPlan::execute`].
     pub(crate) async fn row_bytes(&self) -> usize {
         let Some(scan) = self.groups.first() else { return 0 };
         let mut batches = self.read(scan.clone()).fuse();
         let first = batches.next().await;
         let taken = first.as_ref().and_then(|batch| batch.as_ref().ok()).map_or(0, |batch| {
-            // What a batch keeps beyond its values is not of its rows.
+            // Do not count buffer space beyond the batch's values.
             let columns = batch.rows.batch.columns().iter();
             let bytes =
                 columns.filter_map(|column| column.to_data().get_slice_memory_size().ok()).sum::<usize>();
@@ -549,13 +551,13 @@ impl StageExec {
         taken
     }
 
-    /// Reads are set up on the I/O runtime, which their stores belong to.
+    /// Reads start on the I/O runtime, which owns their stores.
     fn read(&self, scan: StageScan) -> Batches {
         let _entered = self.io.enter();
         let cursor = |file: &FileTask| (file.name.clone(), self.progress.begin(0..file.size));
         let mut cursors = scan.files.iter().map(cursor).collect::<Vec<_>>().into_iter().peekable();
         let count = move |batch: &StageBatch| {
-            // The files before it are done.
+            // The preceding files are done.
             while cursors.next_if(|(name, _)| *name != batch.file.name).is_some() {}
             if let Some((_, cursor)) = cursors.peek_mut() {
                 cursor.advance_by(batch.rows.input_bytes);

@@ -1,8 +1,8 @@
-//! Arrays as files hold them → arrays as SQL sees them.
+//! Converts arrays from their storage types to their SQL types.
 //!
-//! A table's storage type is often wider than its SQL type (int → TINYINT, decimal(20,0) → BIGINT
-//! UNSIGNED, `list<float>` → VECTOR(n)); other engines write what they like within Iceberg's rules.
-//! Values that do not fit are bad data of the file, never silently changed.
+//! A table's storage type is often wider than its SQL type (int → TINYINT, decimal(20,0) → BIGINT UNSIGNED, `list<float>` →
+//! VECTOR(n)), and other engines may write anything that Iceberg allows. A value that does not fit is reported as bad data in
+//! the file, and is never silently changed.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use arrow::compute::{CastOptions, cast_with_options, take};
 use arrow::datatypes::{DataType, FieldRef};
 use stevedore_types::{Error, Result};
 
-/// Whether a plain Arrow cast does it (so that pruning can see through it).
+/// Whether a plain Arrow cast is enough, so that pruning can see through it.
 pub(crate) fn is_plain_cast(from: &DataType, to: &DataType) -> bool {
     !from.is_nested() && !to.is_nested() && !matches!(from, DataType::FixedSizeBinary(_))
 }
@@ -22,7 +22,7 @@ pub(crate) fn is_plain_cast(from: &DataType, to: &DataType) -> bool {
 /// Converts an array to a type of the same family.
 ///
 /// # Errors
-/// Bad data where a value does not fit, or the types have nothing in common.
+/// Returns a bad-data error if a value does not fit or the types are unrelated.
 pub(crate) fn convert(array: &ArrayRef, target: &DataType) -> Result<ArrayRef> {
     if array.data_type() == target {
         return Ok(Arc::clone(array));
@@ -132,7 +132,7 @@ fn struct_child<'a>(source: &'a StructArray, name: &str) -> Option<&'a ArrayRef>
     })
 }
 
-/// Keys and values go by place: writers do not agree on what to call them.
+/// Keys and values are matched by position, because writers name them differently.
 fn rename_entries(entries: &ArrayRef, target: &FieldRef) -> Result<StructArray> {
     let source = entries.as_struct();
     let DataType::Struct(fields) = target.data_type() else {

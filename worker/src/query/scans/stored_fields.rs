@@ -1,8 +1,8 @@
-//! Where the fields of a table are in one file, at every depth.
+//! Locates a table's fields in one file, at every depth.
 //!
-//! Comes in: a field of the table, the fields of a file at the same depth. Goes out: the one that has its field id;
-//! where a file has no ids, the one that the table's name mapping means. Names and places alone say nothing: other
-//! engines rename and reorder columns and the fields of structs without touching the files.
+//! Takes a table field and the file's fields at the same depth. Returns the one with the same field id or, if the file has no
+//! ids, the one that the table's name mapping selects. Names and positions alone are unreliable, because other engines rename
+//! and reorder columns and struct fields without rewriting the files.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use stevedore_types::{Error, Result};
 use super::literals::initial_value;
 use super::storage_types::convert;
 
-/// What fields are called in files without field ids.
+/// The names of fields in files without field ids.
 #[derive(Debug, Clone)]
 pub(crate) enum Names {
-    /// As they are called in the table.
+    /// The same names as in the table.
     Own,
-    /// By field id, as the table says.
+    /// The table's name mapping, by field id.
     Mapped(HashMap<i32, Vec<String>>),
-    /// What the table says cannot be read: the error.
+    /// The table's name mapping cannot be parsed. Holds the error.
     Damaged(Error),
 }
 
@@ -33,10 +33,10 @@ pub(crate) fn field_id(field: &Field) -> Option<i32> {
     field.metadata().get(FIELD_ID)?.parse().ok()
 }
 
-/// The place of a table's field among those of a file.
+/// The index of a table field among the fields of a file.
 ///
 /// # Errors
-/// Bad data, where the file has no ids and the table's name mapping is damaged.
+/// Returns a bad-data error if the file has no ids and the table's name mapping is damaged.
 pub(crate) fn place_of(field: &NestedField, fields: &Fields, names: &Names) -> Result<Option<usize>> {
     let by_id = fields.iter().position(|other| field_id(other) == Some(field.id));
     if by_id.is_some() {
@@ -60,31 +60,31 @@ pub(crate) fn place_of(field: &NestedField, fields: &Fields, names: &Names) -> R
     })
 }
 
-/// Where the parts of a column's values are in the values of a file.
+/// The locations of a column's nested fields in a file.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Parts {
-    /// There are none.
+    /// The column has no nested fields.
     None,
-    /// For each field of a struct.
+    /// One entry for each field of a struct.
     Fields(Vec<Part>),
-    /// Of a list.
+    /// The element of a list.
     Element(Box<Parts>),
-    /// Of the key and the value of a map.
+    /// The key and the value of a map.
     Entry(Box<[Parts; 2]>),
 }
 
-/// Where a field of a struct is.
+/// The location of a struct field.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Part {
     Stored(usize, Parts),
-    /// The file is older than it: its value in all rows.
+    /// The file predates the field. Holds its value for all rows.
     Missing(ScalarValue),
 }
 
-/// Finds the parts of a column that has this type in the table, and those in a file and in SQL.
+/// Locates the nested fields of a column, given its table type, its type in a file and its SQL type.
 ///
 /// # Errors
-/// As [`place_of`].
+/// Fails like [`place_of`].
 pub(crate) fn parts_of(ty: &Type, stored: &DataType, sql: &DataType, names: &Names) -> Result<Parts> {
     Ok(match (ty, stored, sql) {
         (Type::Struct(ty), DataType::Struct(stored), DataType::Struct(sql)) => {
@@ -134,11 +134,11 @@ fn element_type(list: &DataType) -> Option<&DataType> {
     }
 }
 
-/// The values of a file with the fields of their structs as the column has them, in the order and under the names of
-/// `sql`. Their types stay, but for fields that the file lacks.
+/// Rearranges the struct fields of a file's values to have the order and names of `sql`. Types are unchanged, except for fields
+/// that the file lacks.
 ///
 /// # Errors
-/// Internal, for parts of another type.
+/// Returns an internal error if `parts` describes a different type.
 pub(crate) fn arranged(array: &ArrayRef, parts: &Parts, sql: &DataType) -> Result<ArrayRef> {
     let other = || Error::internal(format!("a stored {} does not have the expected nested fields", array.data_type()));
     match (parts, sql) {

@@ -1,18 +1,17 @@
-//! What changed in a table between two of its snapshots, as a relation: the rows of a stream.
+//! Exposes the changes between two snapshots of a table as a relation: the rows of a stream.
 //!
-//! Comes in: two snapshots. Goes out: the table's current columns, then what happened to each row, whether that is
-//! half of an update, and which row it is. Manifests that both snapshots have are passed over, so that reading costs
-//! what changed. The relation is a plan over the files that only one of the snapshots has, into which filters and
-//! projections go down:
+//! Takes two snapshots. Returns the table's current columns, followed by each row's action, whether it is half of an update,
+//! and its row id. Manifests that both snapshots share are skipped, so the cost is proportional to the changes. The relation is
+//! a plan on the files that are in only one of the snapshots, and filters and projections are pushed into it:
 //!
-//! - Files that an append added hold rows that are new.
-//! - Files that were rewritten say of each row when it was inserted and when it last changed: those that did neither
-//!   after the first snapshot only moved, and are left out.
-//! - The files that went say how rows were. Those that only moved are left out, by comparison with the rewritten files
-//!   (`compared_scan`), of which a bit a row is kept in memory.
-//! - A stream of appended rows compares nothing.
+//! - Files added by an append contain new rows.
+//! - Rewritten files record when each row was inserted and last changed. If neither happened after the first snapshot, the row
+//!   only moved and is skipped.
+//! - Removed files contain the old rows. Rows that only moved are skipped by comparison with the rewritten files
+//!   (`compared_scan`), which keeps one bit per row in memory.
+//! - An append-only stream needs no comparison.
 //!
-//! Must never guess: a snapshot that does not say what became of each row fails the query.
+//! Never guesses: a snapshot that does not record what happened to each row fails the query.
 
 use std::sync::Arc;
 
@@ -39,14 +38,15 @@ use super::table_scan::IcebergTable;
 use crate::query::error::from_datafusion;
 use crate::query::planning::spelling::planned_names;
 
-/// How the plan calls the files that only the later snapshot has, and those that only the earlier one has.
+/// The plan's names for the files that are only in the later snapshot, and only in the earlier one.
 const NEW: &str = "new";
 const OLD: &str = "old";
 
-/// The relation, and how its columns are spelt. Runs on the I/O runtime.
+/// Returns the relation and the spellings of its columns. Runs on the I/O runtime.
 ///
 /// # Errors
-/// Where a snapshot is gone, or one between the two does not say what became of each row; storage.
+/// Fails if a snapshot no longer exists, if one between the two does not record what happened to each row, or on a storage
+/// error.
 pub(crate) async fn provider(
     scan: &StreamScan,
     file_io: FileIO,
@@ -80,7 +80,7 @@ pub(crate) async fn provider(
     Ok((Arc::new(ViewTable::new(plan, None)), spelling))
 }
 
-/// What the plan is made of.
+/// The inputs of the plan.
 struct Changes {
     table: IcebergTable,
     /// Planned names of the relation's columns.
@@ -167,7 +167,7 @@ fn number_of(side: &str, number: Number) -> Expr {
     Expr::Column(column(side, number.name()))
 }
 
-/// The files that appends added, which only hold new rows; and the others.
+/// Splits the files into those added by appends, which contain only new rows, and the rest.
 fn by_origin(metadata: &TableMetadata, files: SnapshotFiles) -> (SnapshotFiles, SnapshotFiles) {
     let is_append = |id: i64| {
         metadata.snapshot_by_id(id).is_some_and(|snapshot| snapshot.summary().operation == Operation::Append)

@@ -1,8 +1,7 @@
-//! Reading the Parquet files of a table.
+//! Reads the Parquet files of a table.
 //!
-//! Comes in: absolute locations below a table's store. Goes out: readers for DataFusion's Parquet scan
-//! whose requests run on the I/O runtime, whichever thread polls them; ranges that almost touch are one
-//! request. Errors name the file.
+//! Takes absolute locations in a table's store. Returns readers for DataFusion's Parquet scan. Their requests run on the I/O
+//! runtime, whichever thread polls them, and nearby ranges are coalesced into one request. Errors name the file.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,9 +26,9 @@ use tokio::runtime::Handle;
 use crate::query::error::{from_iceberg, to_datafusion};
 use crate::query::execution::progress::{ScanCursor, ScanProgress};
 
-/// Bytes read at the end of a file to get its footer in one request, mostly.
+/// The number of bytes read from the end of a file, which usually gets the footer in one request.
 pub(crate) const FOOTER_BYTES: usize = 64 << 10;
-/// Ranges with a gap of at most this are read in one request.
+/// Ranges separated by at most this many bytes are read in one request.
 const GAP_BYTES: u64 = 1 << 20;
 
 /// Opens Parquet files of a table's store for reading on the I/O runtime.
@@ -70,7 +69,7 @@ pub(crate) struct TableFileReader {
     reader: Option<Arc<dyn FileRead>>,
     size: u64,
     io: Handle,
-    /// Which file of a scan it is, where its metadata are to say it.
+    /// The file's index in its scan, if it should be recorded in the metadata.
     place: Option<usize>,
     cursor: Option<ScanCursor>,
 }
@@ -113,7 +112,7 @@ impl AsyncFileReader for TableFileReader {
         ranges: Vec<Range<u64>>,
     ) -> BoxFuture<'_, parquet::errors::Result<Vec<Bytes>>> {
         async move {
-            // One request for ranges that almost touch.
+            // Coalesce nearby ranges into one request.
             let merged = merge_ranges(&ranges, GAP_BYTES);
             if let Some((cursor, first)) = self.cursor.as_mut().zip(merged.first()) {
                 cursor.advance_to(first.start);
@@ -160,8 +159,8 @@ impl AsyncFileReader for TableFileReader {
     }
 }
 
-/// The key of a file's place in its scan among its metadata, which is all that DataFusion tells of a file as it asks for
-/// its columns.
+/// The metadata key for a file's index in its scan. Metadata is the only information about a file that DataFusion passes on
+/// when it resolves the file's columns.
 const FILE_PLACE: &str = "stevedore.file-place";
 
 fn with_place(metadata: ParquetMetaData, place: usize) -> ParquetMetaData {
@@ -185,12 +184,12 @@ fn with_place(metadata: ParquetMetaData, place: usize) -> ParquetMetaData {
         .build()
 }
 
-/// The place of a file that says it, by its schema.
+/// Returns the file's index in its scan, if its schema records one.
 pub(crate) fn file_column_index(schema: &Schema) -> Option<usize> {
     schema.metadata().get(FILE_PLACE)?.parse().ok()
 }
 
-/// Joins ranges with gaps of at most `gap` bytes.
+/// Coalesces ranges with gaps of at most `gap` bytes.
 fn merge_ranges(ranges: &[Range<u64>], gap: u64) -> Vec<Range<u64>> {
     let mut sorted = ranges.to_vec();
     sorted.sort_unstable_by_key(|range| range.start);
@@ -204,12 +203,12 @@ fn merge_ranges(ranges: &[Range<u64>], gap: u64) -> Vec<Range<u64>> {
     merged
 }
 
-/// Finds the reader of a planned file, whose path is its place in `locations`.
+/// Creates the reader for a planned file, whose path is its index in `locations`.
 #[derive(Debug)]
 pub(crate) struct ReaderFactory {
     pub(crate) files: ParquetFiles,
     pub(crate) locations: Vec<String>,
-    /// Whether files say their places, see [`file_column_index`].
+    /// Whether files record their indexes for [`file_column_index`].
     pub(crate) names_files: bool,
     pub(crate) progress: Arc<ScanProgress>,
 }

@@ -1,11 +1,12 @@
-//! Iceberg tables as relations.
+//! Exposes Iceberg tables as relations.
 //!
-//! Comes in: a metadata location and a snapshot. Goes out: a plan over the snapshot's Parquet files:
-//! those that the filters can match by partition and statistics, spread over the cores, columns found
-//! by field id, storage types turned into SQL types, deleted rows left out. Row groups and pages are
-//! pruned by DataFusion. Without deletes and filters the row count is exact, so that `count(*)` reads no
-//! file. Where a plan has one partition, rows come in the order in which they were committed. Must never
-//! decode on the I/O threads, nor do I/O on the CPU ones: readers here hand their requests to the I/O runtime.
+//! Takes a metadata location and a snapshot. Returns a plan on the snapshot's Parquet files, pruned by partition and statistics
+//! and spread over the cores. The plan matches columns by field id, converts storage types to SQL types and skips deleted rows.
+//! DataFusion prunes row groups and pages.
+//!
+//! Without deletes and filters the row count is exact, so `count(*)` reads no file. A plan with one partition returns rows in
+//! commit order. Never decodes on the I/O threads or does I/O on the CPU threads: the readers pass their requests to the I/O
+//! runtime.
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -53,12 +54,12 @@ use crate::query::execution::progress::ScanProgress;
 use crate::query::planning::float_order::canonical_array;
 use crate::query::planning::spelling::planned_names;
 
-/// The object store that DataFusion is told of; our readers never ask it for anything.
+/// The object store URL registered with DataFusion. Our readers never use that store.
 pub(crate) const STORE_URL: &str = "stevedore://files";
-/// What a table holds at most of which all rows are read in their order, on one thread.
+/// A table within these limits is read in order, on one thread.
 const SMALL_ROWS: u64 = 50_000;
 const SMALL_BYTES: u64 = 4 << 20;
-/// How much larger values of no fixed size are decoded than stored, about: what documents are compressed by.
+/// The assumed ratio of decoded to stored size for variable-length values, based on how well documents compress.
 const PACKED: u64 = 8;
 
 /// A snapshot of a table, or some files of it.
@@ -69,17 +70,17 @@ pub struct IcebergTable {
     contents: Contents,
     columns: TableSchema,
     schema: SchemaRef,
-    /// The columns, then those of row lineage. No file has the same, so that DataFusion looks for all columns.
+    /// The table's columns, then the row lineage columns. No file has exactly this schema, so DataFusion resolves every column.
     stored: SchemaRef,
-    /// Those of `stored`, as the table has them.
+    /// The table's fields for the columns of `stored`.
     fields: Vec<NestedFieldRef>,
     names: Arc<Names>,
     cache: Arc<MetadataReader>,
-    /// Which share of the data files is read, of how many.
+    /// The share of the data files to read, and the number of shares.
     part: Option<(usize, usize)>,
 }
 
-/// Which files are read.
+/// The files to read.
 #[derive(Debug, Clone)]
 enum Contents {
     Nothing,
@@ -88,11 +89,11 @@ enum Contents {
 }
 
 impl IcebergTable {
-    /// Reads the metadata of a table; `snapshot_id` 0 is the current snapshot. Another one has the columns that
-    /// the table had then.
+    /// Reads the metadata of a table. A `snapshot_id` of 0 means the current snapshot. Any other snapshot has the columns that
+    /// the table had at the time.
     ///
     /// # Errors
-    /// Where the metadata cannot be read, the snapshot is gone, or a column has a type that the dialect lacks.
+    /// Fails if the metadata cannot be read, the snapshot no longer exists, or a column has an unsupported type.
     pub(crate) async fn open(
         file_io: FileIO,
         metadata_location: &str,
@@ -152,13 +153,13 @@ impl IcebergTable {
         })
     }
 
-    /// The planned names of the columns and how the table spells them.
+    /// The planned column names and their spellings in the table.
     pub(crate) fn spelling(&self) -> Vec<(String, String)> {
         let planned = self.schema.fields().iter().map(|field| field.name().clone());
         planned.zip(self.columns.columns.iter().map(|column| column.name.clone())).collect()
     }
 
-    /// Whether so little is read that more than one thread would not be faster.
+    /// Whether the table is so small that more threads would not be faster.
     pub(crate) fn is_small(&self) -> bool {
         let snapshot = match &self.contents {
             Contents::Nothing => return true,
@@ -177,28 +178,27 @@ impl IcebergTable {
         Arc::clone(&self.metadata)
     }
 
-    /// Reads as an empty table.
+    /// Makes the table read as empty.
     pub(crate) fn forget_snapshot(&mut self) {
         self.contents = Contents::Nothing;
     }
 
-    /// The table as if it had these files.
+    /// Returns the table with only these files.
     pub(crate) fn with_files(&self, files: SnapshotFiles) -> Self {
         Self { contents: Contents::Files(Arc::new(files)), ..self.clone() }
     }
 
-    /// The places of the columns of row lineage, for `scan_each`.
+    /// The indexes of the row lineage columns, for `scan_each`.
     pub(crate) fn lineage_columns(&self) -> std::ops::Range<usize> {
         self.schema.fields().len()..self.stored.fields().len()
     }
 
-    /// Reads only a share of the data files. All shares together are all files, each once, whichever worker reads
-    /// which of them.
+    /// Restricts the scan to one share of the data files. Every file is in exactly one share, whichever worker reads it.
     pub(crate) fn take_part(&mut self, part: usize, parts: usize) {
         self.part = Some((part, parts));
     }
 
-    /// The files of this share: the large ones dealt first, so that the shares are alike.
+    /// The files of this share. The largest files are assigned first, so that the shares have similar sizes.
     fn share(&self, mut files: Vec<TableFile>) -> Vec<TableFile> {
         let Some((part, parts)) = self.part else { return files };
         files.sort_by(|a, b| {
@@ -239,7 +239,7 @@ impl IcebergTable {
         state.create_physical_expr(filter, &DFSchema::try_from(Arc::clone(&self.schema)).ok()?).ok()
     }
 
-    /// Whether all of its files are read, and not a share of them.
+    /// Whether all files are read, rather than one share.
     pub(crate) fn is_whole(&self) -> bool {
         self.part.is_none()
     }
@@ -263,7 +263,7 @@ impl IcebergTable {
         self.files.on_io(async move { cache.files(&files.file_io, &metadata, &snapshot).await }).await
     }
 
-    /// The data files of this share in their order, by which `scan_each` names them.
+    /// The data files of this share, in the order by which `scan_each` indexes them.
     pub(crate) async fn file_list(&self) -> Result<Vec<DataFileInfo>> {
         let all = self.live_files().await?;
         let facts = |file: TableFile| {
@@ -278,9 +278,9 @@ impl IcebergTable {
         Ok(self.share(all.data).into_iter().map(facts).collect())
     }
 
-    /// A plan for each file of this share that the filters may match, of one partition, which gives its rows in the
-    /// order of the file. `wanted` are places of columns, those of row lineage too; `only` names the files by their
-    /// places, ascending; none: all.
+    /// Returns a single-partition plan for each file of this share that the filters may match. Each plan returns rows in file
+    /// order. `wanted` holds column indexes, which may include row lineage columns. `only` holds ascending file indexes, and
+    /// means all files if it is empty.
     pub(crate) async fn scan_each(
         &self,
         state: &dyn Session,
@@ -372,7 +372,7 @@ impl IcebergTable {
         }
         tracing::debug!(files = total, read = data.len(), "planned a table scan");
 
-        // Files by the equality deletes that apply to them: mostly one group, without any.
+        // Group files by the equality deletes that apply to them. Usually there is one group, with no deletes.
         let mut groups: BTreeMap<Vec<usize>, Vec<(TableFile, Applicable)>> = BTreeMap::new();
         for file in data {
             check_format(&file)?;
@@ -393,7 +393,7 @@ impl IcebergTable {
         UnionExec::try_new(plans).map_err(|e| from_datafusion(&e))
     }
 
-    /// Reads the columns of files that the same equality deletes apply to, then those of their keys.
+    /// Scans files that share the same equality deletes. Reads the requested columns, then the key columns.
     async fn scan_group(
         &self,
         state: &dyn Session,
@@ -472,9 +472,9 @@ impl IcebergTable {
         Ok(GroupScan { plan, gone, keys })
     }
 
-    /// What some columns of files take once they are decoded, in bytes; a guess from what they take as stored.
+    /// Estimates the decoded size in bytes of some columns of the files from their stored size.
     fn decoded_bytes(&self, wanted: &[usize], files: &[(TableFile, Applicable)], rows: usize) -> usize {
-        // Not every engine says what columns take.
+        // Not every engine records column sizes.
         let share = |file: &DataFile| file.file_size_in_bytes() / self.columns.columns.len().max(1) as u64;
         let stored = |ids: &[i32], file: &DataFile| -> u64 {
             let sizes = file.column_sizes();
@@ -528,7 +528,7 @@ impl IcebergTable {
     }
 }
 
-/// The ids of the columns of a Parquet file that a field is stored in.
+/// Collects the ids of the Parquet leaf columns that store a field.
 fn leaf_ids(field: &NestedField, ids: &mut Vec<i32>) {
     match field.field_type.as_ref() {
         Type::Primitive(_) | Type::Variant(_) => ids.push(field.id),
@@ -544,15 +544,14 @@ fn leaf_ids(field: &NestedField, ids: &mut Vec<i32>) {
 /// A data file of a table.
 #[derive(Debug, Clone)]
 pub(crate) struct DataFileInfo {
-    /// Where it is.
     pub(crate) location: String,
-    /// Its rows, those that were deleted beside it too.
+    /// The row count, including rows that delete files have removed.
     pub(crate) rows: u64,
-    /// Whether some may have been.
+    /// Whether any rows may have been deleted.
     pub(crate) has_deletes: bool,
 }
 
-/// Files of a table, for people to read.
+/// Totals for some files of a table, for display.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FileTotals {
     files: u64,
@@ -577,24 +576,24 @@ impl std::fmt::Display for FileTotals {
 /// The scan of one data file.
 #[derive(Debug, Clone)]
 pub(crate) struct FileScan {
-    /// Its place in the share.
+    /// The file's index in the share.
     pub(crate) place: u32,
     pub(crate) location: String,
     pub(crate) table_location: Arc<str>,
     /// Its data sequence number.
     pub(crate) sequence: i64,
-    /// Its rows and bytes.
+    /// Its row count and size in bytes.
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
-    /// Gives the columns that were asked for, then those of keys, of the rows that are not gone by position.
+    /// Returns the requested columns, then the key columns, for the rows that position deletes have not removed.
     pub(crate) plan: Arc<dyn ExecutionPlan>,
-    /// The positions of the others, ascending.
+    /// The deleted positions, ascending.
     pub(crate) gone: Arc<Vec<u64>>,
-    /// Keys whose rows are gone too.
+    /// The keys of the equality deletes, which remove further rows.
     pub(crate) keys: Arc<Vec<KeySet>>,
 }
 
-/// What lets a scan read less.
+/// The pushed-down hints that let a scan read less.
 #[derive(Debug, Clone, Default)]
 struct Pushdown {
     /// Prunes row groups and pages. Rows that do not match may still be returned.
@@ -602,16 +601,16 @@ struct Pushdown {
     limit: Option<usize>,
 }
 
-/// A scan of some files, of which rows that are gone by equality are still to be left out.
+/// A scan of some files, to which equality deletes have not been applied yet.
 struct GroupScan {
     plan: Arc<dyn ExecutionPlan>,
-    /// By file: the positions of rows that the scan leaves out.
+    /// The positions that the scan skips, by file.
     gone: HashMap<String, Vec<u64>>,
     keys: Vec<KeySet>,
 }
 
 impl GroupScan {
-    /// The live rows; `width` columns were asked for.
+    /// Returns the live rows. `width` is the number of requested columns.
     fn without_deleted(self, width: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
         if self.keys.is_empty() {
             return Ok(self.plan);
@@ -620,7 +619,7 @@ impl GroupScan {
     }
 }
 
-/// The name of a column that nobody can write.
+/// A column name that users cannot write.
 fn hidden(name: &str) -> String {
     format!("\u{0}{name}")
 }
@@ -634,8 +633,8 @@ fn check_format(file: &TableFile) -> Result<()> {
     Err(Error::not_supported(format!("the data file '{path}' in format {format}")))
 }
 
-/// Spreads files over at most `partitions` groups of similar size; one alone has them in the order given. Large files
-/// are split further by DataFusion, at row groups.
+/// Spreads files over at most `partitions` groups of similar size. A single group keeps the given order. DataFusion splits
+/// large files further at row group boundaries.
 fn spread(mut files: Vec<PartitionedFile>, partitions: usize) -> Vec<FileGroup> {
     if partitions <= 1 {
         return vec![FileGroup::new(files)];
@@ -684,7 +683,7 @@ impl TableProvider for IcebergTable {
     }
 }
 
-/// What the manifests know of files, for pruning. Iceberg's bounds need not be tight, only true.
+/// File statistics from the manifests, for pruning. Iceberg's bounds are valid but need not be tight.
 struct Bounds<'a> {
     table: &'a IcebergTable,
     files: &'a [TableFile],
@@ -702,7 +701,7 @@ impl Bounds<'_> {
         let values = self.files.iter().map(|file| {
             let data_file = file.entry.data_file();
             let bounds = if upper { data_file.upper_bounds() } else { data_file.lower_bounds() };
-            // Bounds leave NaN out, and NaN is greater than every number.
+            // Bounds exclude NaN, and NaN is greater than every number.
             let may_hold_nan = data_type.is_floating()
                 && data_file.nan_value_counts().get(&id).is_none_or(|count| *count > 0);
             bounds
@@ -749,7 +748,8 @@ impl PruningStatistics for Bounds<'_> {
 }
 
 impl IcebergTable {
-    /// The one value that a column has in a file of an identity partition; `None`: it is not one, or NULL.
+    /// The value of a column in a file of an identity partition. Returns `None` if the column is not an identity partition or
+    /// the value is NULL.
     fn partition_value(&self, file: &TableFile, field_id: i32) -> Result<Option<ScalarValue>> {
         let value = || {
             let spec = self.metadata.partition_spec_by_id(file.spec_id)?;
@@ -768,8 +768,8 @@ impl IcebergTable {
         }
     }
 
-    /// The values of columns that a file need not hold, since its partition says them, by field id. Files of Hive
-    /// tables, which other engines add, are so. Left out are columns that the file's metrics know.
+    /// Returns, by field id, the values of columns that a file may omit because its partition determines them. Hive table
+    /// files, which other engines add, omit them. Columns that appear in the file's metrics are excluded.
     fn partition_constants(&self, file: &TableFile) -> Result<HashMap<i32, ScalarValue>> {
         let mut constants = HashMap::new();
         let Some(spec) = self.metadata.partition_spec_by_id(file.spec_id) else { return Ok(constants) };

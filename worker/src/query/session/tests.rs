@@ -118,7 +118,7 @@ async fn text_is_read_as_the_number_that_it_meets() {
     };
     assert_eq!(rows("number > 9").await, ["x", "10"]);
     assert_eq!(rows("number BETWEEN 5 AND 50").await, ["x"]);
-    // A column of a table is equal to a number as a text.
+    // Equality between a table's string column and a number compares strings.
     assert_eq!(rows("word = 10 OR word = 'x'").await, ["x", "10"]);
     let error = fixture.error("SELECT word FROM \"__rel_0\" WHERE word > 9", vec![texts()]).await;
     assert!(error.contains("invalid value 'x'"), "{error}");
@@ -238,7 +238,7 @@ async fn a_statement_has_one_time_which_its_parts_are_told() {
         let time = "2024-05-01T10:00:00.123Z";
         assert_eq!(text_rows(&batches), [format!("{time}|{time}|2024-05-01|2024-05-01")]);
     }
-    // Whoever is not told takes one for all of the query.
+    // If no start time is given, the worker picks one for the whole query.
     spec.started_on_ms = 0;
     spec.sql = "SELECT count(DISTINCT t), min(t) > '2024-05-02'::TIMESTAMP FROM \
                 (SELECT __cast(now(), 'TIMESTAMP') AS t UNION ALL SELECT now() UNION ALL SELECT now())"
@@ -271,7 +271,7 @@ async fn a_dropped_stream_stops_its_query() {
     let mut stream = fixture.engine.query(&spec).await.unwrap();
     assert!(stream.next().await.unwrap().unwrap().num_rows() > 0);
     drop(stream);
-    // The threads are free again for the next one.
+    // The threads are free again for the next query.
     assert_eq!(fixture.rows("SELECT 1", vec![]).await, ["1"]);
 }
 

@@ -1,4 +1,4 @@
-//! The values of a page or of a dictionary, which rows refer to by their place.
+//! The values of a page or dictionary, which rows reference by index.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ use crate::parquet::runs::read_bits;
 use crate::spec::DecodeSpec;
 
 pub(super) enum Entries {
-    /// Of a fixed width.
+    /// Fixed-width values.
     Array(ArrayRef),
     Bytes(ByteArrays),
 }
 
 impl Entries {
-    /// So many values in an encoding that needs no dictionary.
+    /// Reads `count` values in a non-dictionary encoding.
     pub(super) fn read(ty: &DataType, encoding: Encoding, values: Bytes, count: usize) -> Option<Self> {
         let buffer = match (ty, encoding) {
             (DataType::Utf8 | DataType::Binary, Encoding::PLAIN) => {
@@ -38,7 +38,7 @@ impl Entries {
             }
             _ => return None,
         };
-        // This refuses a buffer that is too short.
+        // Building the array rejects a buffer that is too short.
         let array = ArrayData::builder(ty.clone()).len(count).add_buffer(buffer).align_buffers(true).build();
         Some(Self::Array(make_array(array.ok()?)))
     }
@@ -50,7 +50,7 @@ impl Entries {
         }
     }
 
-    /// So many rows fit a batch, whichever entries they refer to.
+    /// The number of rows that fit in a batch, whichever entries they reference.
     pub(super) fn max_rows(&self) -> usize {
         match self {
             Self::Array(_) => usize::MAX,
@@ -58,7 +58,7 @@ impl Entries {
         }
     }
 
-    /// The entries at places that exist. `None`: text is not UTF-8.
+    /// Returns the entries at the given indexes, which must be in range. Returns `None` for invalid UTF-8.
     pub(super) fn take(&self, places: &UInt32Array) -> Option<ArrayRef> {
         match self {
             Self::Array(array) => take(array, places, None).ok(),
@@ -67,10 +67,10 @@ impl Entries {
     }
 }
 
-/// Values in plain encoding, each behind its length.
+/// Length-prefixed values in plain encoding.
 pub(super) struct ByteArrays {
     page: Bytes,
-    /// Where each length stands, and where one more would.
+    /// The offset of each length prefix, followed by the end offset.
     starts: Vec<u32>,
     longest: usize,
     is_text: bool,

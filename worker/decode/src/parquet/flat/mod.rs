@@ -1,8 +1,8 @@
-//! Decodes flat columns of the common types and encodings, all rows of them or some.
+//! Decodes all or some rows of flat columns with common types and encodings.
 //!
-//! Comes in: a column chunk, and which rows are wanted. Goes out: the arrays that the library would give, except that text in a
-//! dictionary stays in it. No value of an unwanted row is copied. Damage is `None`, never an error: the library decodes such a row
-//! group then and says what is wrong.
+//! Takes a column chunk and a row selection. Returns the same arrays as the library, except that dictionary-encoded strings
+//! stay dictionary-encoded. Values of unselected rows are never copied. Damaged data yields `None`, never an error: the library
+//! then decodes the row group and reports the problem.
 
 mod entries;
 mod pages;
@@ -26,10 +26,10 @@ use super::chunks::GroupBytes;
 use super::runs::{are_below, read_bits, read_runs};
 use crate::spec::DecodeSpec;
 
-/// A page is decoded whole, and a few bytes may claim any number of rows.
+/// A page is decoded all at once, and a few bytes can claim any number of rows.
 pub(super) const MAX_PAGE_ROWS: usize = 1 << 20;
 
-/// Whether a chunk can be read here as a type, as far as the footer tells.
+/// Whether this module can read a chunk as `ty`, judging by the footer.
 pub(super) fn can_read(chunk: &ColumnChunkMetaData, ty: &DataType) -> bool {
     use Encoding::{DELTA_BINARY_PACKED, PLAIN, PLAIN_DICTIONARY, RLE, RLE_DICTIONARY};
     let is_same = matches!(
@@ -41,7 +41,7 @@ pub(super) fn can_read(chunk: &ColumnChunkMetaData, ty: &DataType) -> bool {
             | (PhysicalType::DOUBLE, DataType::Float64)
             | (PhysicalType::BYTE_ARRAY, DataType::Utf8 | DataType::Binary)
     );
-    // Old writers name it for levels that are not there.
+    // Old writers list BIT_PACKED for levels that do not exist.
     #[expect(deprecated, reason = "old files have it")]
     let is_known = |used| {
         matches!(used, PLAIN | PLAIN_DICTIONARY | RLE_DICTIONARY | DELTA_BINARY_PACKED | RLE)
@@ -50,30 +50,30 @@ pub(super) fn can_read(chunk: &ColumnChunkMetaData, ty: &DataType) -> bool {
     is_same && chunk.column_descr().max_def_level() <= 1 && chunk.encodings().all(is_known)
 }
 
-/// The batches of a chunk; `None` where damage shows.
+/// Yields the batches of a chunk, or a `None` item where it finds damage.
 pub(super) struct FlatReader {
     ty: DataType,
     batch_rows: usize,
     pages: FlatPages,
     dictionary: Option<Entries>,
-    /// Its entries, where they are text.
+    /// The dictionary's entries, if they are strings.
     texts: Option<ArrayRef>,
-    /// Which rows of the pages to come are wanted; `None`: all.
+    /// The selected rows of the remaining pages. `None` means all.
     wanted: Option<BooleanBuffer>,
     page: Option<Page>,
 }
 
-/// The wanted rows of a page that were not given yet.
+/// The selected rows of a page that have not been returned yet.
 struct Page {
-    /// `None`: those of the dictionary.
+    /// `None` means that the page uses the dictionary's entries.
     entries: Option<Entries>,
-    /// The entry of each row; `None`: the rows are the entries.
+    /// The entry index of each row. `None` means that the entries are the rows.
     places: Option<UInt32Array>,
     left: Range<usize>,
 }
 
 impl FlatReader {
-    /// For a chunk that [`can_read`]. `wanted` has a bit for each of its rows.
+    /// The chunk must satisfy [`can_read`]. `wanted` has one bit per row.
     pub(super) fn new(
         chunk: &ColumnChunkMetaData,
         bytes: &GroupBytes,
@@ -119,7 +119,7 @@ impl FlatReader {
                     return None;
                 }
                 match (dictionary, places.first()) {
-                    // Values that never repeat stand in the dictionary as they do in the rows.
+                    // Values that never repeat have the same order in the dictionary as in the rows.
                     (Entries::Array(array), Some(first)) if count_up(&places) => {
                         (Some(Entries::Array(array.slice(*first as usize, count))), None)
                     }
@@ -166,7 +166,7 @@ impl Iterator for FlatReader {
 
     fn next(&mut self) -> Option<Self::Item> {
         while self.page.as_ref().is_none_or(|page| page.left.is_empty()) {
-            // The next page may have its memory.
+            // Free the page so that the next one can reuse its memory.
             self.page = None;
             let Some(page) = self.pages.next()?.and_then(|page| self.decode(page)) else { return Some(None) };
             self.page = Some(page);
@@ -175,13 +175,13 @@ impl Iterator for FlatReader {
     }
 }
 
-/// Whether the places rise by one each. It does not stop at the first that does not, so that many are compared at once.
+/// Whether the indexes are consecutive. It does not exit early, so the comparison can be vectorized.
 fn count_up(places: &[u32]) -> bool {
     let steps = places.iter().zip(places.get(1..).unwrap_or_default());
     steps.fold(true, |all, (place, next)| all & (place.wrapping_add(1) == *next))
 }
 
-/// A place for each row, of those for the rows that are not NULL; `None`: these are 0, 1, 2 and so on.
+/// Expands the indexes of the non-NULL rows to one index per row. `None` means 0, 1, 2 and so on.
 fn with_nulls(places: Option<UInt32Array>, valid: BooleanBuffer) -> UInt32Array {
     let mut spread = vec![0; valid.len()];
     match places {
@@ -193,7 +193,7 @@ fn with_nulls(places: Option<UInt32Array>, valid: BooleanBuffer) -> UInt32Array 
     UInt32Array::new(spread.into(), Some(NullBuffer::new(valid)))
 }
 
-/// The places of the bits that are set. Each byte writes eight of them, of which the next one overwrites those that are too many.
+/// Returns the positions of the set bits. Each byte writes eight positions, and the next byte overwrites the surplus.
 fn set_places(bits: &BooleanBuffer) -> UInt32Array {
     static OF_BYTE: LazyLock<[([u32; 8], usize); 256]> = LazyLock::new(|| {
         std::array::from_fn(|byte| {

@@ -1,4 +1,4 @@
-//! The pages of a flat column, of either version, as levels and values.
+//! Splits the version 1 and version 2 pages of a flat column into levels and values.
 
 use ::parquet::basic::Encoding;
 use ::parquet::column::page::{Page, PageReader};
@@ -9,16 +9,16 @@ use crate::parquet::chunk_pages::chunk_pages;
 use crate::parquet::chunks::GroupBytes;
 use crate::parquet::runs::count_greatest;
 
-/// The data pages of a chunk; `None` for one that is damaged, and where their rows are not those of the row group.
+/// Yields the data pages of a chunk. Yields a `None` item for a damaged page, or if the row count differs from the row group's.
 pub(in crate::parquet) struct FlatPages {
-    /// Read to see whether it is a dictionary, and not given yet.
+    /// The first page, read to check for a dictionary and not returned yet.
     first: Option<Page>,
     pages: Box<dyn PageReader>,
     greatest_level: u32,
     rows_left: u64,
 }
 
-/// The entries of a dictionary in plain encoding.
+/// Plain-encoded dictionary entries.
 pub(in crate::parquet) struct DictionaryPage {
     pub(in crate::parquet) values: Bytes,
     pub(in crate::parquet) count: usize,
@@ -26,16 +26,16 @@ pub(in crate::parquet) struct DictionaryPage {
 
 pub(in crate::parquet) struct DataPage {
     pub(in crate::parquet) rows: usize,
-    /// Definition levels, as runs. A required column has none.
+    /// Run-length encoded definition levels. Empty for a required column.
     pub(super) levels: Bytes,
     pub(in crate::parquet) encoding: Encoding,
-    /// Of the rows that are not NULL, and how many these are.
+    /// The values of the non-NULL rows, and their count.
     pub(in crate::parquet) values: Bytes,
     pub(in crate::parquet) count: usize,
 }
 
 impl FlatPages {
-    /// Also answers the dictionary, if the chunk has one.
+    /// Also returns the dictionary, if the chunk has one.
     pub(in crate::parquet) fn open(
         chunk: &ColumnChunkMetaData,
         bytes: &GroupBytes,
@@ -107,7 +107,7 @@ impl Iterator for FlatPages {
     }
 }
 
-/// Splits off what a length of four bytes stands before.
+/// Splits off a value that has a four-byte length prefix.
 #[inline(always)]
 pub(in crate::parquet) fn prefixed<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;

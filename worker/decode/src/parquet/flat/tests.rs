@@ -1,4 +1,4 @@
-//! What is decoded here is what the library decodes.
+//! Checks that this decoder agrees with the library.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::*;
 
-/// A file of one column.
+/// A file with one column.
 struct File {
     bytes: Vec<u8>,
     chunk: ColumnChunkMetaData,
@@ -26,7 +26,7 @@ struct File {
 
 impl File {
     fn of(column: &ArrayRef, properties: WriterPropertiesBuilder) -> Self {
-        // Without NULLs it is required.
+        // A column without NULLs is written as required.
         let batch = RecordBatch::try_from_iter([("a", column.clone())]).unwrap();
         let mut bytes = Vec::new();
         let mut writer = ArrowWriter::try_new(&mut bytes, batch.schema(), Some(properties.build())).unwrap();
@@ -57,7 +57,7 @@ impl File {
     }
 }
 
-/// A column of each type, made of the same numbers.
+/// Builds a column of each type from the same numbers.
 fn columns_of(rows: &[(i64, bool)]) -> Vec<ArrayRef> {
     let each = || rows.iter().map(|(number, _)| *number);
     let columns: [ArrayRef; 9] = [
@@ -77,7 +77,7 @@ fn columns_of(rows: &[(i64, bool)]) -> Vec<ArrayRef> {
     columns.iter().map(|column| nullif(column, &nulls).unwrap()).collect()
 }
 
-/// Numbers and whether they are NULL. Stretches of them differ in their bits, their runs and their NULLs.
+/// Generates numbers with NULL flags, in stretches that differ in bit width, run length and NULLs.
 fn rows() -> impl Strategy<Value = Vec<(i64, bool)>> {
     let run = prop_oneof![1..2usize, 1..40usize];
     let stretch =
@@ -89,7 +89,7 @@ fn rows() -> impl Strategy<Value = Vec<(i64, bool)>> {
     prop::collection::vec(stretch, 1..4).prop_map(|stretches| stretches.concat())
 }
 
-/// Version 2 has differences for integers and runs for booleans. A small dictionary gives way to other pages.
+/// Version 2 uses delta encoding for integers and RLE for booleans. A small dictionary forces a fallback to other encodings.
 fn file_of(
     column: &ArrayRef,
     (is_version_2, dictionary_bytes, page_rows): (bool, Option<usize>, usize),
@@ -136,7 +136,7 @@ proptest! {
         }
     }
 
-    /// The pages are not compressed, so that every change meets the decoder.
+    /// The pages are uncompressed, so every mutation reaches the decoder.
     #[test]
     fn a_damaged_chunk_is_refused_or_read_as_the_library_reads_it(
         rows in rows(),

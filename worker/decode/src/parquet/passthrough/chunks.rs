@@ -1,4 +1,4 @@
-//! Column chunks that are ready for a table's file, and how they get into it.
+//! Encoded column chunks, and how they are appended to a table's data file.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -13,28 +13,28 @@ use bytes::{Buf, Bytes};
 
 use crate::parquet::chunks::GroupBytes;
 
-/// A row group for a table.
+/// A row group that is ready to be written to a table.
 #[derive(Debug)]
 pub struct EncodedRowGroup {
-    /// Its rows, all of them good.
+    /// The row count. All rows are valid.
     pub rows: u64,
-    /// Its columns, in the table's order.
+    /// The columns, in table order.
     pub columns: Vec<RowGroupColumn>,
-    /// The bytes that were read for it.
+    /// The number of source bytes read for it.
     pub input_bytes: u64,
 }
 
-/// A column of a row group for a table.
+/// A column of an [`EncodedRowGroup`].
 #[derive(Debug)]
 pub enum RowGroupColumn {
-    /// As it was stored in the source, leaf by leaf.
+    /// Copied from the source, one chunk per leaf.
     Copied(Vec<SourceChunk>),
-    /// Encoded again.
+    /// Re-encoded.
     Encoded(EncodedColumn),
 }
 
 impl RowGroupColumn {
-    /// What it takes in a file.
+    /// Its size in a file.
     pub fn bytes(&self) -> u64 {
         let of = |metadata: &ColumnChunkMetaData| metadata.compressed_size().unsigned_abs();
         match self {
@@ -43,10 +43,10 @@ impl RowGroupColumn {
         }
     }
 
-    /// Makes it the next column of a row group of so many rows.
+    /// Appends it as the next column of a row group with `rows` rows.
     ///
     /// # Errors
-    /// Those of the file, and of the source's store.
+    /// Fails if writing the file or reading the source's store fails.
     pub fn append_to<W: Write + Send>(
         self,
         group: &mut SerializedRowGroupWriter<'_, W>,
@@ -61,36 +61,35 @@ impl RowGroupColumn {
     }
 }
 
-/// One column chunk of a source.
+/// A column chunk of a source file.
 #[derive(Debug)]
 pub struct SourceChunk {
-    /// On the table's descriptor; offsets are those of the source file, or within a chunk that was made anew.
+    /// Uses the table's column descriptor. Offsets refer to the source file, or to the chunk itself if it was rebuilt.
     pub metadata: ColumnChunkMetaData,
-    /// NaNs among its values, where they are counted.
+    /// The number of NaN values, if they are counted.
     pub nans: u64,
-    /// What the offsets lead to.
+    /// The bytes that the offsets refer to.
     pub bytes: GroupBytes,
 }
 
-/// A column that was encoded.
 #[derive(Debug)]
 pub struct EncodedColumn {
-    /// The chunks of its leaves.
+    /// One chunk per leaf.
     pub chunks: Vec<EncodedChunk>,
-    /// NaNs by field id.
+    /// NaN counts by field id.
     pub nans: HashMap<i32, u64>,
 }
 
-/// The chunk of a leaf that was encoded.
+/// The encoded chunk of one leaf.
 #[derive(Debug)]
 pub enum EncodedChunk {
-    /// Of a flat column.
+    /// The pages of a flat column.
     Pages {
-        /// Offsets count from the first page.
+        /// Offsets are relative to the first page.
         metadata: Box<ColumnChunkMetaData>,
-        /// With their headers.
+        /// Each page includes its header.
         pages: Vec<Bytes>,
-        /// NaNs among its values.
+        /// The number of NaN values.
         nans: u64,
     },
     /// Written by the Parquet library.
@@ -105,10 +104,10 @@ impl EncodedChunk {
         }
     }
 
-    /// Makes it the next leaf of a row group.
+    /// Appends it as the next leaf of a row group.
     ///
     /// # Errors
-    /// Those of the file.
+    /// Fails if writing the file fails.
     pub fn append_to<W: Write + Send>(self, group: &mut SerializedRowGroupWriter<'_, W>) -> Result<()> {
         match self {
             Self::Pages { metadata, mut pages, .. } => {
@@ -132,7 +131,7 @@ fn closed(metadata: ColumnChunkMetaData, rows: u64) -> ColumnCloseResult {
     }
 }
 
-/// Pages as one run of bytes; the next one is the last.
+/// Pages read as one byte stream. They are stored in reverse, so the next page is the last element.
 #[derive(Clone)]
 struct PagesLeft(Vec<Bytes>);
 

@@ -1,7 +1,6 @@
-//! Which columns of a row group mean the same in a table, so that their pages can stand there as they are.
+//! Decides which columns of a row group have the same meaning in a table, so that their pages can be copied unchanged.
 //!
-//! Only metadata are looked at here. Whether the values are sound, and within what the table's type allows,
-//! is seen when they are decoded.
+//! This module checks only metadata. Decoding later verifies that the values are valid and within the range of the table's type.
 
 use std::ops::Range;
 
@@ -20,33 +19,32 @@ use crate::spec::DecodeSpec;
 /// A column that may be copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CopyableColumn {
-    /// The range of its integers (or what is stored as such) in the table, where the table's is narrower.
+    /// The range that the table allows for the stored integers, if it is narrower than the source's.
     pub(super) allowed: Option<(i128, i128)>,
-    /// How its values are verified.
     pub(super) by: Verified,
-    /// It cannot be NULL, and the table's column may be: its pages lack the levels that the table's have.
+    /// The source column is required and the table's is optional, so the pages lack the definition levels that the table needs.
     pub(super) adds_levels: bool,
 }
 
 /// How the values of a column are verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verified {
-    /// Page by page: a flat column.
+    /// Page by page, for a flat column.
     Pages,
-    /// By the library: a nested column.
+    /// By the library, for a nested column.
     Library,
 }
 
-/// A column of a file, as the file describes it.
+/// A source column as described by its file's metadata.
 pub(super) struct Described<'a> {
     pub(super) column: &'a FileColumn,
     pub(super) field: &'a Type,
-    /// Its leaves among those of the row group.
+    /// The range of its leaves in the row group.
     pub(super) leaves: Range<usize>,
 }
 
-/// Whether a column of a row group may stand in the table as `ty`, as far as metadata tell: the same
-/// meaning, and well compressed.
+/// Decides from metadata whether a column of a row group can be copied into the table as `ty`. It must have the same meaning
+/// and be well compressed.
 pub(super) fn copyable_column(
     source: &Described<'_>,
     group: &RowGroupMetaData,
@@ -70,7 +68,7 @@ pub(super) fn copyable_column(
     {
         return None;
     }
-    // What casts start from: text that claims to be JSON is text.
+    // The source type for casts. A string annotated as JSON counts as a string.
     let from = cast::natural_type(&column.source).ok()?;
     if let ([chunk], [leaf], true, true) =
         (chunks, target.leaves.as_slice(), source.field.is_primitive(), target.field.is_primitive())
@@ -102,7 +100,8 @@ pub(super) fn copyable_column(
     })
 }
 
-/// Compressed by what all engines read (Spark and Trino lack Brotli and LZ4), and where its metadata say.
+/// Whether the chunk uses a codec that all engines read (Spark and Trino lack Brotli and LZ4) and is located where its metadata
+/// states.
 fn is_well_stored(chunk: &ColumnChunkMetaData) -> bool {
     let compressed =
         matches!(chunk.compression(), Compression::ZSTD(_) | Compression::SNAPPY | Compression::GZIP(_));
@@ -112,7 +111,7 @@ fn is_well_stored(chunk: &ColumnChunkMetaData) -> bool {
         && u64::try_from(first_page).is_ok_and(|first| first == chunk.byte_range().0)
 }
 
-/// Whether a flat column cannot be NULL, and that of the table may be.
+/// Whether a flat source column is required while the table's column is optional.
 fn lacks_levels(source: &Described<'_>, chunks: &[ColumnChunkMetaData], target: &TableColumn) -> bool {
     match (chunks, target.leaves.as_slice()) {
         ([chunk], [leaf]) if source.field.is_primitive() && target.field.is_primitive() => {
@@ -126,7 +125,7 @@ fn lacks_levels(source: &Described<'_>, chunks: &[ColumnChunkMetaData], target: 
     }
 }
 
-/// Whether values and levels have the same layout, but for levels that are added.
+/// Whether values and levels have the same layout, apart from levels that will be added.
 pub(super) fn has_same_layout(
     source: &ColumnDescriptor,
     target: &ColumnDescriptor,
@@ -153,7 +152,7 @@ fn same_shape(source: &Type, target: &Type) -> bool {
     from.len() == to.len() && from.iter().zip(to).all(|(from, to)| same_shape(from, to))
 }
 
-/// What the stored values of a leaf mean.
+/// The logical meaning of a leaf's stored values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Meaning {
     Boolean,
@@ -216,8 +215,8 @@ impl Meaning {
     }
 }
 
-/// Whether the values of a flat column are, bit by bit, what a cast makes of them; and the range that the
-/// cast allows. `None`: they are not.
+/// Checks that casting a flat column leaves its values bit-for-bit identical, and returns the range that the cast allows.
+/// Returns `None` if the cast changes them.
 fn values_alike(
     source: &ColumnDescriptor,
     target: &ColumnDescriptor,
@@ -238,14 +237,14 @@ fn values_alike(
         | (Meaning::Bytes, Meaning::Bytes) => (from == ty).then_some(None),
         (Meaning::Date, Meaning::Date) => (from == ty && *array == DataType::Date32)
             .then_some(Some((DAYS.start.into(), i128::from(DAYS.end) - 1))),
-        // An unsigned integer as wide as its physical type would be negative there.
+        // An unsigned integer as wide as its physical type could become negative in the table.
         (Meaning::Integer { bits, signed }, Meaning::Integer { bits: wide, .. })
             if from.is_integer() && (signed || bits < wide) =>
         {
             integers_of(ty).map(Some)
         }
         (Meaning::Microseconds { utc }, Meaning::Microseconds { utc: true }) => {
-            // What a writer embeds may ask for nanoseconds, and they end sooner.
+            // An embedded Arrow schema may specify nanoseconds, which have a smaller range.
             let micros = matches!(array, DataType::Timestamp(arrow::datatypes::TimeUnit::Microsecond, _));
             let same_zone = utc || Zone::parse(&spec.cast.timezone).is_ok_and(|zone| zone == Zone::Utc);
             let allowed = (INSTANTS.start.into(), i128::from(INSTANTS.end) - 1);

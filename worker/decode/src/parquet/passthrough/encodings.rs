@@ -1,7 +1,7 @@
-//! Whether a column chunk is in encodings that a table allows.
+//! Checks whether a column chunk uses encodings that a table allows.
 //!
-//! A footer lists the encodings of levels and values together, does not state the version of the pages, and may be
-//! incomplete. So it only rules chunks out early, and the pages decide.
+//! A footer lists the encodings of levels and values together, does not state the page version, and may be incomplete. So the
+//! footer can only rule chunks out early, and the pages decide.
 
 use ::parquet::basic::{Encoding, Type as PhysicalType};
 use ::parquet::file::metadata::ColumnChunkMetaData;
@@ -12,12 +12,12 @@ use super::ColumnEncoders;
 use crate::parquet::chunks::GroupBytes;
 use crate::parquet::page_headers::{PageHeader, PageKind};
 
-/// Headers that are longer hold statistics of long strings.
+/// Longer headers contain statistics of long strings.
 const MAX_HEADER_BYTES: u64 = 64 * 1024;
 
-/// Whether the footer leaves open that the chunk may be copied.
+/// Whether the chunk may be copyable, judging by the footer.
 pub(super) fn allows_chunk(encoders: &dyn ColumnEncoders, chunk: &ColumnChunkMetaData) -> bool {
-    // RLE is listed for levels too, so RLE booleans show by the absence of PLAIN.
+    // RLE is also listed for levels, so RLE booleans are recognized by the absence of PLAIN.
     let has_rle_values =
         chunk.column_type() == PhysicalType::BOOLEAN && !chunk.encodings_mask().is_set(Encoding::PLAIN);
     !has_rle_values && chunk.encodings().all(|encoding| encoders.allow(encoding))
@@ -31,7 +31,7 @@ pub(super) fn allows_page(
 ) -> bool {
     match encoding {
         Encoding::PLAIN_DICTIONARY | Encoding::RLE_DICTIONARY => encoders.allow(encoding),
-        // Readers skip row groups by the dictionary if the footer lists no other encoding.
+        // Readers prune row groups by the dictionary if the footer lists no other encoding.
         Encoding::PLAIN | Encoding::DELTA_BINARY_PACKED => {
             encoders.allow(encoding) && chunk.encodings_mask().is_set(encoding)
         }
@@ -39,7 +39,7 @@ pub(super) fn allows_page(
     }
 }
 
-/// Whether the chunk's data pages have an allowed version. The first one decides: writers do not mix them.
+/// Whether the chunk's data pages have an allowed version. Writers do not mix versions, so only the first page is checked.
 pub(super) fn allows_page_version(
     encoders: &dyn ColumnEncoders,
     chunk: &ColumnChunkMetaData,
@@ -59,7 +59,7 @@ fn first_data_page(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Option<Pa
     Some(read_header(bytes, next, end)?.0.kind)
 }
 
-/// The page header at offset `at` of a chunk that ends at `end`, and its bytes.
+/// Reads the page header at offset `at` of a chunk that ends at `end`. Also returns its bytes.
 pub(super) fn read_header(bytes: &GroupBytes, at: u64, end: u64) -> Option<(PageHeader, Bytes)> {
     let length = usize::try_from(end.checked_sub(at)?.min(MAX_HEADER_BYTES)).ok()?;
     let head = bytes.get_bytes(at, length).ok()?;

@@ -1,9 +1,9 @@
-//! Chunks of columns that cannot be NULL, made chunks of columns that may be.
+//! Converts the chunk of a required column into the chunk of an optional column.
 //!
-//! Comes in: a flat chunk without levels. Goes out: the same values under pages of version 2, which have their
-//! levels before the values, outside of what is compressed: one run that says that every value is there. The
-//! values of a page stay as they are, compressed and encoded, since a page without levels holds nothing else. A
-//! chunk that cannot be read so is `None`: its values are encoded again.
+//! Takes a flat chunk without levels and returns the same values in version 2 pages. These store their levels uncompressed
+//! before the values, here as one run that marks every value as present. A page without levels contains only values, so they
+//! are kept as they are, compressed and encoded. Returns `None` if a chunk cannot be converted, and its values are then
+//! re-encoded.
 
 use ::parquet::basic::Encoding;
 use ::parquet::file::metadata::ColumnChunkMetaData;
@@ -14,11 +14,11 @@ use super::encodings::read_header;
 use crate::parquet::chunks::GroupBytes;
 use crate::parquet::page_headers::{PageHeader, PageKind};
 
-/// Numbers of encodings in the format.
+/// Encoding ids from the Parquet format.
 const PLAIN_DICTIONARY: i64 = 2;
 const RLE_DICTIONARY: i64 = 8;
 
-/// A chunk with levels; offsets are within its bytes.
+/// A chunk with levels added. Offsets are relative to its bytes.
 #[derive(Debug)]
 pub(super) struct Leveled {
     pub(super) bytes: Bytes,
@@ -47,7 +47,7 @@ pub(super) fn with_levels(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Op
                 out.extend_from_slice(&head);
                 uncompressed = uncompressed.checked_add(header.uncompressed)?;
             }
-            // A page of version 2 may have none to add to.
+            // A version 2 page must not have levels already.
             PageKind::Data | PageKind::DataV2 if header.levels == 0 => {
                 first_data.get_or_insert(position);
                 let levels = all_there(u32::try_from(header.values).ok()?);
@@ -74,7 +74,7 @@ pub(super) fn with_levels(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Op
     })
 }
 
-/// The levels of so many values, none of which is NULL: one run of ones.
+/// The definition levels of `values` non-NULL values: one run of ones.
 fn all_there(values: u32) -> Vec<u8> {
     let mut levels = Vec::with_capacity(6);
     if values > 0 {
@@ -84,21 +84,21 @@ fn all_there(values: u32) -> Vec<u8> {
     levels
 }
 
-/// Writes the header of a page of version 2 that holds these levels and the values of another.
+/// Writes the header of a version 2 page that holds `levels` and the values of `page`.
 fn write_header(page: &PageHeader, levels: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let length = levels.len() as i64;
-    // DATA_PAGE_V2, both sizes.
+    // DATA_PAGE_V2, then both sizes.
     integer(3, out)?;
     integer(page.uncompressed.checked_add(length)?, out)?;
     integer(page.compressed.checked_add(length)?, out)?;
-    // Its own header, five fields further.
+    // The version 2 header, at a field id delta of five.
     out.push(0x5C);
     integer(page.values, out)?;
-    // No NULLs, as many rows.
+    // No NULLs, and as many rows as values.
     integer(0, out)?;
     integer(page.values, out)?;
     integer(if page.encoding == PLAIN_DICTIONARY { RLE_DICTIONARY } else { page.encoding }, out)?;
-    // The bytes of definition levels and of repetition levels.
+    // The byte lengths of the definition and repetition levels.
     integer(length, out)?;
     integer(0, out)?;
     let is_compressed = page.kind == PageKind::Data || page.is_compressed;
@@ -106,7 +106,7 @@ fn write_header(page: &PageHeader, levels: &[u8], out: &mut Vec<u8>) -> Option<(
     Some(())
 }
 
-/// The next field of a structure, an integer that is not negative.
+/// Writes a non-negative integer as the next field of a struct.
 fn integer(value: i64, out: &mut Vec<u8>) -> Option<()> {
     out.push(0x15);
     let value = i32::try_from(value).ok().and_then(|value| u32::try_from(value).ok())?;

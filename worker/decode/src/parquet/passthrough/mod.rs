@@ -1,11 +1,11 @@
-//! Row groups that a table can take column by column: what means the same there is verified and copied as
-//! it is stored, the other columns are cast and encoded again, and both stand in one row group.
+//! Loads a row group into a table column by column. Columns that have the same meaning in the table are verified and copied as
+//! stored. The others are cast and re-encoded, and both kinds go into one row group.
 //!
-//! Comes in: how the table stores its columns ([`ParquetLayout`]), a row group's bytes. Goes out: chunks on
-//! the table's descriptors, with statistics of what was seen; what a source file claims of its values is
-//! never handed on. Every value of a copied column is decoded and looked at before. Anything that stands in
-//! the way (a rejected row, damage) only means that the row group is loaded the usual way, which says what
-//! is wrong. Held are the fetched bytes, one batch or page for each column under way, and the encoded chunks.
+//! Takes the table's [`ParquetLayout`] and a row group's bytes. Returns chunks that use the table's column descriptors, with
+//! statistics computed from the values. The source file's statistics are never passed on. Every value of a copied column is
+//! decoded and checked first. Any obstacle, such as a rejected row or damage, only makes the row group fall back to the
+//! row-by-row path, which reports the error. Memory use is the fetched bytes, one batch or page for each column in progress,
+//! and the encoded chunks.
 
 mod chunks;
 mod copyable;
@@ -41,14 +41,14 @@ use crate::parquet::passthrough::copyable::{
 };
 pub use crate::parquet::passthrough::stats::{ColumnStats, Extremes};
 
-/// Row groups of fewer rows and bytes are merged with others by encoding them again: the table's readers pay
-/// for each, and this many are what the common writers make on purpose (DuckDB 122,880, Polars 250,000).
+/// Row groups below both this row count and `MIN_BYTES` are re-encoded and merged with others, because each row group costs the
+/// table's readers time. Common writers target at least this many rows (DuckDB 122,880, Polars 250,000).
 pub const MIN_ROWS: u64 = 64 * 1024;
 const MIN_BYTES: u64 = 8 << 20;
 
-/// Columns of fewer bytes are copied without asking what encoding them again would save.
+/// Columns smaller than this many bytes are copied without estimating what re-encoding would save.
 const MIN_RECOMPRESSED: u64 = 64 << 10;
-/// So many bytes of values are encoded to find that out: a full page, since shorter ones compress worse.
+/// The bytes of values that are encoded for that estimate. This is a full page, because shorter pages compress worse.
 const TRIED_BYTES: usize = 256 << 10;
 
 /// How a table stores its columns in Parquet.
@@ -66,7 +66,7 @@ impl fmt::Debug for ParquetLayout {
 struct TableColumn {
     field: TypePtr,
     leaves: Vec<ColumnDescPtr>,
-    /// What 1,000 rows took when it was last encoded; 0 until then.
+    /// The size of 1,000 rows when the column was last encoded, or 0 if it has not been.
     bytes_of_1000: AtomicU64,
 }
 
@@ -77,7 +77,7 @@ impl TableColumn {
 }
 
 impl ParquetLayout {
-    /// The layout of a table, and what encodes columns for it.
+    /// Creates the layout from a table's Parquet schema and its column encoders.
     pub fn new(schema: &SchemaDescriptor, encoders: Arc<dyn ColumnEncoders>) -> Self {
         let fields = schema.root_schema().get_fields();
         let mut columns: Vec<TableColumn> = fields
@@ -92,8 +92,8 @@ impl ParquetLayout {
         Self { columns, encoders }
     }
 
-    /// The chunk of a field as one of a flat column of the table, with its statistics, if the table would store it so.
-    /// For data files of other tables, whose values are of the column's type.
+    /// Adopts the chunk of `field_id`, with its statistics, as a chunk of a flat table column, if the table would store it the
+    /// same way. Intended for data files of other tables, whose values already have the column's type.
     pub fn adopt(
         &self,
         column: usize,
@@ -105,7 +105,7 @@ impl ParquetLayout {
             let info = chunk.column_descr().self_type().get_basic_info();
             info.has_id() && info.id() == field_id
         })?;
-        // Only its pages tell of which version they are.
+        // The page version is recorded only in the pages.
         let is_allowed = self.encoders.allow_version_2() && allows_chunk(self.encoders.as_ref(), chunk);
         let is_alike = has_same_layout(chunk.column_descr(), leaf, false)
             && chunk.column_descr().logical_type_ref() == leaf.logical_type_ref();
@@ -116,46 +116,46 @@ impl ParquetLayout {
 
 /// Encodes columns as a table stores them.
 pub trait ColumnEncoders: Send + Sync {
-    /// Whether the table's files may have pages in an encoding. RLE stands for levels: RLE values are never copied.
+    /// Whether the table's files may have pages in this encoding. RLE refers to levels: RLE values are never copied.
     fn allow(&self, encoding: Encoding) -> bool;
 
-    /// Whether they may have data pages of version 2.
+    /// Whether the table's files may have version 2 data pages.
     fn allow_version_2(&self) -> bool;
 
-    /// Whether columns that could be copied are encoded again where they would be more than a third larger.
+    /// Whether a copyable column is re-encoded if the copy would be more than a third larger.
     fn recompress(&self) -> bool;
 
-    /// Begins a chunk of a column of the table; `sample` are its first values.
+    /// Starts a chunk for a table column. `sample` holds its first values.
     ///
     /// # Errors
-    /// Where the column cannot be encoded.
+    /// Fails if the column cannot be encoded.
     fn begin(&self, column: usize, sample: &[ArrayRef]) -> Result<Box<dyn ColumnEncoder>>;
 }
 
-/// Encodes the values of one column of one row group. CPU work.
+/// Encodes one column of one row group. CPU-bound.
 pub trait ColumnEncoder: Send {
-    /// Takes the next values, of the column's type in SQL. Text may be in a dictionary with keys of 32 bits.
+    /// Encodes the next values, which have the column's SQL type. Strings may be dictionary-encoded with 32-bit keys.
     ///
     /// # Errors
-    /// Where a value cannot be stored.
+    /// Fails if a value cannot be stored.
     fn encode(&mut self, values: &ArrayRef) -> Result<()>;
 
-    /// Ends the chunk.
+    /// Finishes the chunk.
     ///
     /// # Errors
-    /// As [`ColumnEncoder::encode`].
+    /// Fails if a value cannot be stored.
     fn finish(self: Box<Self>) -> Result<EncodedColumn>;
 }
 
-/// What the columns of a table are made of.
+/// The target table's layout and the source of each of its columns.
 #[derive(Clone)]
 pub struct PassthroughTarget {
-    /// How the table stores them.
+    /// How the table stores its columns.
     pub layout: Arc<ParquetLayout>,
-    /// For each of them the wanted column that it is; `None`: its default.
+    /// For each table column, the index of the requested column that supplies it. `None` means its default.
     pub columns: Vec<Option<usize>>,
     pub defaults: Arc<dyn ColumnDefaults>,
-    /// Row groups of fewer rows go row by row, unless they are large.
+    /// Row groups with fewer rows are loaded row by row, unless they are large in bytes.
     pub least_rows: u64,
 }
 
@@ -165,64 +165,64 @@ impl fmt::Debug for PassthroughTarget {
     }
 }
 
-/// The defaults of a table's columns.
+/// Evaluates the defaults of a table's columns.
 pub trait ColumnDefaults: Send + Sync {
-    /// The default of a column for so many rows, of its type in SQL.
+    /// Returns `rows` default values for a column, in its SQL type.
     ///
     /// # Errors
-    /// Where the default fails.
+    /// Fails if evaluating the default fails.
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef>;
 }
 
-/// How the columns of a row group come to stand in the table.
+/// The plan for writing each column of a row group to the table.
 #[derive(Debug)]
 pub struct StoredPlan {
     columns: Vec<ColumnStrategy>,
-    /// Their places, the largest first.
+    /// Column indexes, largest column first.
     order: Vec<usize>,
-    /// Bytes of the columns that are made anew, about: decompressed where they are encoded again, as they are stored
-    /// where they are given levels.
+    /// The approximate size of the rebuilt columns: uncompressed for re-encoded columns, and as stored for columns that get
+    /// levels added.
     encoded_bytes: u64,
     recompress: bool,
-    /// The rows that go into the table, unless all do, and how many these are.
+    /// The rows to write (`None` means all), and their count.
     wanted: Option<BooleanBuffer>,
     rows: u64,
 }
 
 impl StoredPlan {
-    /// Copies all that can be copied: what is encoded again has to be held in memory.
+    /// Copies every copyable column, because re-encoded columns must be held in memory.
     #[must_use]
     pub fn without_recompressing(self) -> Self {
         Self { recompress: false, ..self }
     }
 
-    /// The places of the columns, in the order in which threads should take them so as to end together.
+    /// Column indexes in the order that lets threads finish at about the same time.
     pub fn order(&self) -> &[usize] {
         &self.order
     }
 
-    /// How many rows go into the table.
+    /// The number of rows written to the table.
     pub fn rows(&self) -> u64 {
         self.rows
     }
 
-    /// How many columns the table has.
+    /// The number of table columns.
     pub fn len(&self) -> usize {
         self.columns.len()
     }
 
-    /// Whether it has none.
+    /// Whether the table has no columns.
     pub fn is_empty(&self) -> bool {
         self.columns.is_empty()
     }
 
-    /// Bytes of the columns that are made anew, about, which are held beside those that were read.
+    /// The approximate size of the rebuilt columns, which are held in addition to the fetched bytes.
     pub fn encoded_bytes(&self) -> u64 {
         self.encoded_bytes
     }
 }
 
-/// How a column comes to stand in the table. Columns are those of the file, outputs those wanted of it.
+/// How one table column is produced. `column` indexes the file's columns, and `output` indexes the requested columns.
 #[derive(Debug)]
 enum ColumnStrategy {
     Copy {
@@ -234,7 +234,7 @@ enum ColumnStrategy {
         column: usize,
         output: usize,
     },
-    /// The file lacks it.
+    /// The file does not have the column.
     Null {
         output: usize,
     },
@@ -242,7 +242,7 @@ enum ColumnStrategy {
 }
 
 impl ColumnStrategy {
-    /// The column of the file that is read for it.
+    /// The file column that this strategy reads.
     fn column(&self) -> Option<usize> {
         match self {
             Self::Copy { column, .. } | Self::Encode { column, .. } => Some(*column),
@@ -252,14 +252,14 @@ impl ColumnStrategy {
 }
 
 impl ParquetFile {
-    /// How a row group may go into a table column by column, as far as metadata tell; `None` where it had
-    /// better go row by row: no column can be copied, or it is too small.
+    /// Plans a column-by-column load of a row group from its metadata. Returns `None` if the row group should be loaded row by
+    /// row, because no column can be copied or it is too small.
     pub fn stored_plan(&self, row_group: usize, target: &PassthroughTarget) -> Option<StoredPlan> {
         self.plan_for(row_group, target, None)
     }
 
-    /// The same for the rows of it that passed a filter. Unless all did, every column is encoded again, and half of
-    /// [`PassthroughTarget::least_rows`] is enough.
+    /// Like [`Self::stored_plan`], for the rows that passed a filter. Unless all rows passed, every column is re-encoded, and
+    /// half of [`PassthroughTarget::least_rows`] is enough.
     pub fn filtered_plan(
         &self,
         row_group: usize,
@@ -285,7 +285,7 @@ impl ParquetFile {
             Some(passed) => (passed.count, passed.count > target.least_rows / 2),
             None => (all, all >= target.least_rows || group.compressed_size().unsigned_abs() >= MIN_BYTES),
         };
-        // Other readers need not know how these are read.
+        // Other readers may not have workarounds for these quirks.
         if self.quirks != PageQuirks::default()
             || target.columns.len() != target.layout.columns.len()
             || !is_large
@@ -348,8 +348,8 @@ impl ParquetFile {
         })
     }
 
-    /// Makes one column of a row group for the table. `None`: a row is bad, or the column damaged; then the
-    /// row group has to go row by row. CPU work; columns can be made at the same time.
+    /// Produces one table column from a row group. Returns `None` if a row is bad or the column is damaged, and the row group
+    /// must then be loaded row by row. CPU-bound. Columns can be produced concurrently.
     pub fn stored_column(
         &self,
         task: &RowGroupTask,
@@ -384,7 +384,7 @@ impl ParquetFile {
                 let encoders = target.layout.encoders.as_ref();
                 match self.copied(task, bytes, (table, encoders), *column, *output, alike) {
                     Some(chunks) => Some(RowGroupColumn::Copied(chunks)),
-                    // Where a row is to blame, its cast tells now.
+                    // If a bad row caused this, its cast fails now.
                     None => encoded(target, index, &mut values()?),
                 }
             }
@@ -407,7 +407,7 @@ impl ParquetFile {
         guarded(what, || Ok(make())).ok().flatten()
     }
 
-    /// The part of a row group that one column of the table is made of.
+    /// The part of a row group that is needed for one table column.
     pub fn column_task(&self, task: &RowGroupTask, plan: &StoredPlan, index: usize) -> RowGroupTask {
         let chunks = plan.columns.get(index).and_then(|way| self.chunks_of(task.row_group, way.column()?));
         let ranges = chunks.unwrap_or_default().iter().map(ColumnChunkMetaData::byte_range);
@@ -478,7 +478,7 @@ impl ParquetFile {
         (copied.len() == table.leaves.len()).then_some(copied)
     }
 
-    /// What the library sees of each leaf; of those below lists nothing.
+    /// Computes the statistics of each leaf by decoding with the library. Leaves inside lists get none.
     fn facts(
         &self,
         task: &RowGroupTask,
@@ -498,14 +498,14 @@ impl ParquetFile {
         Some(facts)
     }
 
-    /// Rows in pieces of a batch.
+    /// Splits a row count into batch sizes.
     fn pieces(&self, rows: u64) -> impl Iterator<Item = usize> {
         let batch = self.columns.spec.batch_rows.max(1) as u64;
         (0..rows.div_ceil(batch)).map(move |piece| batch.min(rows - piece * batch) as usize)
     }
 }
 
-/// Where and how the pages of a chunk are stored, for a leaf of the table.
+/// Describes the location and encoding of a chunk's pages under a leaf descriptor of the table.
 fn as_chunk_of(leaf: &ColumnDescPtr, chunk: &ColumnChunkMetaData) -> ColumnChunkMetaDataBuilder {
     ColumnChunkMetaData::builder(leaf.clone())
         .set_compression(chunk.compression())
@@ -517,8 +517,8 @@ fn as_chunk_of(leaf: &ColumnDescPtr, chunk: &ColumnChunkMetaData) -> ColumnChunk
         .set_dictionary_page_offset(chunk.dictionary_page_offset())
 }
 
-/// Adds the values of an array to the facts of its leaves, which it takes off `facts`. Leaves below lists
-/// have none.
+/// Adds an array's values to the statistics of its leaves, and advances `facts` past them. Leaves inside lists get no
+/// statistics.
 fn add_leaves(
     array: &ArrayRef,
     above: Option<&NullBuffer>,

@@ -1,9 +1,9 @@
-//! Vouches for the pages of a flat column without building arrays: every value is decompressed and looked
-//! at, those in a dictionary once.
+//! Verifies the pages of a flat column without building arrays. Every value is decompressed and checked, dictionary values only
+//! once.
 //!
-//! Comes in: a column chunk and the table's descriptor for it. Goes out: [`ColumnStats`], where every page is
-//! sound and Iceberg's vectorized reader can read it: that reader knows fewer encodings than the Parquet library,
-//! and needs bit-packed runs padded. Anything else is `None`, never an error: such a chunk is encoded again.
+//! Takes a column chunk and the table's descriptor for it. Returns [`ColumnStats`] if every page is valid and readable by
+//! Iceberg's vectorized reader, which supports fewer encodings than the Parquet library and needs bit-packed runs to be padded.
+//! Otherwise returns `None`, never an error, and the chunk is re-encoded.
 
 use ::parquet::basic::{ConvertedType, Encoding, LogicalType, Type as PhysicalType};
 use ::parquet::file::metadata::ColumnChunkMetaData;
@@ -18,7 +18,7 @@ use crate::parquet::deltas::delta_bounds;
 use crate::parquet::flat::{DictionaryPage, FlatPages, prefixed};
 use crate::parquet::runs::{Run, are_below, each_run, ones_of};
 
-/// The values of a column, as they are stored.
+/// The physical representation of a column's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Boolean,
@@ -26,9 +26,9 @@ enum Kind {
     Int64,
     Float,
     Double,
-    /// A big-endian integer of so many bytes.
+    /// A big-endian integer of this many bytes.
     Decimal(usize),
-    /// Text, UTF-8.
+    /// UTF-8 strings.
     Text,
     Bytes,
 }
@@ -59,7 +59,7 @@ impl Kind {
     }
 }
 
-/// What the pages of a chunk hold; `None` if it must not be copied.
+/// Verifies a chunk's pages and returns their statistics, or `None` if the chunk must not be copied.
 pub(super) fn look(
     chunk: &ColumnChunkMetaData,
     bytes: &GroupBytes,
@@ -93,7 +93,7 @@ struct Column {
 }
 
 impl Column {
-    /// Looks at the values of a page.
+    /// Verifies the values of a page.
     fn page(&mut self, values: &[u8], encoding: Encoding, count: usize) -> Option<()> {
         match encoding {
             Encoding::DELTA_BINARY_PACKED => self.deltas(values, count),
@@ -144,7 +144,7 @@ impl Column {
             Kind::Text | Kind::Bytes => {
                 let mut extremes = Extremes::default();
                 let mut texts = true;
-                // The lengths between the values are ASCII too where the values are short.
+                // The length prefixes of short values are ASCII too.
                 let check = self.kind == Kind::Text && !values.is_ascii();
                 each_value(values, count, |value| {
                     texts &= !check || std::str::from_utf8(value).is_ok();
@@ -160,11 +160,11 @@ impl Column {
     }
 }
 
-/// The values that pages refer to by their place.
+/// The values that data pages reference by index.
 struct Dictionary {
     kind: Kind,
     page: Bytes,
-    /// How often each value is used. Once all are, only those of floats are counted on, for their NaNs.
+    /// The use count of each value. Once every value has been used, counting continues only for floats, to count NaNs.
     uses: Vec<u64>,
 }
 
@@ -176,7 +176,7 @@ impl Dictionary {
             Kind::Int64 | Kind::Double => drop(fixed::<8>(&page, count)?),
             Kind::Decimal(length) => drop(page.get(..count.checked_mul(length)?)?),
             Kind::Text | Kind::Bytes => {
-                // Values that no row uses must be sound as well: readers decode them all.
+                // Unused values must be valid too, because readers decode the whole dictionary.
                 let mut texts = true;
                 let check = kind == Kind::Text && !page.is_ascii();
                 each_value(&page, count, |value| texts &= !check || std::str::from_utf8(value).is_ok())?;
@@ -188,7 +188,7 @@ impl Dictionary {
         Some(Self { kind, page, uses: vec![0; count] })
     }
 
-    /// Counts the uses of a page.
+    /// Counts a page's references to the dictionary.
     fn use_values(&mut self, places: &[u8], count: usize) -> Option<()> {
         let (width, runs) = places.split_first()?;
         let uses = self.uses.as_mut_slice();
@@ -211,7 +211,7 @@ impl Dictionary {
         })
     }
 
-    /// Adds the values that are used.
+    /// Adds the used values to the statistics.
     fn tell(self, facts: &mut ColumnStats) -> Option<()> {
         let count = self.uses.len();
         let used = |place: &usize| self.uses.get(*place).is_some_and(|uses| *uses > 0);
@@ -262,7 +262,7 @@ impl Dictionary {
     }
 }
 
-/// So many values of a fixed width.
+/// Returns `count` fixed-width values.
 fn fixed<const WIDTH: usize>(bytes: &[u8], count: usize) -> Option<&[[u8; WIDTH]]> {
     Some(bytes.get(..count.checked_mul(WIDTH)?)?.as_chunks().0)
 }
@@ -282,7 +282,7 @@ fn decimal(bytes: &[u8]) -> i128 {
     i128::from_be_bytes(whole)
 }
 
-/// Gives values that each stand behind their length.
+/// Passes each length-prefixed value to `take`.
 fn each_value<'a>(mut bytes: &'a [u8], count: usize, mut take: impl FnMut(&'a [u8])) -> Option<()> {
     for _ in 0..count {
         take(prefixed(&mut bytes)?);
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn a_place_outside_of_the_dictionary_is_refused_also_once_all_entries_were_used() {
-        // Eight places of two bits: 0, 1, 2, and then 0 or 3.
+        // Eight two-bit indexes: 0, 1, 2, and then 0 or 3.
         let (within, outside) = ([2, 3, 0b0010_0100, 0], [2, 3, 0b0010_0100, 0b1100_0000]);
         let mut dictionary = Dictionary::read(Kind::Int32, vec![0; 12].into(), 3).unwrap();
         assert_eq!(

@@ -1,5 +1,5 @@
-//! What was seen of a column: its NULLs, its NaNs, its least and greatest value, as the statistics of a
-//! chunk have them. What a source file claims of its values plays no part.
+//! Computes chunk statistics from a column's values: null count, NaN count, minimum and maximum. The source file's own
+//! statistics are not used.
 
 use ::parquet::basic::{LogicalType, Type as PhysicalType};
 use ::parquet::data_type::{ByteArray, FixedLenByteArray};
@@ -14,10 +14,10 @@ use arrow::datatypes::{
 };
 use stevedore_types::error::{Error, Result};
 
-/// Longer bounds are cut.
+/// Longer bounds are truncated.
 const MAX_BOUND: usize = 64;
 
-/// What was seen of a column.
+/// Statistics computed from a column's values.
 #[derive(Debug, Default, PartialEq)]
 pub struct ColumnStats {
     pub(super) nulls: u64,
@@ -25,7 +25,7 @@ pub struct ColumnStats {
     pub(super) bounds: Option<Bounds>,
 }
 
-/// The least and the greatest value.
+/// The minimum and maximum.
 #[derive(Debug, PartialEq)]
 pub(super) enum Bounds {
     Boolean(bool, bool),
@@ -36,12 +36,11 @@ pub(super) enum Bounds {
 }
 
 impl ColumnStats {
-    /// Counts rows without a value.
     pub fn add_nulls(&mut self, nulls: usize) {
         self.nulls += nulls as u64;
     }
 
-    /// How many values were NaN.
+    /// The number of NaN values.
     pub fn nans(&self) -> u64 {
         self.nans
     }
@@ -49,7 +48,7 @@ impl ColumnStats {
     /// Adds the values of an array.
     ///
     /// # Errors
-    /// Internal for a type that is not covered.
+    /// Returns an internal error for an unsupported type.
     pub(super) fn add(&mut self, array: &ArrayRef) -> Result<()> {
         self.add_nulls(array.null_count());
         match array.data_type() {
@@ -91,12 +90,12 @@ impl ColumnStats {
         self.integers(range.map(|(least, greatest)| (least.into(), greatest.into())));
     }
 
-    /// Widens the bounds of integers, and of what is stored as integers.
+    /// Widens the bounds of integers and of types that are stored as integers.
     pub fn integers(&mut self, range: Option<(i128, i128)>) {
         let Some((least, greatest)) = range else { return };
         self.bounds = Some(match self.bounds.take() {
             Some(Bounds::Integer(a, b)) => Bounds::Integer(a.min(least), b.max(greatest)),
-            // A column keeps its type from page to page.
+            // A column's type does not change between pages.
             _ => Bounds::Integer(least, greatest),
         });
     }
@@ -110,7 +109,7 @@ impl ColumnStats {
         });
     }
 
-    /// Adds numbers; NaN lies outside of all bounds.
+    /// Adds floats. NaN is excluded from the bounds.
     pub fn floats(&mut self, values: impl Iterator<Item = f32>) {
         let (nans, range) = range_of_numbers(values, f32::is_nan, (f32::INFINITY, f32::NEG_INFINITY));
         self.nans += nans;
@@ -123,7 +122,7 @@ impl ColumnStats {
         self.bounds = Some(Bounds::Float(low, high));
     }
 
-    /// As [`ColumnStats::floats`].
+    /// Adds doubles. NaN is excluded from the bounds.
     pub fn doubles(&mut self, values: impl Iterator<Item = f64>) {
         let (nans, range) = range_of_numbers(values, f64::is_nan, (f64::INFINITY, f64::NEG_INFINITY));
         self.nans += nans;
@@ -136,7 +135,7 @@ impl ColumnStats {
         self.bounds = Some(Bounds::Double(low, high));
     }
 
-    /// Widens the bounds of texts and bytes.
+    /// Widens the bounds of string and binary values.
     pub fn bytes(&mut self, range: Option<(&[u8], &[u8])>) {
         if let (Some((least, greatest)), Some(Bounds::Bytes(low, high))) = (range, &mut self.bounds) {
             if least < low.as_slice() {
@@ -150,7 +149,7 @@ impl ColumnStats {
         }
     }
 
-    /// Whether all integers lie within a range; true of what has none.
+    /// Whether all integers are within a range. True if there are no integers.
     pub(super) fn lie_within(&self, allowed: Option<(i128, i128)>) -> bool {
         match (&self.bounds, allowed) {
             (Some(Bounds::Integer(least, greatest)), Some((low, high))) => {
@@ -160,7 +159,7 @@ impl ColumnStats {
         }
     }
 
-    /// The statistics of a chunk on a descriptor of the table; `None` where they do not go together.
+    /// Converts to chunk statistics for a column descriptor of the table. Returns `None` if the types do not match.
     pub fn statistics(self, target: &ColumnDescriptor) -> Option<Statistics> {
         let nulls = Some(self.nulls);
         let Some(bounds) = self.bounds else {
@@ -217,7 +216,8 @@ impl ColumnStats {
     }
 }
 
-/// How many numbers are NaN, and the least and the greatest of the others; `ends` are those that all lie between.
+/// Returns the NaN count, and the minimum and maximum of the other values. `ends` are the initial minimum and maximum: the two
+/// extremes of the type, swapped.
 fn range_of_numbers<T: PartialOrd + Copy>(
     values: impl Iterator<Item = T>,
     is_nan: impl Fn(T) -> bool,
@@ -229,23 +229,23 @@ fn range_of_numbers<T: PartialOrd + Copy>(
         least = if value < least { value } else { least };
         greatest = if value > greatest { value } else { greatest };
     }
-    // Nothing but NaN leaves the ends where they were, apart from each other.
+    // If all values are NaN, the initial bounds remain, with the minimum above the maximum.
     (nans, (least <= greatest).then_some((least, greatest)))
 }
 
-/// Readers must find either zero between the bounds (Parquet's own rule).
+/// Parquet requires that a bound of zero covers both -0.0 and +0.0.
 fn with_both_zeros<T: PartialEq>((low, high): (T, T), (negative, positive): (T, T)) -> (T, T) {
     (if low == negative { negative } else { low }, if high == positive { positive } else { high })
 }
 
-/// The least and the greatest value.
+/// The minimum and maximum.
 fn bytes_range<T: ByteArrayType>(array: &GenericByteArray<T>) -> Option<(&[u8], &[u8])> {
     let mut extremes = Extremes::default();
     array.iter().flatten().for_each(|value| extremes.include(value.as_ref()));
     extremes.range()
 }
 
-/// The least and the greatest of some bytes, told apart by their first eight where these differ.
+/// Tracks the minimum and maximum of byte strings. Values are compared by their first eight bytes if those differ.
 #[derive(Debug, Default)]
 pub struct Extremes<'a> {
     range: Option<(&'a [u8], &'a [u8])>,
@@ -254,7 +254,7 @@ pub struct Extremes<'a> {
 }
 
 impl<'a> Extremes<'a> {
-    /// Widens them by a value.
+    /// Widens the range to include a value.
     #[inline(always)]
     pub fn include(&mut self, value: &'a [u8]) {
         let start = match value.first_chunk::<8>() {
@@ -286,17 +286,17 @@ impl<'a> Extremes<'a> {
     }
 }
 
-/// The beginning of a value, short enough for a bound.
+/// Truncates a value to a prefix that is short enough for a bound.
 fn cut(value: &[u8], text: bool) -> &[u8] {
     let mut end = value.len().min(MAX_BOUND);
-    // Not between the bytes of a character.
+    // Do not split a character.
     while text && end < value.len() && end > 0 && value[end] & 0xC0 == 0x80 {
         end -= 1;
     }
     &value[..end]
 }
 
-/// The value, or a shorter one above all that begin as it does; `None` where there is none.
+/// Returns the value, or a shorter one that is greater than all values with its prefix. Returns `None` if there is none.
 fn next_above(value: &[u8], text: bool) -> Option<Vec<u8>> {
     let cut = cut(value, text);
     if cut.len() == value.len() {
@@ -310,7 +310,7 @@ fn next_above(value: &[u8], text: bool) -> Option<Vec<u8>> {
     }
     let mut characters: Vec<char> = std::str::from_utf8(cut).ok()?.chars().collect();
     while let Some(last) = characters.pop() {
-        // Surrogates are no characters: step over them.
+        // Skip the surrogates, which are not valid characters.
         let next = if last == '\u{D7FF}' { Some('\u{E000}') } else { char::from_u32(last as u32 + 1) };
         if let Some(next) = next {
             characters.push(next);
@@ -352,7 +352,7 @@ mod tests {
             .chain((0..20).map(|n| "x".repeat(n)))
             .map(Some)
             .collect();
-        // Every run of them, with NULLs between, so that any value is first, last, least and greatest.
+        // Try every subrange, with NULLs in between, so that each value is first, last, minimum and maximum in some case.
         for from in 0..texts.len() {
             for to in from..texts.len() {
                 let mut run = texts[from..=to].to_vec();

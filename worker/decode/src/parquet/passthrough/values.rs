@@ -1,4 +1,4 @@
-//! The values of one column of a row group, cast, and encoded for the table.
+//! Casts one column of a row group and encodes it for the table.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use crate::parquet::file::{ParquetFile, RowGroupTask};
 use crate::parquet::flat::{self, FlatReader, MAX_PAGE_ROWS};
 use crate::parquet::reader::Reading;
 
-/// Rows that an encoder sees before it chooses its encodings; fewer where they take this much memory.
+/// The encoder chooses its encodings from a sample of this many rows, or of fewer if they reach the byte limit.
 const SAMPLE_ROWS: usize = 32 << 10;
 const SAMPLE_BYTES: usize = 32 << 20;
 
-/// Batch by batch; `None` for a batch with a bad row, or where damage shows.
+/// Yields batches of values, or a `None` item for a batch with a bad row or damage.
 pub(super) type Values<'a> = Box<dyn Iterator<Item = Option<ArrayRef>> + 'a>;
 
 impl ParquetFile {
-    /// The values of an output in the wanted rows; `None`: in all.
+    /// Returns the values of an output column in the `wanted` rows, or in all rows if that is `None`.
     pub(super) fn values(
         &self,
         task: &RowGroupTask,
@@ -51,7 +51,7 @@ impl ParquetFile {
         };
         Some(Box::new(arrays.map(move |array| {
             let mut array = array?;
-            // Text in a dictionary, which a cast does not expect.
+            // These are dictionary-encoded strings, which a cast does not expect.
             if array.data_type() != ty {
                 if self.columns.takes_as_it_is(&array, column, output) {
                     return Some(array);
@@ -67,7 +67,7 @@ struct ByLibrary<'a> {
     file: &'a ParquetFile,
     reader: GroupReader,
     wanted: Option<BooleanBuffer>,
-    /// Rows of the row group that were not read yet.
+    /// The number of unread rows in the row group.
     left: u64,
 }
 
@@ -93,7 +93,7 @@ impl Iterator for ByLibrary<'_> {
     }
 }
 
-/// The first batches of a column, up to the one with which they take so much memory.
+/// Takes the first batches of a column, up to and including the one that reaches the memory limit.
 pub(super) fn sample(
     values: &mut dyn Iterator<Item = Option<ArrayRef>>,
     most_bytes: usize,
@@ -125,8 +125,9 @@ pub(super) fn encoded(
     encoder.finish().ok().map(RowGroupColumn::Encoded)
 }
 
-/// The most levels that a page of a chunk has; `None` unless all together are as many as the chunk claims. Of a column alone the
-/// library takes what its pages have, and only beside others it takes that for damage.
+/// Returns the largest level count of any page in a chunk, or `None` if the total differs from the chunk's metadata. When the
+/// library reads a single column, it accepts whatever the pages hold. It detects the damage only by comparison with other
+/// columns.
 fn most_levels_of(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Option<usize> {
     let mut pages = SerializedPageReader::new(Arc::new(bytes.clone()), chunk, 0, None).ok()?;
     let (mut levels, mut most) = (0, 0);

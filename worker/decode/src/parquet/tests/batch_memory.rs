@@ -1,4 +1,4 @@
-//! Rows that take far more than the file: batches of fewer rows.
+//! Rows that are much larger in memory than in the file are read in smaller batches.
 
 use super::super::batch_memory::BATCH_BYTES;
 use super::*;
@@ -16,7 +16,7 @@ fn file(texts: ArrayRef, properties: ::parquet::file::properties::WriterProperti
     bytes.into()
 }
 
-/// Reads a file and checks that no batch is larger than it may be, and that no row is lost.
+/// Reads a file and checks that no batch exceeds the limit and no row is lost.
 fn check(file: &Bytes, ty: &str, rows: i64) {
     assert!(file.len() < MIB, "{} bytes", file.len());
     let spec = spec(vec![column("id", Some("BIGINT")), column("text", Some(ty))]);
@@ -25,7 +25,7 @@ fn check(file: &Bytes, ty: &str, rows: i64) {
     for task in parquet.plan(None) {
         for batch in parquet.decode_row_group(&task, fetch(file, &task)).unwrap() {
             let batch = batch.unwrap();
-            // A builder may have twice the room that it needs.
+            // A builder may allocate twice the capacity that it needs.
             let taken = batch.memory_bytes() as u64;
             assert!(taken < 2 * BATCH_BYTES + MIB as u64, "a batch of {taken} bytes");
             for id in batch.batch.column(0).as_primitive::<Int64Type>().values() {
@@ -48,7 +48,7 @@ fn texts(short: usize, long: usize) -> ArrayRef {
 fn a_text_that_stands_once_and_in_all_rows_comes_in_short_batches() {
     let dictionary = WriterProperties::builder().set_dictionary_page_size_limit(4 * MIB);
     check(&file(texts(0, 150), dictionary), "VARCHAR", 150);
-    // Short values before them do not hide them.
+    // Long values are detected even after short ones.
     let plain =
         || WriterProperties::builder().set_dictionary_enabled(false).set_data_page_size_limit(64 * MIB);
     check(
@@ -88,6 +88,6 @@ fn lengths_in_steps_are_added_up() {
         let values = super::super::value_counts::values_of(&page, chunk.column_descr()).unwrap();
         told = told.max(super::super::value_counts::delta_lengths(values).unwrap());
     }
-    // What is shared and what is not, each at its longest.
+    // The estimate is the longest prefix plus the longest suffix.
     assert!((longest..=2 * longest).contains(&told), "{told} of {longest}");
 }

@@ -1,11 +1,10 @@
-//! Rows that a filter drops before they are decoded: the others are the same, with their numbers, and nothing
-//! is dropped where statistics could lie.
+//! Filter pushdown leaves the remaining rows and their row numbers unchanged, and drops nothing based on unreliable statistics.
 
 use arrow::compute;
 
 use super::*;
 
-/// `n` is at least this.
+/// The filter `n >= value`.
 #[derive(Debug)]
 struct AtLeast(i64);
 
@@ -27,11 +26,11 @@ impl RowFilter for AtLeast {
     }
 }
 
-/// What was read of a file for a filter.
+/// The result of reading a file with a filter.
 #[derive(Debug, Default)]
 struct FilterResult {
     batches: Vec<DecodedBatch>,
-    /// Bytes fetched of the columns.
+    /// The bytes of column data fetched.
     bytes: u64,
 }
 
@@ -58,7 +57,7 @@ fn index_of(
     parquet.pruned_pages(task, filter, &indexes.fetched(fetched).unwrap())
 }
 
-/// The rows that pass; `index`: with the index of the pages, where it helps.
+/// Returns the rows that pass. If `index` is set, uses the page index where it helps.
 fn selected(file: &Bytes, spec: &DecodeSpec, filter: &dyn RowFilter, index: bool) -> Result<FilterResult> {
     let parquet = Arc::new(ParquetFile::open(metadata(file)?, spec)?);
     assert!(parquet.can_filter());
@@ -132,7 +131,7 @@ proptest! {
             prop_assert_eq!(found.numbers(), expected.clone());
             prop_assert_eq!(found.rows(&all.schema()), all.clone());
         }
-        // All that pages alone rule out is left out of what is decoded in one go.
+        // Single-pass decoding skips every row that page pruning alone rules out.
         let parquet = Arc::new(ParquetFile::open(metadata(&file).unwrap(), &spec).unwrap());
         let mut numbers = Vec::new();
         for task in parquet.plan(None) {
@@ -147,7 +146,7 @@ proptest! {
     }
 }
 
-/// Columns `t`, `n` (0, 1, …), `l` (lists) of so many rows; pages of 500 rows.
+/// Writes `rows` rows in pages of 500, with columns `t`, `n` (0, 1, …) and `l` (lists).
 fn paged(rows: i64, version: WriterVersion) -> Bytes {
     let n: ArrayRef = Arc::new(Int64Array::from_iter_values(0..rows));
     let noise = |n: i64| format!("{:x}", n.wrapping_mul(0x1E37_79B9_7F4A_7C15));
@@ -161,7 +160,7 @@ fn paged(rows: i64, version: WriterVersion) -> Bytes {
         .set_compression(Compression::SNAPPY)
         .set_data_page_row_count_limit(500)
         .set_write_batch_size(500)
-        // Dictionaries of values that all differ would be most of the file; the lists have one.
+        // Dictionaries of all-distinct values would make up most of the file. The list column keeps its dictionary.
         .set_column_dictionary_enabled("t".into(), false)
         .set_column_dictionary_enabled("n".into(), false)
         .set_max_row_group_row_count(Some(rows as usize));
@@ -184,7 +183,7 @@ fn pages_that_cannot_match_are_not_fetched() {
         let pruned = selected(&file, &paged_spec(), &AtLeast(99_400), true).unwrap();
         assert_eq!(pruned.numbers(), (99_400..100_000).collect::<Vec<u64>>());
         assert_eq!(pruned.numbers(), whole.numbers());
-        // Three of 200 pages, and what lies within the gaps that are cheaper to fetch.
+        // Three of 200 pages are fetched, plus the gaps that are cheaper to fetch than to skip.
         assert!(pruned.bytes < whole.bytes / 5, "{} of {}", pruned.bytes, whole.bytes);
         let schema = whole.batches[0].batch.schema();
         assert_eq!(pruned.rows(&schema), whole.rows(&schema));
@@ -203,7 +202,7 @@ fn a_row_group_of_which_no_page_can_match_has_no_rows_left() {
     assert!(pages(1).skips(&task) == (pages(1).count < 5_000) && !pages(0).skips(&task));
 }
 
-/// The bytes of the indexes of the first row group.
+/// The byte range of the first row group's indexes.
 fn index_bytes(file: &Bytes, offsets: bool) -> std::ops::Range<usize> {
     let metadata = metadata(file).unwrap();
     let ranges = metadata.row_group(0).columns().iter().map(|chunk| {
@@ -232,14 +231,13 @@ proptest! {
         let mut damaged = file.to_vec();
         damaged[index.start + place.index(index.len())] = byte;
         match selected(&damaged.into(), &paged_spec(), &AtLeast(least), true) {
-            // The file is read again without its index then.
+            // In that case the file is read again without its index.
             Err(error) => prop_assert_eq!(error.kind(), stevedore_types::ErrorKind::BadData),
             Ok(found) => {
                 let all: Vec<u64> = (least.cast_unsigned()..5_000).collect();
                 let found = found.numbers();
                 prop_assert!(found.is_sorted() && found.iter().all(|row| all.binary_search(row).is_ok()));
-                // What stands beside pages that are not read is believed: only where bounds are as they were are
-                // all rows sure to be there.
+                // The bounds of skipped pages are trusted, so all rows are guaranteed only if the bounds are unchanged.
                 prop_assert!(!offsets || found == all);
             }
         }
@@ -272,7 +270,7 @@ fn files_that_may_reject_a_row_are_not_filtered() {
     assert!(!can(vec![whole_row()], "UTC"));
 }
 
-/// Asks for the bounds of the second column, and keeps everything.
+/// Requests the bounds of the second column, and keeps every row.
 #[derive(Debug, Default)]
 struct Asks(std::sync::Mutex<Option<ColumnBounds>>);
 
@@ -291,7 +289,7 @@ impl RowFilter for Asks {
     }
 }
 
-/// Both columns may hold anything.
+/// A filter on both columns that accepts any values.
 #[derive(Debug)]
 struct Both(std::sync::Mutex<(usize, Vec<bool>)>);
 
@@ -315,7 +313,7 @@ fn long_bounds_are_not_repeated_for_ever() {
     let rows = 20_000;
     for (length, expected) in [(10, vec![true, true]), (9_000, vec![false, true])] {
         let long = "x".repeat(length);
-        // One page of the text that repeats, four thousand of the number.
+        // The repeated string has one page, and the number has four thousand.
         let t: ArrayRef = Arc::new(StringArray::from_iter_values((0..rows).map(|_| long.as_str())));
         let n: ArrayRef = Arc::new(Int64Array::from_iter_values(0..rows));
         let batch = RecordBatch::try_from_iter([("t", t), ("n", n)]).unwrap();
@@ -345,7 +343,7 @@ fn long_bounds_are_not_repeated_for_ever() {
     }
 }
 
-/// The bounds of the first row group's pages.
+/// The page bounds of the first row group.
 fn page_bounds(file: &Bytes, spec: &DecodeSpec) -> Option<ColumnBounds> {
     let asks = Asks::default();
     let parquet = ParquetFile::open(metadata(file).unwrap(), spec).unwrap();
@@ -416,7 +414,7 @@ fn bounds_of_pages_are_those_that_row_groups_of_their_rows_have() {
         assert_eq!(of_pages.nulls, of_groups.nulls, "{ty}");
         assert!(of_pages.least.len() == 10 && of_pages.least.is_null(2), "{ty}");
     }
-    // NaN lies outside of the bounds.
+    // The bounds exclude NaN.
     let floats: ArrayRef = Arc::new(Float64Array::from(vec![1.0, f64::NAN]));
     let floats = super::write(&RecordBatch::try_from_iter([("c", floats)]).unwrap(), 2);
     assert!(page_bounds(&floats, &spec(vec![column("c", Some("DOUBLE"))])).is_none());
@@ -438,7 +436,7 @@ fn bounds_are_given_where_they_hold_for_sql() {
     assert_eq!(found.least.as_primitive::<Date32Type>(), &Date32Array::from(vec![Some(1), None, Some(7)]));
     assert_eq!(found.greatest.as_primitive::<Date32Type>(), &Date32Array::from(vec![Some(3), None, Some(7)]));
     assert_eq!(found.nulls, UInt64Array::from(vec![0, 2, 0]));
-    // Bounds are cast as values are.
+    // Bounds are cast the same way as values.
     let nanos = one(Arc::new(TimestampNanosecondArray::from(vec![-1, 1999]).with_timezone("UTC")));
     let found = bounds(&nanos, &wanted("TIMESTAMP")).unwrap();
     assert_eq!(found.least.as_primitive::<TimestampMicrosecondType>().value(0), -1);
@@ -446,19 +444,19 @@ fn bounds_are_given_where_they_hold_for_sql() {
     let decimals = one(Arc::new(Decimal128Array::from(vec![-5, 5]).with_precision_and_scale(30, 2).unwrap()));
     let found = bounds(&decimals, &wanted("DECIMAL(30, 2)")).unwrap();
     assert_eq!(found.least.as_primitive::<Decimal128Type>().value(0), -5);
-    // With NULL_IF more may be NULL than the statistics say.
+    // NULL_IF can produce more NULLs than the statistics count.
     let texts = one(Arc::new(StringArray::from(vec!["a", "b"])));
     assert_eq!(bounds(&texts, &wanted("VARCHAR")).unwrap().nulls, UInt64Array::from(vec![0]));
     let mut null_if = wanted("VARCHAR");
     null_if.format.null_if = vec!["a".into()];
     assert_eq!(bounds(&texts, &null_if).unwrap().nulls.null_count(), 1);
-    // NaN lies outside of the bounds of floating point numbers.
+    // The bounds of floating-point numbers exclude NaN.
     let floats = one(Arc::new(Float64Array::from(vec![1.0, f64::NAN])));
     assert!(bounds(&floats, &wanted("DOUBLE")).is_none());
     assert!(bounds(&floats, &wanted("VARCHAR")).is_none());
     let lists = one(Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>([Some([Some(1)])])));
     assert!(bounds(&lists, &wanted("ARRAY(INT)")).is_none());
-    // A missing column is NULL; that it is so is no business of statistics.
+    // A missing column is NULL, but it has no statistics to show that.
     let mut missing = spec(vec![column("other", Some("INT")), column("c", None)]);
     missing.format = format(&[("MISSING_FIELD_AS", "FIELD_DEFAULT")]);
     assert!(bounds(&texts, &missing).is_none());

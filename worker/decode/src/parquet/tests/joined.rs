@@ -1,4 +1,4 @@
-//! Files that are decoded together give what each gives by itself.
+//! Files that are decoded together produce the same rows as when decoded separately.
 
 use ::parquet::file::metadata::{ColumnChunkMetaData, KeyValue};
 use arrow::compute::concat_batches;
@@ -6,7 +6,7 @@ use arrow::compute::concat_batches;
 use super::old_writers::{footer_start, with_metadata, write_as};
 use super::*;
 
-/// Whether the files can be decoded together; if so, they must give their own rows.
+/// Returns whether the files can be decoded together. If they can, checks that each produces its own rows.
 fn go_together(files: &[Bytes], spec: &DecodeSpec) -> bool {
     let Some(joined) = decode_joined(files, spec, usize::MAX) else { return false };
     let schema = ParquetFile::open(metadata(&files[0]).unwrap(), spec).unwrap().schema().clone();
@@ -39,7 +39,7 @@ fn files_go_together_only_where_their_pages_mean_the_same() {
     assert!(go_together(&[julian(), julian()], &wanted));
     assert!(!go_together(&[days(&[]), julian()], &wanted));
     assert!(!go_together(&[days(&[]), of_column(Int32Array::from(vec![1]), &[])], &wanted));
-    // Only the Arrow schema tells these from plain numbers.
+    // Only the Arrow schema distinguishes these from plain numbers.
     assert!(!go_together(&[numbers(&[1]), of_column(TimestampSecondArray::from(vec![1]), &[])], &wanted));
 }
 
@@ -82,7 +82,7 @@ fn a_file_never_gets_the_rows_of_its_neighbour() {
     }
 }
 
-/// A number, as itself, as text and as a list of so many items.
+/// Each number as an integer, as a string and as a list of that many items.
 fn rows(numbers: &[Option<i32>]) -> RecordBatch {
     let texts: StringArray = numbers.iter().map(|number| number.map(|n| format!("t{n}"))).collect();
     let lists = numbers.iter().map(|number| number.map(|n| (0..n).map(Some)));

@@ -1,4 +1,4 @@
-//! Files as early writers left them, and others that fill the footer their own way.
+//! Files from early writers, and from others that write nonstandard footers.
 
 use std::io::Write;
 
@@ -19,7 +19,7 @@ pub(super) fn write_as(batch: &RecordBatch, properties: WriterPropertiesBuilder)
     bytes.into()
 }
 
-/// The first part of a file, with another footer.
+/// Replaces the footer of a file.
 pub(super) fn with_metadata(file: &[u8], metadata: &ParquetMetaData) -> Bytes {
     let mut out = file.to_vec();
     let mut footer = Vec::new();
@@ -28,13 +28,13 @@ pub(super) fn with_metadata(file: &[u8], metadata: &ParquetMetaData) -> Bytes {
     out.into()
 }
 
-/// Where the footer of a file begins.
+/// The offset of a file's footer.
 pub(super) fn footer_start(file: &[u8]) -> usize {
     let end = file.len() - 8;
     end - u32::from_le_bytes(file[end..end + 4].try_into().unwrap()) as usize
 }
 
-/// A file whose chunks say something else of themselves.
+/// Rewrites the chunk metadata of a file.
 fn with_chunks(
     file: &Bytes,
     change: impl Fn(ColumnChunkMetaDataBuilder, &ColumnChunkMetaData) -> ColumnChunkMetaDataBuilder,
@@ -62,7 +62,7 @@ fn assert_numbers(file: &Bytes) {
     assert!(rows.iter().enumerate().all(|(n, row)| *row == [(n % 50).to_string(), format!("t{}", n % 70)]));
 }
 
-/// PyArrow, where a table without rows has columns of booleans.
+/// PyArrow writes these for an empty table with boolean columns.
 #[test]
 fn row_groups_without_rows_may_lack_pages() {
     let file = write_as(&numbers(), WriterProperties::builder());
@@ -79,7 +79,7 @@ fn row_groups_without_rows_may_lack_pages() {
     assert_numbers(&with_metadata(&file[..footer_start(&file)], &changed));
 }
 
-/// Dremio.
+/// Dremio writes these.
 #[test]
 fn a_dictionary_at_byte_0_is_none() {
     let properties = || WriterProperties::builder().set_dictionary_enabled(false);
@@ -89,7 +89,7 @@ fn a_dictionary_at_byte_0_is_none() {
     assert_numbers(&file);
 }
 
-/// parquet-mr before 1.2.9 left the header of the dictionary out.
+/// parquet-mr before 1.2.9 omitted the dictionary page header from the chunk size.
 #[test]
 fn chunks_that_are_longer_than_they_say_are_read_to_their_last_value() {
     let by = |version: &str| {
@@ -104,7 +104,7 @@ fn chunks_that_are_longer_than_they_say_are_read_to_their_last_value() {
     assert!(decode(&by("1.3.0"), &spec(vec![column("n", None)])).is_err());
 }
 
-/// Arrow before 3.0.
+/// Arrow before 3.0 wrote these.
 #[test]
 fn pages_of_version_2_are_compressed_whatever_they_say() {
     let properties = |created_by: &str| {
@@ -143,7 +143,7 @@ fn pages_of_version_2_are_compressed_whatever_they_say() {
     let old = file("parquet-cpp version 1.5.1-SNAPSHOT");
     assert_numbers(&old);
     assert!(decode(&file("parquet-cpp-arrow version 14.0.0"), &spec(vec![column("text", None)])).is_err());
-    // Also where the row group is read window by window.
+    // The same holds if the row group is read in windows.
     struct InMemory(Bytes);
     impl BlockingRanges for InMemory {
         fn read(&self, range: std::ops::Range<u64>) -> Result<Bytes> {
@@ -163,7 +163,7 @@ fn pages_of_version_2_are_compressed_whatever_they_say() {
 fn statistics_that_cannot_be_read_are_left_out() {
     let file = write_as(&numbers(), WriterProperties::builder());
     let start = footer_start(&file);
-    // The least and the greatest number have 8 bytes: 3 would do for nobody.
+    // The minimum and maximum have 8 bytes each. No reader would accept 3.
     let broken = [0x18, 8, 49, 0, 0, 0, 0, 0, 0, 0];
     let at = (start..file.len()).find(|at| file[*at..].starts_with(&broken));
     let at = at.expect("the greatest number");
@@ -177,7 +177,7 @@ fn statistics_that_cannot_be_read_are_left_out() {
 
 #[test]
 fn a_file_of_footers_alone_names_the_others() {
-    // As `_metadata` has them: places within other files, of which this one has no byte.
+    // As in a `_metadata` file, the offsets refer to other files, and this file has none of the data.
     let file = with_chunks(&write_as(&numbers(), WriterProperties::builder()), |builder, _| {
         builder
             .set_file_path("part-0.parquet".into())
@@ -188,7 +188,7 @@ fn a_file_of_footers_alone_names_the_others() {
     assert!(error.contains("only the footers of others, such as 'part-0.parquet'"), "{error}");
 }
 
-/// Lists of two levels, as Hive, Avro and Thrift wrote them.
+/// Two-level lists, as written by Hive, Avro and Thrift.
 #[test]
 fn lists_of_two_levels_are_lists() {
     for schema in [
@@ -207,7 +207,7 @@ fn lists_of_two_levels_are_lists() {
     }
 }
 
-/// The Julian 1500-01-01, and a day of today.
+/// 1500-01-01 in the Julian calendar, and a modern date.
 const DAYS: [i32; 2] = [-171_655, 18_262];
 
 fn dates() -> RecordBatch {
@@ -233,13 +233,13 @@ fn dates_of_spark_2_are_those_that_it_was_given() {
     }
     let legacy = [("org.apache.spark.version", "3.2.0"), ("org.apache.spark.legacyDateTime", "")];
     assert_eq!(read(&dates_of(&legacy), &columns()).0, old);
-    // Physical types are what is stored.
+    // Physical types return the stored value.
     let mut physical = columns();
     physical.format = format(&[("USE_LOGIC_TYPE", "FALSE")]);
     assert_eq!(read(&dates_of(&[("org.apache.spark.version", "2.4.8")]), &physical).0[0][0], "-171655");
 }
 
-/// Rows are only left out before they are decoded where none can be bad.
+/// Rows are filtered before decoding only if none of them can be bad.
 #[test]
 fn years_that_sql_lacks_are_told_from_the_statistics() {
     let can_filter = |day: i32, spark: &str| {
@@ -264,7 +264,7 @@ fn columns_without_a_name_are_found_by_the_one_they_get() {
     assert_eq!(schema.iter().map(|(name, ..)| name.as_str()).collect::<Vec<_>>(), ["c1", "a"]);
     assert_eq!(read(&file, &spec(vec![column("a", None), column("C1", None)])).0, [["8", "7"]]);
     assert_eq!(read(&file, &spec(vec![whole_row()])).0, [[r#"{"a":8,"c1":7}"#]]);
-    // Also within groups.
+    // The same holds inside groups.
     let fields = [("", column_of(7)), ("b", column_of(8))]
         .map(|(name, values)| (Arc::new(Field::new(name, DataType::Int64, false)), values));
     let group: ArrayRef = Arc::new(StructArray::from(fields.to_vec()));
@@ -288,7 +288,7 @@ fn a_file_without_any_column_of_its_table_is_another_file() {
         error.message(),
         "none of the file's columns (Id, name) is a column of the table (customer, email)"
     );
-    // What a table takes over from its files is there; one that wants nothing of them gets its defaults.
+    // An evolving table gains the file's columns. A table that requests no columns gets its defaults.
     wanted.evolves = true;
     assert!(decode(&file, &wanted).is_ok());
     let mut nothing = spec(vec![]);

@@ -1,4 +1,4 @@
-//! Every type of the format, as files hold it and as SQL sees it.
+//! Every Parquet type, as stored in a file and as seen from SQL.
 
 use ::parquet::data_type::{
     ByteArrayType, DataType as _, FixedLenByteArrayType, Int32Type as Int32, Int64Type as Int64,
@@ -7,7 +7,7 @@ use ::parquet::encryption::encrypt::FileEncryptionProperties;
 
 use super::*;
 
-/// One column as a file describes it, its values, and what SQL sees: the type, the values as text.
+/// A column's Parquet definition and values, with the expected SQL type and the expected values as strings.
 struct Case {
     schema: &'static str,
     write: Box<dyn FnOnce(&mut ColumnWriter<'_>)>,
@@ -164,7 +164,7 @@ fn each_physical_and_logical_type_has_its_type_in_sql() {
             "{}",
             case.schema
         );
-        // The whole row knows the same types.
+        // The whole-row column supports the same types.
         let (rows, errors) = read(&file, &spec(vec![whole_row()]));
         assert_eq!((rows.len(), errors.len()), (case.values.len(), 0), "{}", case.schema);
     }
@@ -172,7 +172,7 @@ fn each_physical_and_logical_type_has_its_type_in_sql() {
 
 #[test]
 fn values_that_do_not_fit_reject_their_rows() {
-    // A timestamp in milliseconds may lie beyond what microseconds can say.
+    // A millisecond timestamp can exceed the range of microseconds.
     let file = raw_file("message m { required int64 c (TIMESTAMP_MILLIS); }", |column| {
         Int64::get_column_writer_mut(column).unwrap().write_batch(&[i64::MAX, 0], None, None).unwrap();
     });
@@ -180,7 +180,7 @@ fn values_that_do_not_fit_reject_their_rows() {
     assert_eq!(rows, [["1970-01-01 00:00:00.000000"]]);
     let expected = "1: invalid value '9223372036854775807' for column 1 (c TIMESTAMP): out of range";
     assert!(errors.len() == 1 && errors[0].starts_with(expected), "{errors:?}");
-    // An interval of more months than a signed number holds.
+    // An interval whose month count overflows a signed integer.
     let file = raw_file("message m { required fixed_len_byte_array(12) c (INTERVAL); }", |column| {
         let values = fixed(&[&interval(u32::MAX, 0, 0), &interval(1, 0, 0)]);
         FixedLenByteArrayType::get_column_writer_mut(column)
@@ -194,8 +194,8 @@ fn values_that_do_not_fit_reject_their_rows() {
 
 #[test]
 fn lists_of_every_age_are_arrays() {
-    // Three levels; two levels, as older writers have it; a repeated field without any list; a list of tuples
-    // whose repeated group is the element.
+    // A three-level list, a legacy two-level list, a repeated field without a list annotation, and a list of tuples whose
+    // repeated group is the element.
     let three = "message m { optional group c (LIST) { repeated group list { optional int32 element; } } }";
     let two = "message m { optional group c (LIST) { repeated int32 element; } }";
     let bare = "message m { repeated int32 c; }";

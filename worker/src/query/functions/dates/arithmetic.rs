@@ -47,7 +47,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     all
 }
 
-/// Hours make a TIMESTAMP of a DATE.
+/// Adding hours to a DATE produces a TIMESTAMP.
 fn sum_type(inputs: &Inputs<'_>, unit: Unit, moment: usize) -> SqlType {
     if unit.micros().is_some() { SqlType::Timestamp } else { inputs.moment(moment) }
 }

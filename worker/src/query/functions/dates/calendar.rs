@@ -1,4 +1,4 @@
-//! The calendar of a DATE or TIMESTAMP: units, and the way between instants and civil time.
+//! Calendar logic for DATE and TIMESTAMP: units, and conversion between instants and local time.
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Date32Type, TimestampMicrosecondType};
@@ -14,10 +14,10 @@ use crate::query::functions::call::{Call, MomentColumn};
 use crate::query::functions::definition::Inputs;
 
 pub(super) const MICROS_PER_SECOND: i64 = 1_000_000;
-/// Of chrono's day numbers, 1970-01-01.
+/// chrono's day number for 1970-01-01.
 const EPOCH: i32 = 719_163;
 
-/// A length of time.
+/// A unit of time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unit {
     Year,
@@ -32,7 +32,7 @@ pub(super) enum Unit {
 }
 
 impl Unit {
-    /// Reads `month`, `MONTHS`, `'mm'` is none.
+    /// Parses a unit such as `month` or `MONTHS`. Abbreviations such as `mm` are not accepted.
     pub(super) fn parse(function: &str, text: &str) -> Result<Self> {
         let lower = text.trim().to_ascii_lowercase();
         Ok(match lower.strip_suffix('s').unwrap_or(&lower) {
@@ -52,12 +52,12 @@ impl Unit {
         })
     }
 
-    /// The unit that an argument names.
+    /// Parses a unit argument at planning time.
     pub(super) fn argument(inputs: &Inputs<'_>, index: usize) -> Result<Self> {
         Self::parse(inputs.name(), inputs.literal(index, "unit")?)
     }
 
-    /// The unit that an argument of a call names.
+    /// Parses a unit argument at evaluation time.
     pub(super) fn of_call(call: &Call<'_>, index: usize) -> Result<Self> {
         match call.text(index)?.get(0) {
             Some(text) => Self::parse(call.name, text),
@@ -65,7 +65,7 @@ impl Unit {
         }
     }
 
-    /// The microseconds of a unit of the clock.
+    /// The length of a time-of-day unit in microseconds.
     pub(super) fn micros(self) -> Option<i64> {
         match self {
             Self::Hour => Some(3600 * MICROS_PER_SECOND),
@@ -88,7 +88,7 @@ impl<'a> Moments<'a> {
         Ok(Self { column: call.moment(index)?, name: call.name, zone: call.zone })
     }
 
-    /// Microseconds of civil time since 1970-01-01.
+    /// The local time in microseconds since 1970-01-01.
     pub(super) fn local_micros(&self, row: usize) -> i64 {
         match &self.column {
             MomentColumn::Date(dates) => i64::from(dates.at(row)) * MICROS_PER_DAY,
@@ -96,7 +96,7 @@ impl<'a> Moments<'a> {
         }
     }
 
-    /// The instant; of a DATE its midnight.
+    /// The instant. For a DATE, this is its midnight.
     pub(super) fn instant(&self, row: usize) -> Result<i64> {
         match &self.column {
             MomentColumn::Date(_) => {
@@ -106,7 +106,7 @@ impl<'a> Moments<'a> {
         }
     }
 
-    /// The civil time.
+    /// The local time.
     pub(super) fn local(&self, row: usize) -> Result<NaiveDateTime> {
         DateTime::from_timestamp_micros(self.local_micros(row))
             .map(|time| time.naive_utc())
@@ -127,7 +127,7 @@ impl<'a> Moments<'a> {
     }
 }
 
-/// Values of the type that the call returns, from civil times; what leaves the years 0 to 9999 fails.
+/// Builds values of the call's return type from local times. Fails outside the years 0 to 9999.
 pub(super) fn moments(
     call: &Call<'_>,
     source: &Moments<'_>,
@@ -148,7 +148,7 @@ pub(super) fn moments(
     })
 }
 
-/// TIMESTAMPs from microseconds.
+/// Builds TIMESTAMPs from microseconds.
 pub(super) fn instants(call: &Call<'_>, body: impl FnMut(usize) -> Result<Option<i64>>) -> Result<ArrayRef> {
     call.values::<TimestampMicrosecondType>(body)
 }
@@ -162,7 +162,7 @@ pub(super) fn at_midnight(date: NaiveDate) -> NaiveDateTime {
     date.and_time(NaiveTime::MIN)
 }
 
-/// Months later (earlier, where negative), on the last day of the month where it has no such day.
+/// Adds months, which may be negative. The day is clamped to the end of the resulting month.
 pub(super) fn add_months(time: NaiveDateTime, months: i64) -> Option<NaiveDateTime> {
     let count = Months::new(u32::try_from(months.unsigned_abs()).ok()?);
     if months < 0 { time.checked_sub_months(count) } else { time.checked_add_months(count) }
@@ -173,7 +173,7 @@ pub(super) fn add_days(time: NaiveDateTime, days: i64) -> Option<NaiveDateTime> 
     if days < 0 { time.checked_sub_days(count) } else { time.checked_add_days(count) }
 }
 
-/// The first day of the unit that a date lies in.
+/// The first day of the unit that contains a date.
 pub(super) fn start_of(unit: Unit, date: NaiveDate) -> Option<NaiveDate> {
     match unit {
         Unit::Year => NaiveDate::from_ymd_opt(date.year(), 1, 1),
@@ -185,7 +185,7 @@ pub(super) fn start_of(unit: Unit, date: NaiveDate) -> Option<NaiveDate> {
     }
 }
 
-/// The last day of the unit that a date lies in.
+/// The last day of the unit that contains a date.
 pub(super) fn last_of(unit: Unit, date: NaiveDate) -> Option<NaiveDate> {
     let first = start_of(unit, date)?;
     let next = match unit {
@@ -199,7 +199,7 @@ pub(super) fn last_of(unit: Unit, date: NaiveDate) -> Option<NaiveDate> {
     next?.pred_opt()
 }
 
-/// Whether an instant lies in the years 0 to 9999.
+/// Whether an instant is within the years 0 to 9999.
 pub(super) fn in_range(micros: i64) -> bool {
     DateTime::from_timestamp_micros(micros).is_some_and(|time| (0..=9999).contains(&time.year()))
 }

@@ -49,8 +49,8 @@ fn between(call: &Call<'_>, count: Count) -> Result<ArrayRef> {
     let (from, to) = (Moments::new(call, 1)?, Moments::new(call, 2)?);
     call.integers(|row| {
         let ends = if unit.micros().is_some() {
-            // A length of time does not depend on the clocks of the zone: both ends in UTC, shifted so
-            // that hours begin where they do in the zone.
+            // A duration does not depend on the zone's clock changes. Use UTC for both ends, shifted so that hours start where
+            // they do in the zone.
             let shift = from.local(row)?.and_utc().timestamp_micros() - from.instant(row)?;
             let at = |micros: i64| {
                 chrono::DateTime::from_timestamp_micros(micros.saturating_add(shift))
@@ -111,8 +111,8 @@ fn passed(unit: Unit, from: NaiveDateTime, to: NaiveDateTime) -> Option<i64> {
     })
 }
 
-/// Months from `b` to `a`: whole where both are the same day of their months or both the last; else a
-/// day is a thirty-first of a month.
+/// The months from `b` to `a`. The result is whole if both are the same day of the month or both are the last day. Otherwise a
+/// day counts as 1/31 of a month.
 fn fractional_months(a: NaiveDateTime, b: NaiveDateTime) -> f64 {
     let months = (months_of(&a) - months_of(&b)) as f64;
     let is_last = |time: &NaiveDateTime| last_of(Unit::Month, time.date()) == Some(time.date());

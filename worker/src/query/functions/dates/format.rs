@@ -1,8 +1,8 @@
-//! `to_date(s, '%d.%m.%Y')`, `to_timestamp(s, format)`, `to_string(d, format)` and their relatives: text
-//! by a format of strftime. Without a format they are the casts of the same name.
+//! Parsing and formatting with strftime formats: `to_date(s, '%d.%m.%Y')`, `to_timestamp(s, format)`, `to_string(d, format)`
+//! and related functions. Without a format they are the casts of the same name.
 //!
-//! Text without an offset is civil time of the session's zone, a time of day that the format lacks is
-//! midnight. What a DATE or TIMESTAMP is written as is its civil time in that zone.
+//! A string without an offset is local time in the session's zone. If the format has no time of day, it is midnight. A DATE or
+//! TIMESTAMP is formatted as local time in that zone.
 
 use std::any::Any;
 use std::fmt::Write as _;
@@ -88,7 +88,7 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
     .collect()
 }
 
-/// The cast that a function is without a format.
+/// The name of the cast that a function performs without a format.
 fn cast_of(name: &str) -> String {
     let (prefix, bare) = match name.strip_prefix("try_") {
         Some(bare) => ("try_", bare),
@@ -102,12 +102,12 @@ fn cast_of(name: &str) -> String {
     format!("{prefix}{cast}")
 }
 
-/// The cast that such a function is with one argument; `None` for other functions.
+/// Returns the cast that such a function performs with one argument, or `None` for other functions.
 pub(crate) fn without_format(function: &ScalarUDF) -> Option<&ScalarUDF> {
     function.inner().as_any().downcast_ref::<OneOrTwo>().map(|function| &function.plain)
 }
 
-/// One function of two, by the number of arguments.
+/// Dispatches to one of two functions by the number of arguments.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct OneOrTwo {
     plain: ScalarUDF,
@@ -151,7 +151,7 @@ impl ScalarUDFImpl for OneOrTwo {
     }
 }
 
-/// The last format that was read; mostly there is but one.
+/// Caches the last parsed format. Usually there is only one.
 #[derive(Default)]
 struct Formats {
     text: Option<String>,
@@ -170,7 +170,7 @@ impl Formats {
     }
 }
 
-/// What text says: civil time, with an offset where it has one.
+/// Parses a string into a local time and an optional offset.
 fn read(
     call: &Call<'_>,
     text: &str,
@@ -200,14 +200,14 @@ fn parse_dates(call: &Call<'_>) -> Result<ArrayRef> {
         let (text, format) = (texts.at(row), formats.at(row));
         let (time, offset) = read(call, text, known.items(call, format)?, format)?;
         let Some(seconds) = offset else { return Ok(Some(days_of(time.date()))) };
-        // An instant has a date in the session's zone.
+        // The date of an instant is taken in the session's zone.
         let instant = time.and_utc().timestamp_micros().saturating_sub(i64::from(seconds) * 1_000_000);
         let days = utc_to_local(instant, call.zone).div_euclid(MICROS_PER_DAY);
         i32::try_from(days).map(Some).map_err(|_| call.wrong(text, "out of range"))
     })
 }
 
-/// By a format, or of an integer of so many decimal places of a second.
+/// Parses strings with a format, or converts integers with a scale (the number of fractional second digits).
 fn parse_timestamps(call: &Call<'_>) -> Result<ArrayRef> {
     if *call.raw(0)?.0.data_type() == DataType::Int64 {
         let (numbers, scales) = (call.int(0)?, call.int(1)?);

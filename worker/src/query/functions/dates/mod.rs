@@ -1,8 +1,7 @@
-//! Dates and timestamps: parts, arithmetic, rounding, text by a format, today.
+//! Date and timestamp functions: parts, arithmetic, rounding, formatting and the current date.
 //!
-//! A TIMESTAMP is an instant; its calendar is that of the session's `timezone`. A DATE has no zone, and
-//! stays a DATE where the dialect says so. Hours, minutes and seconds are lengths of time, days and
-//! longer ones go by the calendar.
+//! A TIMESTAMP is an instant, and its calendar fields follow the session's `timezone`. A DATE has no zone, and stays a DATE
+//! where the dialect specifies so. Hours, minutes and seconds are fixed durations. Days and longer units follow the calendar.
 
 mod arithmetic;
 mod calendar;
@@ -28,7 +27,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     all
 }
 
-/// Those that take a format as a second argument and are plain casts without one.
+/// The functions that take a format as their second argument and are plain casts without one.
 pub(super) fn formatted(casts: &[ScalarUDF], options: &CastOptions) -> Vec<ScalarUDF> {
     format::functions(casts, options)
 }

@@ -1,4 +1,4 @@
-//! `year(d)`, `to_yyyymmdd(d)` and the other numbers that a date or timestamp has.
+//! `year(d)`, `to_yyyymmdd(d)` and the other functions that extract a number from a date or timestamp.
 
 use chrono::{Datelike, NaiveDateTime, Timelike};
 use stevedore_types::sql_type::SqlType;
@@ -6,7 +6,7 @@ use stevedore_types::sql_type::SqlType;
 use super::calendar::{MICROS_PER_SECOND, Moments, instants};
 use crate::query::functions::definition::{Definition, Kind};
 
-/// The name of the function that gives the civil time of an instant.
+/// The name of the function that returns the local time of an instant.
 pub(crate) const LOCAL_TIME: &str = "__local_time";
 
 type Part = fn(&NaiveDateTime) -> i64;
@@ -59,7 +59,7 @@ pub(super) fn definitions() -> Vec<Definition> {
             .or(aliases)
         })
         .collect();
-    // The civil time as if it were UTC, for functions that know no zone.
+    // Returns the local time as if it were UTC, for functions that ignore time zones.
     all.push(Definition::new(
         LOCAL_TIME,
         &[Kind::Moment],

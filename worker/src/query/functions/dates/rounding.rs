@@ -9,7 +9,7 @@ use super::calendar::{MICROS_PER_SECOND, Moments, Unit, at_midnight, instants, l
 use crate::query::functions::call::Call;
 use crate::query::functions::definition::{Definition, Inputs, Kind};
 
-/// Starts that are a DATE whatever they are the start of.
+/// Start-of-unit functions that return a DATE for any input type.
 const STARTS: &[(&str, &[&str], Unit)] = &[
     ("to_start_of_year", &[], Unit::Year),
     ("to_start_of_iso_year", &[], Unit::IsoYear),
@@ -25,7 +25,7 @@ const LASTS: &[(&str, Unit)] = &[
     ("to_last_of_week", Unit::Week),
 ];
 
-/// Steps of the clock, in seconds.
+/// Time-of-day steps, in seconds.
 const STEPS: &[(&str, i64)] = &[
     ("to_start_of_second", 1),
     ("to_start_of_minute", 60),
@@ -48,7 +48,7 @@ pub(super) fn definitions() -> Vec<Definition> {
         )
         .or(&["datetrunc"]),
         Definition::new("to_start_of_day", &[Kind::Moment], timestamp, |call| truncate(call, Unit::Day, 0)),
-        // The week begins on Sunday, or on Monday where a mode other than 0 is given.
+        // The week starts on Sunday, or on Monday if a nonzero mode is given.
         Definition::new("to_start_of_week", &[Kind::Moment, Kind::Int], date, |call| {
             let mode = call.optional_int(1)?;
             dates(call, |row, date| {
@@ -87,7 +87,7 @@ pub(super) fn definitions() -> Vec<Definition> {
                 let day = weekday(call, wanted.at(row))?.num_days_from_monday();
                 let today = date.weekday().num_days_from_monday();
                 let (from, to) = if forward { (today, day) } else { (day, today) };
-                // The day itself never counts.
+                // The result is never the input day itself.
                 let days = Days::new(((to + 6 - from) % 7 + 1).into());
                 Ok(if forward { date.checked_add_days(days) } else { date.checked_sub_days(days) })
             })
@@ -114,7 +114,7 @@ pub(super) fn definitions() -> Vec<Definition> {
     all
 }
 
-/// Of `last_day`, the units that have days.
+/// Parses the unit of `last_day`, which must span several days.
 fn calendar_unit(text: &str) -> Result<Unit> {
     match Unit::parse("last_day", text)? {
         unit @ (Unit::Year | Unit::Quarter | Unit::Month | Unit::Week) => Ok(unit),
@@ -152,8 +152,8 @@ fn truncate(call: &Call<'_>, unit: Unit, moment: usize) -> Result<ArrayRef> {
     })
 }
 
-/// Back to the last multiple of a step on the clock of the zone. The instant moves, so that an hour that
-/// the clocks repeat stays itself.
+/// Rounds down to a multiple of a step in local time. The remainder is subtracted from the instant, so the two occurrences of a
+/// repeated hour stay distinct.
 fn step(call: &Call<'_>, micros: i64, moment: usize) -> Result<ArrayRef> {
     let source = Moments::new(call, moment)?;
     instants(call, |row| {

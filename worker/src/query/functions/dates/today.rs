@@ -34,7 +34,7 @@ pub(in crate::query::functions) fn today_functions(options: &CastOptions) -> Vec
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Today {
     name: &'static str,
-    /// From today.
+    /// The offset from today.
     days: i64,
     timezone: String,
     signature: Signature,

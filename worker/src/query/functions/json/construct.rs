@@ -1,4 +1,4 @@
-//! `json_object('a', 1, …)` and `json_array(1, …)`: a VARIANT of values of any types.
+//! `json_object('a', 1, …)` and `json_array(1, …)`, which build a VARIANT from values of any type.
 
 use std::ops::Range;
 
@@ -21,7 +21,7 @@ pub(super) fn object_type(inputs: &Inputs<'_>) -> Result<SqlType> {
 
 /// A value to write.
 struct Value {
-    /// `None` of the literal NULL.
+    /// `None` for the literal NULL.
     writer: Option<JsonWriter>,
     array: ArrayRef,
     constant: bool,
@@ -68,7 +68,7 @@ pub(super) fn array(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// Keys are sorted, as in every VARIANT; a key that is NULL leaves its pair out.
+/// Keys are sorted, as in every VARIANT. A pair with a NULL key is skipped.
 pub(super) fn object(call: &Call<'_>, keeps_nulls: bool) -> Result<ArrayRef> {
     let keyed = (0..call.count() / 2).try_fold(None, |read: Option<Call<'_>>, pair| {
         read.as_ref().unwrap_or(call).read_as(pair * 2, |_| SqlType::String).map(Some)
@@ -91,7 +91,7 @@ pub(super) fn object(call: &Call<'_>, keeps_nulls: bool) -> Result<ArrayRef> {
             push_escaped(key, &mut names);
             members.push((start..names.len(), index));
         }
-        // By what stands between the quotes.
+        // Compare keys without their quotes.
         let inner = |range: &Range<usize>| &names[range.start + 1..range.end - 1];
         members.sort_by(|(a, _), (b, _)| inner(a).cmp(inner(b)));
         if let Some(twice) = members.windows(2).find(|pair| inner(&pair[0].0) == inner(&pair[1].0)) {

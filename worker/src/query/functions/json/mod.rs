@@ -1,7 +1,6 @@
-//! Functions of VARIANT: elements, tests of what a value is, objects and arrays made of values.
+//! VARIANT functions: element access, type tests, and construction of objects and arrays.
 //!
-//! Where a VARIANT is wanted, text is parsed as JSON, and ARRAY, MAP and TUPLE are read as the JSON that
-//! they are as a VARIANT.
+//! Where a VARIANT is expected, a string is parsed as JSON, and ARRAY, MAP and TUPLE values are converted to their VARIANT form.
 
 mod construct;
 mod path;
@@ -28,7 +27,7 @@ pub(super) fn definitions() -> Vec<Definition> {
             let (source, names) = (call.text(0)?, call.text(1)?);
             call.texts(|row, out| {
                 let (value, name) = (source.at(row), names.at(row));
-                // The member of exactly this name comes first.
+                // An exact match takes precedence.
                 let exact = path_of(value, &[PathStep::Field(name.to_owned())]);
                 let wanted = name.to_lowercase();
                 let close = || {
@@ -195,12 +194,12 @@ fn kind_name(kind: Json) -> &'static str {
     }
 }
 
-/// Appends what there is.
+/// Appends the value, if there is one.
 fn push(value: Option<&str>, out: &mut String) -> bool {
     value.inspect(|value| out.push_str(value)).is_some()
 }
 
-/// The same as text: strings without quotes, nothing of `null`.
+/// Appends the value as text: strings without quotes, and nothing for `null`.
 fn push_text(value: Option<&str>, out: &mut String) -> bool {
     let Some(value) = value.filter(|value| scan::kind(value) != Some(Json::Null)) else { return false };
     match scan::string_of(value) {
@@ -234,7 +233,7 @@ fn at_path(call: &Call<'_>, push: fn(Option<&str>, &mut String) -> bool) -> Resu
     call.texts(|row, out| Ok(push(variant::path_of(source.at(row), paths.at(row)?), out)))
 }
 
-/// The elements of an ARRAY, or of a VARIANT that is one.
+/// The number of elements in an ARRAY or a VARIANT array.
 fn array_size(call: &Call<'_>) -> Result<ArrayRef> {
     let call = &call.read_as(0, |from| match from {
         SqlType::Array(_) => from.clone(),
@@ -256,7 +255,7 @@ fn array_size(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// What is wrong with text as JSON; NULL where nothing is.
+/// Returns the JSON syntax error of a string, or NULL if it is valid.
 fn check_json(call: &Call<'_>) -> Result<ArrayRef> {
     if is_variant(call)? {
         return Ok(new_null_array(&call.returns.to_arrow(), call.rows()));
@@ -277,7 +276,7 @@ fn is_variant(call: &Call<'_>) -> Result<bool> {
     Ok(SqlType::from_arrow_field(call.raw(0)?.1)? == SqlType::Variant)
 }
 
-/// What is no VARIANT is none of its types.
+/// Returns NULL unless the argument is a VARIANT.
 fn only_variant(call: &Call<'_>, body: impl FnOnce() -> Result<ArrayRef>) -> Result<ArrayRef> {
     if !is_variant(call)? {
         return Ok(new_null_array(&call.returns.to_arrow(), call.rows()));
@@ -285,7 +284,7 @@ fn only_variant(call: &Call<'_>, body: impl FnOnce() -> Result<ArrayRef>) -> Res
     body()
 }
 
-/// The error of arguments that are no pairs.
+/// The error for an odd number of key-value arguments.
 fn unpaired(name: &str, count: usize) -> Error {
     Error::invalid(format!("{name} takes key-value pairs, but got an odd number of arguments ({count})"))
 }

@@ -1,4 +1,4 @@
-//! Paths as text: `a.b[0]`, `a:b`, `["a"]["b"]`, `$.a[0]`.
+//! Parses path strings: `a.b[0]`, `a:b`, `["a"]["b"]`, `$.a[0]`.
 
 use arrow::array::StringArray;
 use stevedore_decode::variant::PathStep;
@@ -6,7 +6,7 @@ use stevedore_types::{Error, Result};
 
 use crate::query::functions::call::{Call, Column};
 
-/// The paths of an argument; the last one is kept, since mostly there is but one.
+/// The paths in an argument. The last one is cached, because usually there is only one.
 pub(super) struct Paths<'a> {
     column: Column<'a, StringArray>,
     name: &'a str,
@@ -63,7 +63,7 @@ fn parse(name: &str, text: &str) -> Result<Vec<PathStep>> {
     Ok(steps)
 }
 
-/// A name, in double quotes or not.
+/// Parses a name, optionally in double quotes.
 fn member(text: &str) -> Option<(PathStep, &str)> {
     if text.starts_with('"') {
         let (name, rest) = quoted(text)?;
@@ -73,7 +73,7 @@ fn member(text: &str) -> Option<(PathStep, &str)> {
     (end > 0).then(|| (PathStep::Field(text[..end].to_owned()), &text[end..]))
 }
 
-/// `[0]`, `["a"]`, `['a']`.
+/// Parses `[0]`, `["a"]` or `['a']`.
 fn bracket(text: &str) -> Option<(PathStep, &str)> {
     let inner = text.strip_prefix('[')?;
     if inner.starts_with(['"', '\'']) {

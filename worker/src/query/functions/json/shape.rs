@@ -1,4 +1,4 @@
-//! JSON text walked over and written again: indented, without nulls, its keys.
+//! Rewrites JSON text: pretty-printing, stripping nulls and listing keys.
 
 use arrow::array::ArrayRef;
 use stevedore_decode::variant::scan::{self, Kind as Json};
@@ -6,7 +6,7 @@ use stevedore_types::Result;
 
 use crate::query::functions::call::Call;
 
-/// The keys of an object as an array; NULL of other values.
+/// Returns the keys of an object as an array, or NULL for other values.
 pub(super) fn object_keys(call: &Call<'_>) -> Result<ArrayRef> {
     let source = call.text(0)?;
     call.texts(|row, out| {
@@ -28,7 +28,7 @@ pub(super) fn object_keys(call: &Call<'_>) -> Result<ArrayRef> {
     })
 }
 
-/// Indented by two spaces.
+/// Pretty-prints with two-space indentation.
 pub(super) fn pretty(value: &str, depth: usize, out: &mut String) {
     let line = |depth: usize, first: bool, out: &mut String| {
         out.push_str(if first { "\n" } else { ",\n" });
@@ -60,7 +60,7 @@ pub(super) fn pretty(value: &str, depth: usize, out: &mut String) {
     }
 }
 
-/// Without the members of objects that are null, at every depth. Elements of arrays keep their places.
+/// Removes null object members at every depth. Array elements keep their positions.
 pub(super) fn strip_nulls(value: &str, out: &mut String) {
     match scan::kind(value) {
         Some(Json::Object) => {

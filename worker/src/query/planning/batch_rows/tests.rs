@@ -12,7 +12,7 @@ use crate::query::test_support::{Fixture, TestTable, column, stage, text};
 const ROWS: usize = 100;
 const DOCUMENT: usize = 256 << 10;
 
-/// Texts that are all different, which no dictionary holds.
+/// Distinct strings, which are not dictionary-encoded.
 fn documents() -> Vec<String> {
     (0..ROWS).map(|row| format!("{row:08}").repeat(DOCUMENT / 8)).collect()
 }
@@ -26,7 +26,7 @@ async fn documents_in_table(fixture: &Fixture) -> Relation {
     fixture.table("__rel_0", &table.commit().await)
 }
 
-/// The rows of the largest batch; all rows must come.
+/// Returns the row count of the largest batch, and checks that all rows arrive.
 async fn largest(fixture: &Fixture, sql: &str, relation: Relation, rows: usize) -> usize {
     let batches = fixture.run(sql, vec![relation]).await.unwrap();
     assert_eq!(batches.iter().map(RecordBatch::num_rows).sum::<usize>(), rows, "{sql}");

@@ -42,7 +42,7 @@ pub(super) fn has_floats(ty: &DataType) -> bool {
     }
 }
 
-/// The canonical form of an array; `None` if it is canonical already.
+/// The canonical form of an array, or `None` if it is already canonical.
 pub(crate) fn canonical_array(array: &ArrayRef) -> DfResult<Option<ArrayRef>> {
     // Adding 0.0 turns -0.0 into 0.0 and changes no other number.
     Ok(match array.data_type() {
@@ -62,7 +62,7 @@ pub(crate) fn canonical_array(array: &ArrayRef) -> DfResult<Option<ArrayRef>> {
     })
 }
 
-/// As [`canonical_array`], for an array or a scalar.
+/// Like [`canonical_array`], for an array or a scalar.
 pub(super) fn canonical_value(value: &ColumnarValue) -> DfResult<Option<ColumnarValue>> {
     match value {
         ColumnarValue::Array(array) => Ok(canonical_array(array)?.map(ColumnarValue::Array)),

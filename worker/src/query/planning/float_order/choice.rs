@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 
 use super::canonical::canonical_value;
 
-/// The replacement for `function`, if it needs one. Its arguments must be coerced already.
+/// The replacement for `function`, if it needs one. Its arguments must already be coerced.
 pub(super) fn replacement(function: &Arc<ScalarUDF>) -> Option<Arc<ScalarUDF>> {
     let is_choice = matches!(function.name(), "greatest" | "least" | "nullif");
     (is_choice && !function.inner().as_any().is::<Choice>()).then(|| {
@@ -65,7 +65,7 @@ impl ScalarUDFImpl for Choice {
         }
         let chosen = chosen.into_array(rows)?;
         let mut result = Arc::clone(&chosen);
-        // In reverse, so that the first of equal arguments wins.
+        // Iterate in reverse, so that the first of several equal arguments wins.
         for (given, compared) in given.into_iter().zip(compared).rev() {
             result = zip(&eq(&chosen, &compared.into_array(rows)?)?, &given.into_array(rows)?, &result)?;
         }

@@ -1,4 +1,4 @@
-//! Makes the floats canonical that an expression compares.
+//! Canonicalizes the floats that an expression compares.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ const COMPARING_FUNCTIONS: &[&str] = &[
     "array_union",
 ];
 
-/// Aggregate functions that compare or sort their argument, also without DISTINCT.
+/// Aggregate functions that compare or sort their argument, even without DISTINCT.
 const COMPARING_AGGREGATES: &[&str] = &[
     "approx_median",
     "approx_percentile_cont",
@@ -63,7 +63,7 @@ pub(super) fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Exp
     })
 }
 
-/// Makes those of `operands` canonical that may not be. Returns whether there were any.
+/// Canonicalizes the operands that may not be canonical. Returns whether there were any.
 pub(super) fn make_canonical<'a>(
     operands: impl IntoIterator<Item = &'a mut Expr>,
     schema: &DFSchema,

@@ -26,7 +26,7 @@ pub(super) fn replacement(function: &Arc<AggregateUDF>) -> Option<Arc<AggregateU
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct MinMax {
     function: Arc<AggregateUDF>,
-    /// How a value compares to the current result when it replaces it.
+    /// The ordering that a value must have relative to the current result to replace it.
     wins: Ordering,
 }
 

@@ -112,8 +112,8 @@ fn make_rows_canonical(plan: &mut Arc<LogicalPlan>) -> DfResult<bool> {
     Ok(changed)
 }
 
-/// DataFusion decorrelates an aggregating subquery only if its conditions equate plain columns with outer values. So the canonical
-/// keys of such a condition are computed below the filter. `None` if it has none.
+/// DataFusion decorrelates an aggregating subquery only if its conditions equate plain columns with outer values, so this
+/// computes the canonical keys of such a condition below the filter. Returns `None` if there are no such keys.
 fn with_correlated_keys_as_columns(filter: &Filter) -> DfResult<Option<LogicalPlan>> {
     let mut keys = BTreeMap::new();
     let mut as_column = |key: &mut Expr, other: &Expr| {

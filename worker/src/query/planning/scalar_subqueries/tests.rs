@@ -10,7 +10,7 @@ use crate::query::test_support::{Fixture, rows_relation};
 const MORE: &str = "a scalar subquery returned more than one row; make it one row, as max(x) or LIMIT 1 do, \
                     or write IN (SELECT …)";
 
-/// `p` has the ids 1 and 2 and 3, `e` two rows for 1 and one for 5, and `u` one each for 1 and 2.
+/// `p` has the ids 1, 2 and 3. `e` has two rows for 1 and one for 5. `u` has one row each for 1 and 2.
 fn relations() -> Vec<Relation> {
     let ints = |values: Vec<i32>| Arc::new(Int32Array::from(values)) as ArrayRef;
     let texts = |values: Vec<&str>| Arc::new(StringArray::from(values)) as ArrayRef;
@@ -66,14 +66,14 @@ async fn one_row_is_its_value_and_none_is_null() {
     assert_eq!(rows("SELECT (SELECT 1 WHERE 1 = 2)").await, ["∅"]);
     assert_eq!(rows("SELECT (SELECT x FROM e WHERE x = 6 LIMIT 1)").await, ["∅"]);
     assert_eq!(rows("SELECT (SELECT count(*) FROM e HAVING count(*) > 5) IS NULL").await, ["true"]);
-    // Nobody asks.
+    // No outer row evaluates the subquery.
     assert_eq!(rows("SELECT (SELECT x FROM e) FROM p WHERE id = 4").await, [""; 0]);
     assert_eq!(rows("SELECT CASE WHEN id > 5 THEN (SELECT x FROM e) END FROM p WHERE id = 1").await, ["∅"]);
 }
 
 #[tokio::test]
 async fn a_correlated_subquery_looks_a_value_up() {
-    // There are two rows for 9, which no row of p has.
+    // There are two rows for 9, but no row of `p` has that id.
     let sql = "SELECT id, (SELECT w FROM u WHERE u.k = p.id) FROM p ORDER BY id";
     assert_eq!(rows(sql).await, ["1|one", "2|two", "3|∅"]);
     let sql = "SELECT id FROM p WHERE (SELECT w FROM u WHERE u.k = p.id) = 'two'";

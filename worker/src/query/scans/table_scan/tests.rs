@@ -105,7 +105,7 @@ async fn counting_reads_no_data_file_and_pruning_skips_them() {
         )
         .await;
     let location = table.commit().await;
-    // Whoever opens the first file fails.
+    // Any attempt to open the first file now fails.
     fixture.warehouse.file_io().delete(&gone).await.unwrap();
     let relation = || vec![fixture.table("__rel_0", &location)];
     assert_eq!(fixture.rows("SELECT count(*) FROM \"__rel_0\"", relation()).await, ["5"]);
@@ -128,7 +128,7 @@ async fn columns_are_found_by_field_id() {
     let fixture = Fixture::new();
     let mut table = TestTable::create(&fixture, "evolved", vec![column("a", "INT"), column("b", "VARCHAR")]);
     table.add(vec![(1, "a", ints(&[1])), (2, "b", texts(&["old"]))], vec![]).await;
-    // a was renamed to b, b dropped, c added, and a new a came in.
+    // Column a was renamed to b, b was dropped, and c and a new a were added.
     table.map_metadata(|builder| {
         let schema = IcebergSchema::builder()
             .with_schema_id(1)
@@ -175,7 +175,7 @@ async fn columns_are_found_by_field_id() {
     );
 }
 
-/// A field of a struct as files have it.
+/// A struct field as stored in a file.
 fn part(id: i32, name: &str, values: ArrayRef) -> (Arc<Field>, ArrayRef) {
     let field = Field::new(name, values.data_type().clone(), true);
     (Arc::new(field.with_metadata([(FIELD_ID.to_owned(), id.to_string())].into())), values)
@@ -186,14 +186,14 @@ async fn fields_of_nested_columns_are_found_by_field_id() {
     let fixture = Fixture::new();
     let columns = vec![column("t", "TUPLE(a INT, b INT)"), column("l", "ARRAY(TUPLE(a INT, b INT))")];
     let mut table = TestTable::create(&fixture, "nested", columns);
-    // As the table says: t.a is 3, t.b 4, the element of l 5, its fields 6 and 7.
+    // The table's field ids: t.a is 3, t.b is 4, the element of l is 5, and its fields are 6 and 7.
     let pair =
         |a: i32, b: i32| StructArray::from(vec![part(a, "a", ints(&[1, 2])), part(b, "b", ints(&[10, 20]))]);
     let elements = pair(6, 7);
     let item = Field::new("element", elements.data_type().clone(), true);
     let lists = ListArray::new(Arc::new(item), OffsetBuffer::from_lengths([2, 0]), Arc::new(elements), None);
     table.add(vec![(1, "t", Arc::new(pair(3, 4))), (2, "l", Arc::new(lists))], vec![]).await;
-    // Another engine has swapped the names of the two fields, and their places too in the lists; c is new.
+    // Another engine has swapped the names of the two fields and, in the lists, their positions too. Field c is new.
     table.map_metadata(|builder| {
         let int = |id, name: &str| -> Arc<NestedField> {
             NestedField::optional(id, name, Type::Primitive(PrimitiveType::Int)).into()
@@ -232,7 +232,7 @@ async fn columns_of_files_without_field_ids_are_found_as_the_table_says() {
         fields[4] =
             NestedField { initial_default: Some(Literal::int(7)), ..fields[4].as_ref().clone() }.into();
         let schema = IcebergSchema::builder().with_schema_id(1).with_fields(fields).build().unwrap();
-        // city was renamed to town, and another city came later.
+        // Column city was renamed to town, and a new city was added later.
         let names = r#"[{"field-id":1,"names":["id"]},{"field-id":2,"names":["city","town"]},
                         {"field-id":4,"names":["day"]},
                         {"field-id":6,"names":["t"],"fields":[{"field-id":7,"names":["x"]},{"field-id":8,"names":["a"]}]}]"#;
@@ -337,7 +337,7 @@ async fn numbered_rows_have_the_same_numbers_whatever_is_read_of_them() {
     let texts = || texts(&["p", "q", "r", "s"]);
     let file = table.add(vec![(1, "a", ints(&[1, 2, 3, 4])), (2, "s", texts())], bounds(1, 4)).await;
     table.add(vec![(1, "a", ints(&[11, 12, 13, 14])), (2, "s", texts())], bounds(11, 14)).await;
-    // The second row of the first file is gone; the others keep their positions.
+    // The second row of the first file is deleted. The other rows keep their positions.
     table.delete_positions(&file, &[1]).await;
     let location = table.commit().await;
     let numbered = |files: &[u32]| {
@@ -350,25 +350,25 @@ async fn numbered_rows_have_the_same_numbers_whatever_is_read_of_them() {
     let all = "SELECT a, __target_row, s FROM \"__rel_0\" ORDER BY a";
     let expected = ["1|0|p", "3|2|r", "4|3|s", "11|0|p", "12|1|q", "13|2|r", "14|3|s"];
     assert_eq!(fixture.rows(all, numbered(&[])).await, expected);
-    // Files are told apart, and named by their places.
+    // Files are distinguished by their indexes.
     let places =
         fixture.rows("SELECT DISTINCT __target_file FROM \"__rel_0\" WHERE a > 10", numbered(&[])).await;
     let second: u32 = places[0].parse().unwrap();
     assert_eq!((places.len(), second < 2), (1, true));
     assert_eq!(fixture.rows(all, numbered(&[second])).await, expected[3..]);
     assert_eq!(fixture.rows(all, numbered(&[1 - second])).await, expected[..3]);
-    // No filter goes down into a file, and no column of it is needed.
+    // No filter is pushed into a file, and none of its columns is needed.
     let filtered = "SELECT __target_row FROM \"__rel_0\" WHERE s = 's' AND a IN (4, 14) ORDER BY 1";
     assert_eq!(fixture.rows(filtered, numbered(&[])).await, ["3", "3"]);
     let counted = "SELECT __target_file, count(*), max(__target_row) FROM \"__rel_0\" GROUP BY 1 ORDER BY 2";
     let counts = [format!("{}|3|3", 1 - second), format!("{second}|4|3")];
     assert_eq!(fixture.rows(counted, numbered(&[])).await, counts);
     assert_eq!(fixture.rows("SELECT count(*) FROM \"__rel_0\"", numbered(&[])).await, ["7"]);
-    // In joins as well, whichever side is kept in memory.
+    // The same holds in joins, whichever side is kept in memory.
     let joined =
         "SELECT t.a, t.__target_row FROM \"__rel_0\" t JOIN (VALUES (13), (3)) v(k) ON v.k = t.a ORDER BY 1";
     assert_eq!(fixture.rows(joined, numbered(&[])).await, ["3|2", "13|2"]);
-    // Rows that go by their keys leave the positions of the others alone as well.
+    // Equality deletes do not change the positions of the other rows either.
     let mut table = TestTable::create(&fixture, "keys", vec![column("a", "INT"), column("s", "VARCHAR")]);
     let file = table.add(vec![(1, "a", ints(&[1, 2, 3, 4, 5])), (2, "s", ints_as_texts(5))], vec![]).await;
     table.delete_positions(&file, &[0]).await;
