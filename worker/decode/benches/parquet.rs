@@ -1,5 +1,6 @@
-//! A row group like those of the load benchmark (10 columns, 200,000 rows, zstd): decoded, verified to be
-//! copied, and decoded column by column under a filter; and small files of such rows. `cargo bench -p stevedore-decode --bench parquet`
+//! Benchmarks a row group like those of the load benchmark (10 columns, 200,000 rows, zstd): full decoding, verification for
+//! copying, and column-by-column decoding with a filter. Also benchmarks small files of such rows.
+//! Run with `cargo bench -p stevedore-decode --bench parquet`.
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
@@ -30,7 +31,7 @@ const WORDS: [&str; 12] = [
     "lane", "change", "slow", "truck", "wet", "road", "left", "merge", "night", "tunnel", "crossing", "stop",
 ];
 
-/// Drops what it is to encode.
+/// An encoder that discards its input.
 struct Nothing;
 
 impl ColumnEncoders for Nothing {
@@ -62,7 +63,7 @@ impl ColumnEncoder for Nothing {
     }
 }
 
-/// `speed > 60`, which 56 % of the rows pass.
+/// The filter `speed > 60`, which matches 56% of the rows.
 #[derive(Debug)]
 struct Fast;
 
@@ -148,7 +149,7 @@ fn spec_of(batch: &RecordBatch) -> DecodeSpec {
     DecodeSpec::new(FileFormat::defaults(FormatKind::Parquet), columns.collect())
 }
 
-/// A file, its only row group, and the bytes of that.
+/// Returns the opened file, its only row group, and that row group's bytes.
 fn open(file: &Bytes, spec: &DecodeSpec) -> (Arc<ParquetFile>, RowGroupTask, Vec<Bytes>) {
     let Footer::Ready(metadata) = read_footer(file.len() as u64, file).unwrap() else { unreachable!() };
     let parquet = Arc::new(ParquetFile::open(metadata, spec).unwrap());
@@ -193,7 +194,7 @@ fn benches(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// A group of files of a hundred rows.
+/// Benchmarks a group of files with 100 rows each.
 fn small_files(criterion: &mut Criterion) {
     let batch = rows();
     let files: Vec<Bytes> = (0..32).map(|file| file_of(&batch.slice(100 * file, 100))).collect();

@@ -1,5 +1,5 @@
-//! Decoding speed of CSV, NDJSON and JSON on one core, in MB of text a second: the whole of cutting and
-//! decoding, and cutting by itself, which includes decompressing.
+//! Single-core decoding speed of CSV, NDJSON and JSON, in MB of text per second. Measures splitting and decoding together, and
+//! splitting alone, which includes decompression.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use std::fmt::Write as _;
@@ -99,13 +99,13 @@ fn ndjson() -> Vec<u8> {
     out.into_bytes()
 }
 
-/// The lines as an array.
+/// The same records as one JSON array.
 fn json() -> Vec<u8> {
     let lines = String::from_utf8(ndjson()).unwrap();
     format!("[{}]\n", lines.trim_end().replace('\n', ",\n")).into_bytes()
 }
 
-/// The lines with their first field at the end in every other one, so that none has the shape of the line before.
+/// Every other line has its first field moved to the end, so no line has the same shape as the previous one.
 fn ndjson_in_changing_order() -> Vec<u8> {
     let mut out = String::new();
     for (number, line) in String::from_utf8(ndjson()).unwrap().lines().enumerate() {
@@ -116,13 +116,13 @@ fn ndjson_in_changing_order() -> Vec<u8> {
     out.into_bytes()
 }
 
-/// Each line as the value of one field.
+/// Wraps each record in an object with one field.
 fn nested() -> Vec<u8> {
     let lines = String::from_utf8(ndjson()).unwrap();
     lines.lines().flat_map(|line| [r#"{"event":"#, line, "}\n"]).collect::<String>().into_bytes()
 }
 
-/// A file, and the columns that are read of it.
+/// A file and the columns to read from it.
 struct Case {
     name: &'static str,
     format: FileFormat,
@@ -166,7 +166,7 @@ impl Case {
         spec
     }
 
-    /// Each block is dropped before the next is cut, as in a pipeline that keeps up.
+    /// Drops each block before splitting off the next, like a pipeline without a backlog.
     fn cut(&self, each: &mut dyn FnMut(TextBlock) -> Result<()>) {
         let (decompress, text) = (DecompressLimits::default(), TextLimits::default());
         let mut input = TextInput::new(&self.format, self.compression, decompress, text).unwrap();
@@ -219,7 +219,7 @@ fn bench(c: &mut Criterion) {
     }
 }
 
-/// A group of files of a hundred rows.
+/// Benchmarks a group of files with 100 rows each.
 fn small_files(c: &mut Criterion) {
     const FILES: usize = 32;
     const FILE_ROWS: usize = 100;

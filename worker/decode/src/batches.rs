@@ -1,8 +1,8 @@
-//! Putting columns together to [`DecodedBatch`]es: rejected rows dropped, rows numbered.
+//! Assembles columns into [`DecodedBatch`]es, dropping rejected rows and numbering rows.
 //!
-//! Comes in: runs of records, column by column. Goes out: batches of at most `batch_rows` rows. Every
-//! record of a block ends as a row or as an error of exactly one batch, in order, which is what lets
-//! [`crate::text::RowNumbering`] number the rows of a file whose blocks are decoded in parallel.
+//! Takes runs of records column by column, and returns batches of at most `batch_rows` rows. Every record of a block becomes a
+//! row or an error of exactly one batch, in order. This lets [`crate::text::RowNumbering`] number the rows of a file whose
+//! blocks are decoded in parallel.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use crate::errors;
 use crate::parse::lossy_head;
 use crate::spec::{DecodeSpec, DecodedBatch, EachBatch, RowError};
 
-/// What all batches of a specification share.
+/// State shared by all batches of a spec.
 #[derive(Debug)]
 pub(crate) struct BatchPlan {
     pub(crate) spec: Arc<DecodeSpec>,
-    /// For each column.
+    /// One entry per column.
     rules: Vec<ValueRules>,
     schema: SchemaRef,
     columns: Vec<ColumnInfo>,
@@ -33,10 +33,10 @@ pub(crate) struct BatchPlan {
 }
 
 impl BatchPlan {
-    /// The plan of a specification.
+    /// Builds the plan for a spec.
     ///
     /// # Errors
-    /// Invalid input for settings that cannot be followed, unsupported for types that cannot be built.
+    /// Invalid input for invalid settings. Unsupported for types that have no builder.
     pub(crate) fn new(spec: Arc<DecodeSpec>) -> Result<Self> {
         let schema = spec.text_schema();
         let rules = ValueRules::new(&spec)?;
@@ -70,7 +70,7 @@ impl BatchPlan {
 }
 
 impl BatchPlan {
-    /// The error of a row that lacks the field of a column.
+    /// The message for a row that lacks a column's field.
     pub(crate) fn missing_field(&self, field: &str, column: usize) -> String {
         match self.columns.get(column) {
             Some(column) => errors::missing_field(field, column.number, &column.name, &column.ty),
@@ -80,7 +80,7 @@ impl BatchPlan {
 }
 
 impl BatchPlan {
-    /// The error of a value that is none of its column.
+    /// The message for a value that is invalid for its column.
     pub(crate) fn invalid_value(&self, value: &[u8], column: usize, reason: &str) -> String {
         let value = lossy_head(value);
         match self.columns.get(column) {
@@ -94,7 +94,7 @@ impl BatchPlan {
     }
 }
 
-/// Bytes that every row takes, NULL or not.
+/// The bytes that every row uses, even if it is NULL.
 fn width(ty: &SqlType) -> usize {
     match ty {
         SqlType::Boolean | SqlType::Int8 | SqlType::UInt8 => 1,
@@ -106,7 +106,7 @@ fn width(ty: &SqlType) -> usize {
     }
 }
 
-/// Bytes of the values of an array that have no fixed width.
+/// The total size of an array's variable-width values.
 fn text_bytes(array: &ArrayRef) -> Option<usize> {
     let text = array.as_string_opt::<i32>().map(|array| array.value_data().len());
     text.or_else(|| array.as_binary_opt::<i32>().map(|array| array.value_data().len()))
@@ -119,19 +119,19 @@ pub(crate) struct BatchAssembler<'a> {
     defaulted: Vec<Vec<usize>>,
     rejects: Rejects,
     lines: Vec<u64>,
-    /// Records of the block that are in finished batches.
+    /// The number of the block's records that are in finished batches.
     finished_rows: u64,
     block_bytes: usize,
     input_bytes: u64,
-    /// Input bytes that are in finished batches.
+    /// The input bytes attributed to finished batches.
     finished_bytes: u64,
 }
 
 impl<'a> BatchAssembler<'a> {
-    /// For a block whose records have `width` fields or so.
+    /// Creates an assembler for a block whose records have about `width` fields.
     ///
     /// # Errors
-    /// As [`BatchPlan::new`].
+    /// Same as [`BatchPlan::new`].
     pub(crate) fn new(plan: &'a BatchPlan, block: &TextBlock, width: usize) -> Result<Self> {
         if block.bytes.len() > i32::MAX as usize {
             return Err(Error::internal("a block of text is larger than 2 GiB"));
@@ -159,18 +159,17 @@ impl<'a> BatchAssembler<'a> {
         })
     }
 
-    /// Rows that the batch has room for.
+    /// The number of rows that still fit in the batch.
     pub(crate) fn room(&self) -> usize {
         self.plan.most_rows - self.lines.len()
     }
 
-    /// Rejects a record of the run that [`BatchAssembler::append`] gets next.
+    /// Rejects a record of the run that is passed to [`BatchAssembler::append`] next.
     pub(crate) fn reject(&mut self, row: usize, message: impl FnOnce() -> String) {
         self.rejects.reject(self.lines.len() + row, message);
     }
 
-    /// Appends a run of records: `column` is called for each column and appends as many entries as there
-    /// are lines.
+    /// Appends a run of records. `column` is called for each column and must append one entry per line.
     pub(crate) fn append(
         &mut self,
         lines: &[u64],
@@ -188,10 +187,10 @@ impl<'a> BatchAssembler<'a> {
         self.lines.extend_from_slice(lines);
     }
 
-    /// Ends the batch; the block has been read up to `position`.
+    /// Finishes the batch. The block has been read up to `position`.
     ///
     /// # Errors
-    /// Internal, where columns do not fit together.
+    /// Internal if the columns are inconsistent.
     pub(crate) fn finish(&mut self, position: usize) -> Result<DecodedBatch> {
         let rows = self.lines.len();
         let mut arrays = Vec::with_capacity(self.builders.len());
@@ -258,19 +257,19 @@ impl<'a> BatchAssembler<'a> {
         Ok(DecodedBatch { batch, row_numbers, lines, defaulted, errors, input_bytes })
     }
 
-    /// Ends the block: hands out what is left, if anything.
+    /// Finishes the block and emits the remaining rows, if any.
     ///
     /// # Errors
-    /// As [`BatchAssembler::finish`], and those of `each`.
+    /// Same as [`BatchAssembler::finish`], plus errors from `each`.
     pub(crate) fn finish_block(&mut self, each: &mut EachBatch<'_>) -> Result<()> {
         if !self.lines.is_empty() || self.finished_bytes < self.input_bytes {
-            // Whether more is wanted does not matter any more.
+            // This is the last batch, so it does not matter whether the caller wants more.
             let _ = each(self.finish(self.block_bytes)?)?;
         }
         Ok(())
     }
 
-    /// Input bytes of the block that are in no batch yet.
+    /// The block's input bytes that are not yet attributed to a batch.
     pub(crate) fn input_left(&self) -> u64 {
         self.input_bytes - self.finished_bytes
     }

@@ -1,7 +1,7 @@
-//! Finding bytes 64 at a time: the masks that the tokenisers are built on.
+//! Searches 64 bytes at a time, producing the bit masks that the tokenizers use.
 //!
-//! Comes in: 64 bytes. Goes out: a `u64` whose bit i says something about byte i. The compares are
-//! the SIMD of the target's baseline (SSE2, NEON), so nothing is detected at run time. It must never read beyond the bytes it is given. It cannot fail.
+//! Takes 64 bytes and returns a `u64` in which bit i describes byte i. Comparisons use the target's baseline SIMD (SSE2, NEON),
+//! so there is no run-time feature detection. Never reads beyond the given bytes, and cannot fail.
 
 use wide::u8x16;
 
@@ -10,21 +10,20 @@ use wide::u8x16;
 pub(crate) struct Chunk([u8x16; 4]);
 
 impl Chunk {
-    /// Loads 64 bytes.
     #[inline(always)]
     pub(crate) fn load(bytes: &[u8; 64]) -> Self {
         let (lanes, _) = bytes.as_chunks::<16>();
         Self([u8x16::new(lanes[0]), u8x16::new(lanes[1]), u8x16::new(lanes[2]), u8x16::new(lanes[3])])
     }
 
-    /// The bytes with some bits set.
+    /// Returns the chunk with `bit` ORed into every byte.
     #[inline(always)]
     pub(crate) fn with_bit(&self, bit: u8) -> Self {
         let bit = u8x16::splat(bit);
         Self(self.0.map(|lane| lane | bit))
     }
 
-    /// The bytes that equal `byte`.
+    /// Returns the mask of bytes that equal `byte`.
     #[inline(always)]
     pub(crate) fn eq(&self, byte: u8) -> u64 {
         let wanted = u8x16::splat(byte);
@@ -33,7 +32,7 @@ impl Chunk {
     }
 }
 
-/// The 64 bytes of `bytes` from `at`, filled up with zeros at the end, and the mask of those that exist.
+/// Returns the 64 bytes starting at `at`, zero-padded at the end, and the mask of those that are not padding.
 #[inline(always)]
 pub(crate) fn chunk_at(bytes: &[u8], at: usize) -> (Chunk, u64) {
     match bytes[at..].first_chunk::<64>() {
@@ -49,7 +48,8 @@ fn last_chunk(rest: &[u8]) -> (Chunk, u64) {
     (Chunk::load(&padded), (1 << rest.len()) - 1)
 }
 
-/// Bit i is the parity of bits 0…i: between an opening quote (set) and its closing one (clear).
+/// Bit i of the result is the parity of bits 0…i. For a quote mask, it is set from an opening quote up to, but not including,
+/// the closing one.
 #[inline(always)]
 pub(crate) fn prefix_xor(mut mask: u64) -> u64 {
     mask ^= mask << 1;
@@ -60,8 +60,8 @@ pub(crate) fn prefix_xor(mut mask: u64) -> u64 {
     mask ^ mask << 32
 }
 
-/// The bytes that a backslash before them escapes: those after an odd run of backslashes.
-/// `carry` says whether byte 0 is escaped by the chunk before, and is set for the next one.
+/// Returns the mask of escaped bytes: those after an odd number of backslashes. `carry` is whether the previous chunk escapes
+/// byte 0, and is updated for the next chunk.
 #[inline(always)]
 pub(crate) fn escaped(backslashes: u64, carry: &mut bool) -> u64 {
     if backslashes == 0 {
@@ -76,7 +76,7 @@ pub(crate) fn escaped(backslashes: u64, carry: &mut bool) -> u64 {
         rest &= !1;
     }
     *carry = false;
-    // Backslashes are rare enough to walk; a backslash that is escaped itself escapes nothing.
+    // Backslashes are rare enough to visit one by one. An escaped backslash escapes nothing.
     while rest != 0 {
         let at = rest.trailing_zeros();
         rest &= rest - 1;
@@ -90,8 +90,8 @@ pub(crate) fn escaped(backslashes: u64, carry: &mut bool) -> u64 {
     escaped
 }
 
-/// The first byte from `at` that ends a plain run inside a JSON string: a quote, a backslash or a control
-/// character; the length where there is none.
+/// Returns the offset of the first quote, backslash or control character at or after `at` in a JSON string, or the length if
+/// there is none.
 #[inline(always)]
 pub(crate) fn json_string_stop(bytes: &[u8], mut at: usize) -> usize {
     while let Some(block) = bytes.get(at..).and_then(|rest| rest.first_chunk::<16>()) {
@@ -139,7 +139,7 @@ mod tests {
         assert!(!carry);
         assert_eq!(escaped(1 << 63, &mut carry), 0);
         assert!(carry);
-        // The pair of the backslash before is byte 0, so only byte 1 escapes.
+        // Byte 0 is escaped by the previous chunk's backslash, so only byte 1 escapes.
         assert_eq!(escaped(0b11, &mut carry), 0b101);
     }
 

@@ -1,4 +1,4 @@
-//! The fields of one column of a text file, as the CSV and JSON tokenizers hand them to the column builders.
+//! The fields of one column of a text file, as passed from the CSV and JSON tokenizers to the column builders.
 
 use crate::Padded;
 use crate::parse::Reason;
@@ -8,35 +8,34 @@ pub(crate) enum Cell<'a> {
     Null,
     /// The column's default.
     Default,
-    /// A value, as text.
+    /// The text of a value.
     Text(&'a [u8]),
-    /// Text that the format itself cannot read.
+    /// Text that is invalid in the file format itself.
     Bad(&'a [u8], Reason),
 }
 
-/// What a glance at a field tells.
+/// The result of a quick check of a field.
 pub(crate) enum PeekedField<'a> {
-    /// Its text stands in the block as it is.
+    /// The text can be used directly from the block.
     Text(Padded<'a>),
     Null,
-    /// [`Cells::text`] has to tell.
+    /// The field needs [`Cells::text`].
     Other,
 }
 
 /// The fields of one column over a run of records.
 pub(crate) trait Cells {
-    /// Tells of a row what takes no look at the options; that is all of most fields.
+    /// Returns a function that classifies a row's field without consulting the format options. That is enough for most fields.
     fn peek<'s>(&'s self) -> impl Fn(usize) -> PeekedField<'s>;
-    /// How many.
     fn rows(&self) -> usize;
 
-    /// The text of a value: quotes and escapes are gone, a JSON string is its content, other JSON is as
-    /// written. `scratch` is where unescaped text may live.
+    /// Returns the text of a value, with quotes and escapes removed. A JSON string yields its content, and other JSON is
+    /// returned as written. Unescaped text may be stored in `scratch`.
     fn text<'s>(&'s self, row: usize, scratch: &'s mut Vec<u8>) -> Cell<'s>;
 
-    /// The value as JSON. For CSV and TSV this is [`Cells::text`], not yet checked.
+    /// Returns the value as JSON. For CSV and TSV, this is [`Cells::text`] without validation.
     fn json<'s>(&'s self, row: usize, scratch: &'s mut Vec<u8>) -> Cell<'s>;
 
-    /// Whether [`Cells::json`] has been checked already.
+    /// Whether the result of [`Cells::json`] is already validated.
     const JSON_IS_VALID: bool;
 }

@@ -1,10 +1,10 @@
-//! Text in any WHATWG encoding to UTF-8, as a stream.
+//! Streaming conversion from any WHATWG encoding to UTF-8.
 //!
-//! Comes in: bytes in pieces of any size. Goes out: UTF-8 in pieces, without a byte order mark. UTF-8
-//! under STRICT passes through unchanged and unchecked: the decoders check it where a field is used, so
-//! that a bad byte costs a row rather than the file. For the same end any other encoding under STRICT becomes
-//! `MALFORMED`, which is no UTF-8 either, where its bytes are no text; REPLACE puts U+FFFD. A byte order mark
-//! says more than the label does, so it wins over any label; that of UTF-8 goes with its own label anyway.
+//! Takes bytes in pieces of any size, and emits UTF-8 without a byte order mark. With STRICT, UTF-8 passes through unchanged
+//! and unchecked. The decoders validate each field that they use, so a bad byte rejects a row instead of the file. For the same
+//! reason, with STRICT, invalid bytes in other encodings become `MALFORMED`, which is invalid UTF-8 too. REPLACE substitutes
+//! U+FFFD. A byte order mark is more reliable than the encoding label and overrides any label. A UTF-8 mark is also removed
+//! when the label is UTF-8.
 
 use bytes::Bytes;
 use encoding_rs::{CoderResult, Decoder, DecoderResult, Encoding, UTF_8};
@@ -13,12 +13,12 @@ use stevedore_types::{Error, Result};
 
 /// The byte order mark of UTF-8.
 pub(crate) const BOM: &[u8] = b"\xef\xbb\xbf";
-/// What stands for bytes that are no text. It is in no UTF-8, so in no delimiter either.
+/// Replaces invalid bytes. It never occurs in UTF-8, so it cannot be part of a delimiter.
 const MALFORMED: u8 = 0xff;
-/// Text that is handed out at once.
+/// The amount of text emitted at once.
 const PIECE: usize = 256 << 10;
 
-/// The UTF-16 whose mark a text begins with: its bytes are in no UTF-8.
+/// Returns the UTF-16 variant whose byte order mark starts `head`. These bytes never occur in UTF-8.
 fn utf_16(head: &[u8]) -> Option<&'static Encoding> {
     Encoding::for_bom(head).map(|(encoding, _)| encoding).filter(|encoding| *encoding != UTF_8)
 }
@@ -31,26 +31,26 @@ fn encoding(label: &str) -> Result<&'static Encoding> {
     })
 }
 
-/// Checks the value of ENCODING.
+/// Validates the value of ENCODING.
 ///
 /// # Errors
-/// Invalid input that names the option.
+/// Invalid input. The error names the option.
 pub fn check_encoding(label: &str) -> Result<()> {
     encoding(label).map(|_| ())
 }
 
-/// The name of the encoding that a label stands for, as in `Big5`. Labels were checked.
+/// Returns the canonical name for an encoding label, such as `Big5`. The label must have been validated.
 pub(crate) fn encoding_name(label: &str) -> &'static str {
     Encoding::for_label_no_replacement(label.as_bytes()).unwrap_or(UTF_8).name()
 }
 
-/// Turns a stream to UTF-8.
+/// Converts a stream to UTF-8.
 pub struct Transcoder {
     label: String,
     strict: bool,
-    /// `None`: UTF-8 that passes through.
+    /// `None` for UTF-8 that passes through.
     decoder: Option<Decoder>,
-    /// The first bytes, while they may be a byte order mark (pass-through only).
+    /// The first bytes, buffered while they could still be a byte order mark (pass-through only).
     head: Option<Vec<u8>>,
     buffer: Vec<u8>,
 }
@@ -62,10 +62,10 @@ impl std::fmt::Debug for Transcoder {
 }
 
 impl Transcoder {
-    /// For an encoding label.
+    /// Creates a transcoder for an encoding label.
     ///
     /// # Errors
-    /// As [`check_encoding`].
+    /// Same as [`check_encoding`].
     pub fn new(label: &str, mode: EncodingErrorMode) -> Result<Self> {
         let encoding = encoding(label)?;
         let strict = mode == EncodingErrorMode::Strict;
@@ -83,8 +83,7 @@ impl Transcoder {
         })
     }
 
-    /// The next bytes as text, where they are text as they stand; else `None`, and
-    /// [`Transcoder::push`] takes them.
+    /// Returns the next bytes without copying if they need no conversion. On `None`, pass them to [`Transcoder::push`].
     pub fn pass(&mut self, input: &Bytes) -> Option<Bytes> {
         match &self.head {
             _ if self.decoder.is_some() => None,
@@ -97,10 +96,10 @@ impl Transcoder {
         }
     }
 
-    /// Takes bytes and hands out the text that they complete.
+    /// Consumes bytes and emits the text decoded so far.
     ///
     /// # Errors
-    /// Those of `each`.
+    /// Errors from `each`.
     pub fn push(&mut self, input: &[u8], each: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         if self.decoder.is_some() {
             return self.decode(input, false, each);
@@ -126,10 +125,10 @@ impl Transcoder {
         if rest.is_empty() { Ok(()) } else { each(rest) }
     }
 
-    /// Ends the stream. A character that is cut off is no text.
+    /// Ends the stream. A truncated character counts as invalid.
     ///
     /// # Errors
-    /// As [`Transcoder::push`].
+    /// Same as [`Transcoder::push`].
     pub fn finish(&mut self, each: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         if self.decoder.is_some() {
             return self.decode(&[], true, each);
@@ -150,7 +149,7 @@ impl Transcoder {
         self.buffer.resize(PIECE, 0);
         let mut filled = 0;
         loop {
-            // The last byte is left for MALFORMED.
+            // Reserve the last byte for MALFORMED.
             let space = &mut self.buffer[filled..PIECE - 1];
             let (result, read, written) = if self.strict {
                 decoder.decode_to_utf8_without_replacement(input, space, last)
@@ -169,7 +168,7 @@ impl Transcoder {
                 filled += 1;
             }
             let ended = result == DecoderResult::InputEmpty;
-            // A decoder wants room for its longest character.
+            // The decoder needs space for its longest character.
             if filled > 0 && (ended || filled + 64 > PIECE || result == DecoderResult::OutputFull) {
                 each(&self.buffer[..filled])?;
                 filled = 0;
@@ -181,16 +180,16 @@ impl Transcoder {
     }
 }
 
-/// The encoding of bytes that a detector has `guessed` one for. Where no byte outside of ASCII is part of a word, as in
-/// `£5`, the detector has no evidence, and the commonest encoding is the better guess.
+/// Refines the encoding that a detector `guessed`. If no non-ASCII byte is part of a word, as in `£5`, the detector has no
+/// evidence, and the most common encoding is a better guess.
 pub(crate) fn likely_encoding(guessed: &'static Encoding, bytes: &[u8]) -> &'static str {
     let is_letter = |byte: u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
     let in_word = |pair: &[u8]| !pair.is_ascii() && pair.iter().copied().all(is_letter);
     if bytes.windows(2).any(in_word) { guessed.name() } else { encoding_rs::WINDOWS_1252.name() }
 }
 
-/// The start of a file that is not valid UTF-8, decoded from the encoding that was detected for it. `None` if it is
-/// not valid in that one either, or is UTF-8 with a few damaged bytes.
+/// Decodes the start of a non-UTF-8 file with its detected encoding. Returns `None` if it is invalid in that encoding too, or
+/// is UTF-8 with a few damaged bytes.
 pub(crate) fn decode_legacy(label: &str, bytes: &[u8], is_whole: bool) -> Option<String> {
     let (mut valid, mut invalid) = (0, 0);
     for chunk in bytes.utf8_chunks() {
@@ -269,7 +268,7 @@ mod tests {
         for piece in [1, 2, 3, 100] {
             for (label, input, text) in [
                 ("gbk", &b"\xc4\xe3,\xff\xff\n\xba\xc3"[..], &b"\xe4\xbd\xa0,\xff\xff\n\xe5\xa5\xbd"[..]),
-                // The line ends though the character before it is cut off.
+                // The line break is kept even though the character before it is truncated.
                 ("gbk", b"a\x81\nb", b"a\xff\nb"),
                 ("utf-16le", b"a\0\0\xd8b\0", b"a\xffb"),
                 ("utf-16le", b"a\0b", b"a\xff"),

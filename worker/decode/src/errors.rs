@@ -1,18 +1,18 @@
-//! The sentences that row errors are made of.
+//! Builds the messages of row errors.
 //!
-//! Comes in: a value, the column it was meant for, a reason. Goes out: one line of text that names all
-//! three, with the value cut so that a huge field cannot fill a report. Never fails.
+//! Takes a value, its target column and a reason, and returns one line that names all three. The value is truncated, so that a
+//! huge field cannot flood a report. Never fails.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use stevedore_types::sql_type::SqlType;
 
-/// The number of characters of a value that a message shows.
+/// The maximum number of characters of a value that a message shows.
 pub const VALUE_CHARS: usize = 100;
 
-/// A value as messages show it: at most [`VALUE_CHARS`] characters, then `…`; control characters as
-/// escapes, so that a message stays one line.
+/// Formats a value for a message. Truncates it to [`VALUE_CHARS`] characters followed by `…`, and escapes control characters so
+/// that the message stays on one line.
 pub fn cut(value: &str) -> Cow<'_, str> {
     let plain = |text: &str| !text.bytes().any(|b| b < 0x20 || b == 0x7f);
     if value.len() <= VALUE_CHARS && plain(value) {
@@ -33,7 +33,7 @@ pub fn cut(value: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// The first names of a list, and how many there are where they are more.
+/// Lists the first few names, followed by the total count if there are more.
 pub fn some_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     const SHOWN: usize = 10;
     let all = names.len();
@@ -42,7 +42,7 @@ pub fn some_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     if all > SHOWN { format!("{shown}, … {all} in total") } else { shown }
 }
 
-/// `column 2 (b INT)`; the number counts from 1.
+/// `column 2 (b INT)`. The number is 1-based.
 pub fn column(number: usize, name: &str, ty: &SqlType) -> String {
     format!("column {number} ({name} {ty})")
 }
@@ -59,12 +59,12 @@ pub fn null_value(number: usize, name: &str, ty: &SqlType) -> String {
     format!("NULL is not allowed for column {number} ({name} {ty} NOT NULL)")
 }
 
-/// What is wrong with a value that an expression computes for a column: the column where the value and a type
-/// stand, as in [`invalid_value`], else before the reason: `column 2 (b INT): division by zero`.
+/// Adds the column to the error of an expression that computes its value. If the message has a value and a type, the result
+/// looks like [`invalid_value`]. Otherwise the column precedes the reason: `column 2 (b INT): division by zero`.
 pub fn for_column(message: &str, number: usize, name: &str, ty: &SqlType) -> String {
     match parts(message) {
         Parts { column: Some(_), .. } => message.to_owned(),
-        // What the parts leave between value and reason is the type.
+        // The text between the value and the reason is the type.
         Parts { value: Some(value), column: None, reason } => {
             let start = "invalid value '".len() + value.len() + "' for ".len();
             let end = message.len() - reason.len() - ": ".len();
@@ -80,20 +80,19 @@ pub fn missing_field(field: &str, number: usize, name: &str, ty: &SqlType) -> St
     format!("missing field '{}' for {}", cut(field), column(number, name, ty))
 }
 
-/// What a message says, part by part.
+/// The parts of a row error message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Parts<'a> {
-    /// The value, as shown.
+    /// The value as displayed.
     pub value: Option<&'a str>,
     /// The name and type of the column, as in `b INT`.
     pub column: Option<&'a str>,
-    /// What is wrong with it.
     pub reason: &'a str,
 }
 
-/// Takes a message of this module apart; of any other it is all reason.
+/// Splits a message built by this module into its parts. Any other message is returned whole as the reason.
 pub fn parts(message: &str) -> Parts<'_> {
-    // JSON elements are named by their number first.
+    // Messages for JSON elements start with the element number.
     let message = match message.strip_prefix("element ").and_then(|rest| rest.split_once(": ")) {
         Some((number, rest)) if number.bytes().all(|b| b.is_ascii_digit()) => rest,
         _ => message,
@@ -123,7 +122,7 @@ pub fn parts(message: &str) -> Parts<'_> {
     let Some(rest) = message.strip_prefix("invalid value '") else {
         return Parts { value: None, column: None, reason: message };
     };
-    // The value may hold anything, so the border is the first that a column or a type follows.
+    // The value may contain anything, so split at the first separator that is followed by a column or a type.
     for (end, border) in rest.match_indices("' for ") {
         let (value, target) = (rest.get(..end), rest.get(end + border.len()..).unwrap_or_default());
         let Some((target, reason)) = target.split_once(": ") else { continue };

@@ -1,13 +1,13 @@
-//! What decoders notice that rejects no row but that the user should know: dropped fields and lost precision.
+//! Collects warnings that reject no row but that the user should see: dropped fields and lost precision.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::errors::{cut, some_names};
 
-/// Names that are kept of each kind. Keys of JSON objects can be data, and so without number.
+/// The maximum number of names kept per kind. JSON keys can be data, so their number is unbounded.
 const MAX_NAMES: usize = 1000;
 
-/// Why values of a file are not in the table as they were.
+/// A way in which the loaded values differ from those in the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Finding {
     UnmatchedField,
@@ -70,7 +70,7 @@ impl Findings {
         }
     }
 
-    /// One note for each kind of finding.
+    /// Returns one note for each kind of finding.
     pub fn notes(&self) -> Vec<String> {
         let names = self.names();
         let found = Finding::ALL.iter().zip(names.iter()).filter(|(_, names)| !names.is_empty());

@@ -1,10 +1,8 @@
-//! From the bytes of files to Arrow batches of SQL types: decompression, charsets, record cutting,
-//! the decoders, and the casts.
+//! Decodes files into Arrow batches of SQL types: decompression, character sets, record splitting, format decoders and casts.
 //!
-//! Comes in: bytes in order (text) or a random-access reader (columnar formats) and a
-//! [`spec::DecodeSpec`]. Goes out: [`spec::DecodedBatch`]es whose rows know their place in the file, and
-//! the rows that were rejected. Everything here is synchronous CPU work that the caller schedules; it
-//! does no I/O of its own, holds no task and never panics on input.
+//! Takes a [`spec::DecodeSpec`] and either bytes in order (text formats) or a random-access reader (columnar formats). Returns
+//! the rejected rows and [`spec::DecodedBatch`]es that record each row's position in the file. Everything here is synchronous
+//! CPU work that the caller schedules. The crate does no I/O, owns no tasks, and never panics on input.
 
 pub mod arrow_ipc;
 pub mod avro;

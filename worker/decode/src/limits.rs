@@ -1,20 +1,19 @@
-//! Limits on what a text file may ask of memory and time, with the names under which an operator sets them.
+//! Limits on the memory and time that a text file may use, with the names of the operator's settings.
 //!
-//! Comes in: configured numbers. Goes out: settings that the decompressor and the block cutter obey; each
-//! error names the limit that was reached.
+//! The decompressor and the block splitter enforce them. Each error names the limit that was reached.
 
-/// What a compressed stream may grow to.
+/// Limits on the expansion of a compressed stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecompressLimits {
-    /// `max_decompressed_bytes`: bytes that one file may become.
+    /// `max_decompressed_bytes`: the maximum decompressed size of one file.
     pub max_output_bytes: u64,
-    /// `max_decompression_ratio`: output bytes for each input byte, once the output is past
+    /// `max_decompression_ratio`: the maximum output bytes per input byte, once the output exceeds
     /// [`DecompressLimits::RATIO_FLOOR`].
     pub max_ratio: u64,
 }
 
 impl DecompressLimits {
-    /// Output below this is never refused for its ratio.
+    /// The ratio limit does not apply to output below this size.
     pub const RATIO_FLOOR: u64 = 256 << 20;
 }
 
@@ -24,20 +23,20 @@ impl Default for DecompressLimits {
     }
 }
 
-/// How text is cut into blocks.
+/// Limits for splitting text into blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TextLimits {
-    /// Bytes of a block, about; a block holds at least one record, however large.
+    /// The approximate size of a block. A block always has at least one record, however large.
     pub block_bytes: usize,
-    /// `max_record_bytes`: the largest record.
+    /// `max_record_bytes`: the maximum size of a record.
     pub max_record_bytes: usize,
 }
 
 impl TextLimits {
-    /// Offsets within a block are 32 bits with flags in the top one, so records end below this.
+    /// A hard limit on record size. Offsets within a block are 32-bit, and the top bit holds flags.
     pub const LARGEST_RECORD: usize = 1 << 30;
 
-    /// The limit on records in force.
+    /// The effective limit on record size.
     pub fn record_bytes(&self) -> usize {
         self.max_record_bytes.clamp(1, Self::LARGEST_RECORD)
     }

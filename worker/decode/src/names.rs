@@ -1,6 +1,6 @@
-//! Names that columns of files get where they have none, or none that means anything.
+//! Generates names for file columns that have no name, or no meaningful one.
 
-/// Gives columns without a name one that no other has: `c1` for the first column, as for CSV without a header.
+/// Gives each unnamed column a unique name, such as `c1` for the first column, as in CSV without a header.
 pub fn name_unnamed<'a>(names: impl Iterator<Item = &'a mut String>) {
     let mut names: Vec<&mut String> = names.collect();
     for place in 0..names.len() {
@@ -15,18 +15,17 @@ pub fn name_unnamed<'a>(names: impl Iterator<Item = &'a mut String>) {
     }
 }
 
-/// Whether the columns of an ORC file have the names that Hive gave them before it wrote those of the table: `_col0`,
-/// `_col1`, ….
+/// Whether an ORC file has the placeholder names that old Hive versions wrote instead of the table's: `_col0`, `_col1`, ….
 pub fn are_of_old_hive<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
     let mut names = names.into_iter().enumerate().peekable();
     names.peek().is_some()
         && names.all(|(place, name)| name.strip_prefix("_col").is_some_and(|n| n == place.to_string()))
 }
 
-/// The names that the field without a name of JSON records may get, since those have no order.
+/// Candidate names for an unnamed JSON field. They are fixed because JSON fields have no position.
 pub(crate) const UNNAMED_FIELD: [&str; 2] = ["c1", "c1_2"];
 
-/// As [`name_unnamed`], for the fields of JSON records.
+/// Like [`name_unnamed`], for the fields of JSON records.
 pub fn name_unnamed_field<'a>(names: impl Iterator<Item = &'a mut String>) {
     let mut names: Vec<&mut String> = names.collect();
     let Some(place) = names.iter().position(|name| name.is_empty()) else { return };

@@ -1,11 +1,11 @@
 //! A value together with the bytes that follow it in its buffer.
 //!
-//! Reading or copying a fixed number of bytes and dropping what is too much takes no loop over the value's length, whose end
-//! the CPU would guess wrong every few rows. Nothing is read beyond the buffer: values near its end go the exact way.
+//! Reading or copying a fixed number of bytes and discarding the excess avoids a loop over the value's length, whose exit the
+//! CPU would mispredict every few rows. Nothing is read beyond the buffer: values near its end take an exact-length path.
 
 use std::ops::Range;
 
-/// A value, and what follows it.
+/// A value and the bytes that follow it.
 #[derive(Debug, Clone, Copy)]
 pub struct Padded<'a> {
     rest: &'a [u8],
@@ -13,25 +13,25 @@ pub struct Padded<'a> {
 }
 
 impl<'a> Padded<'a> {
-    /// The value that lies in a range of the buffer.
+    /// Creates the value for a range of the buffer.
     #[inline(always)]
     pub fn new(buffer: &'a [u8], value: Range<usize>) -> Self {
         Self { rest: &buffer[value.start..], len: value.end - value.start }
     }
 
-    /// The value alone.
+    /// The value without padding.
     #[inline(always)]
     pub fn bytes(self) -> &'a [u8] {
         &self.rest[..self.len]
     }
 
-    /// `N` bytes that begin with the whole value, and its length.
+    /// Returns `N` bytes that start with the whole value, and the value's length.
     #[inline(always)]
     pub(crate) fn within<const N: usize>(self) -> Option<(&'a [u8; N], usize)> {
         self.rest.first_chunk().filter(|_| self.len <= N).map(|bytes| (bytes, self.len))
     }
 
-    /// Its first 24 bytes, with zeros for those that it lacks.
+    /// The first 24 bytes of the value, zero-padded.
     #[inline(always)]
     pub fn head(self) -> [u64; 3] {
         static MASKS: [[u8; 24]; 2] = [[0xff; 24], [0; 24]];

@@ -1,4 +1,4 @@
-//! What a decoder is asked for and what it answers.
+//! The input and output types of decoders.
 
 use std::sync::Arc;
 
@@ -16,11 +16,11 @@ use crate::parse::notation::Notation;
 /// Where the values of an output column come from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ColumnSource {
-    /// The n-th field of a record, from 0 (CSV, TSV).
+    /// The field at this 0-based position (CSV, TSV).
     Position(usize),
-    /// The field of this name (of CSV and TSV under PARSE_HEADER only); any case unless the spec says otherwise.
+    /// The field with this name, ignoring case unless the spec is case-sensitive. CSV and TSV require PARSE_HEADER.
     Name(String),
-    /// The whole record as a VARIANT with sorted keys (`$1` of named formats).
+    /// The whole record as a VARIANT with sorted keys (`$1` in formats with named fields).
     WholeRow,
 }
 
@@ -29,55 +29,54 @@ pub enum ColumnSource {
 pub struct OutputColumn {
     /// Name in the batch and in row errors (`for column 2 (b INT)`).
     pub name: String,
-    /// Type of the values. Text formats parse straight into it; columnar ones cast to it.
-    /// `None`: the file's own type (Parquet, ORC, Avro, Arrow previews); VARCHAR for CSV and TSV, VARIANT for NDJSON and JSON.
+    /// The type of the values. Text formats parse directly into it, and columnar formats cast to it.
+    /// `None` means the file's own type (Parquet, ORC, Avro, Arrow previews), VARCHAR for CSV and TSV, and VARIANT for NDJSON
+    /// and JSON.
     pub ty: Option<SqlType>,
-    /// Where it comes from.
     pub source: ColumnSource,
-    /// Whether NULL is allowed; a NULL elsewhere rejects the row.
+    /// Whether NULL is allowed. If not, a NULL rejects the row.
     pub nullable: bool,
-    /// Whether the target column has a DEFAULT. Where an option says FIELD_DEFAULT, rows that need it
-    /// are marked in [`DecodedBatch::defaulted`] (their value is NULL, the NOT NULL check is left to
-    /// whoever fills the default in); without a default the value is NULL.
+    /// Whether the target column has a DEFAULT. With a FIELD_DEFAULT option, rows that need it are marked in
+    /// [`DecodedBatch::defaulted`]. Their value is NULL, and the code that fills in the default must check NOT NULL. Without a
+    /// default, the value is just NULL.
     pub has_default: bool,
 }
 
-/// What the columns of a file are held against before it is read, where its format says them. Files with others
-/// are bad data.
+/// The columns that a file must have, checked before reading if its format has a schema. A mismatch is bad data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExpectedColumns {
-    /// These and no others, in order: what a transform was compiled for.
+    /// Exactly these columns, in order. A transform was compiled for them.
     Same(Vec<(String, SqlType)>),
-    /// The types wanted are those of another file. Each column wanted must be read as its type without a change
-    /// to any value.
+    /// The requested types come from another file. Each requested column must be readable as its type without changing any
+    /// value.
     Shared {
         /// The name of that file.
         of: String,
-        /// The names of its columns, where a file may have no others.
+        /// That file's column names, if other files must not have additional columns.
         all: Option<Vec<String>>,
     },
 }
 
-/// What to do about files whose columns differ.
+/// The hint for files whose columns differ.
 pub(crate) const MERGE_HINT: &str = "set MISSING_FIELD_AS = FIELD_DEFAULT in the file format to merge the columns of all files, or select \
      only files that have the same columns";
 
 /// Settings of casts that come from the session or the statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CastOptions {
-    /// IANA time zone that text without a zone is read in.
+    /// The IANA time zone for strings that specify none.
     pub timezone: String,
     /// `numeric_cast_option = 'truncate'`: decimals become integers by truncation rather than rounding half away from zero.
     pub truncate: bool,
-    /// DISABLE_VARIANT_CHECK: text that is no JSON becomes NULL rather than an error.
+    /// DISABLE_VARIANT_CHECK: invalid JSON becomes NULL instead of an error.
     pub invalid_json_as_null: bool,
     /// LOSSLESS: a value that its type would change is an error. See [`crate::parse::lossless`].
     pub lossless: bool,
-    /// How numbers and dates are written in text that is cast. Fields of files go by their format.
+    /// How numbers and dates are written in strings that are cast. File fields use their format's settings instead.
     pub notation: Notation,
     /// How numbers become timestamps.
     pub epochs: Epochs,
-    /// Schema evolution chose the type. Under `lossless`, not even a FLOAT rounds a fraction then.
+    /// Whether schema evolution inferred the type. If so, `lossless` forbids rounding a fraction even for FLOAT.
     pub inferred: bool,
 }
 
@@ -100,56 +99,55 @@ impl Default for CastOptions {
 pub struct DecodeSpec {
     /// The format and all its options.
     pub format: FileFormat,
-    /// The columns wanted, in the order of the batch. Others are not parsed.
+    /// The requested columns, in batch order. Other columns are not parsed.
     pub columns: Vec<OutputColumn>,
-    /// The numbers of the columns in row errors, from 1; empty: their places in `columns`.
+    /// The 1-based column numbers for row errors. If empty, positions in `columns` are used.
     pub numbers: Vec<usize>,
-    /// CSV and TSV without PARSE_HEADER: the number of fields a record must have (ERROR_ON_COLUMN_COUNT_MISMATCH);
-    /// `None`: any.
+    /// For CSV and TSV without PARSE_HEADER, the required number of fields per record (ERROR_ON_COLUMN_COUNT_MISMATCH). `None`
+    /// accepts any number.
     pub record_fields: Option<usize>,
-    /// Where a table takes columns by their names: all that it has. Other columns of a file are reported: those of CSV
-    /// and TSV by [`crate::text::BlockDecoder::left_out`], those of other formats in `findings`.
+    /// All column names of the table, if columns are matched by name. A file's other columns are reported by
+    /// [`crate::text::BlockDecoder::left_out`] for CSV and TSV, and in `findings` for other formats.
     pub table: Option<Arc<Vec<String>>>,
-    /// Text formats: one column with the list of each record's fields as they are (of JSON the record)
-    /// instead of `columns`; what inference looks at.
+    /// For text formats, replaces `columns` with one column that lists each record's raw fields (for JSON, the whole record).
+    /// Used by schema inference.
     pub raw_records: bool,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
-    /// The columns are those that a table takes from files by their names: a file that has none of them is an error,
-    /// whatever MISSING_FIELD_AS says, and ORC files of old Hive, which name no column, go by position.
+    /// Whether the columns are a table's columns, matched by name. If so, a file that has none of them is an error regardless
+    /// of MISSING_FIELD_AS, and ORC files from old Hive versions, which have no column names, are matched by position.
     pub of_table: bool,
-    /// The columns are all that the table takes: a nullable one that is missing is its default, whatever
-    /// MISSING_FIELD_AS says, and a field of NDJSON or JSON that is none of them ends the file as invalid input.
+    /// Whether the columns are all that the table accepts. If so, a missing nullable column gets its default regardless of
+    /// MISSING_FIELD_AS, and an unknown NDJSON or JSON field fails the file as invalid input.
     pub evolves: bool,
-    /// Names of columns of which the path of the file may say the value: a missing one is marked as defaulted, whatever
-    /// MISSING_FIELD_AS says.
+    /// Columns whose value may come from the file's path. If missing, they are marked as defaulted regardless of
+    /// MISSING_FIELD_AS.
     pub said_elsewhere: Vec<String>,
-    /// NDJSON and JSON: the types are what a sample showed, and nobody asked for them. A value that would have made
-    /// the sample show a wider one rejects its row, where a cast would change it in silence.
+    /// For NDJSON and JSON, whether the types were inferred from a sample instead of requested. If so, a value that needs a
+    /// wider type rejects its row instead of being silently changed by a cast.
     pub sampled: bool,
-    /// What each file's columns must be besides castable to the types wanted.
+    /// Requirements on each file's columns, besides being castable to the requested types.
     pub expected: Option<Arc<ExpectedColumns>>,
-    /// Settings of casts.
     pub cast: CastOptions,
-    /// Settings of casts for each of `columns`, in the time zone of `cast`; empty: `cast` for all.
+    /// Cast settings for each of `columns`, with the same time zone as `cast`. If empty, `cast` applies to all.
     pub column_casts: Vec<CastOptions>,
     /// Collects the notes of a load.
     pub findings: Option<Arc<Findings>>,
-    /// Rows a batch, at most (default 8192).
+    /// The maximum number of rows per batch (default 8192).
     pub batch_rows: usize,
     /// Deepest JSON nesting accepted (default 128).
     pub max_nesting: usize,
-    /// The largest page of a Parquet file or block of an Avro file, decompressed, bytes.
+    /// The maximum decompressed size in bytes of a Parquet page or Avro block.
     pub max_block_bytes: usize,
 }
 
 impl DecodeSpec {
     /// The default of `max_block_bytes`. Common writers stay below 100 MB.
     pub const MAX_BLOCK_BYTES: usize = 128 << 20;
-    /// Memory that a batch may take, about, whatever `batch_rows` says. A single row may take more.
+    /// The approximate memory limit of a batch, regardless of `batch_rows`. A single row may exceed it.
     pub const BATCH_BYTES: usize = 8 << 20;
 
-    /// The default limits for a format and columns.
+    /// Creates a spec with the default limits.
     pub fn new(format: FileFormat, columns: Vec<OutputColumn>) -> Self {
         Self {
             format,
@@ -173,12 +171,13 @@ impl DecodeSpec {
         }
     }
 
-    /// Whether a file that has none of the columns is an error. What a table takes over from its files is there.
+    /// Whether a file that has none of the columns is an error. With schema evolution it is not, because the table adopts the
+    /// file's columns.
     pub fn must_share(&self) -> bool {
         self.of_table && !self.evolves && !self.columns.is_empty()
     }
 
-    /// That a file has none of the columns of its table; `names` are those that it has.
+    /// The error for a file that has none of the table's columns. `names` are the file's columns.
     pub fn nothing_shared<'a>(&self, names: impl ExactSizeIterator<Item = &'a str>) -> Error {
         let wanted = self.columns.iter().map(|column| match &column.source {
             ColumnSource::Name(name) => name.as_str(),
@@ -194,26 +193,26 @@ impl DecodeSpec {
         )
     }
 
-    /// Whether a record or file without a column is an error.
+    /// Whether it is an error if a record or file lacks this column.
     pub(crate) fn is_required(&self, column: &OutputColumn) -> bool {
         self.format.missing_field_as == MissingFieldAs::Error
             && !(self.evolves && column.nullable)
             && !self.said_elsewhere.contains(&column.name)
     }
 
-    /// Whether rows without the column are marked as defaulted; else they are NULL.
+    /// Whether rows that lack the column are marked as defaulted instead of NULL.
     pub(crate) fn missing_is_default(&self, column: &OutputColumn) -> bool {
         self.evolves
             || self.format.missing_field_as == MissingFieldAs::FieldDefault
             || self.said_elsewhere.contains(&column.name)
     }
 
-    /// The settings of the casts into the n-th column.
+    /// The cast settings for the n-th column.
     pub fn cast_of(&self, index: usize) -> &CastOptions {
         self.column_casts.get(index).unwrap_or(&self.cast)
     }
 
-    /// Whether a field is named like a column of the table that the statement's column list omits.
+    /// Whether a field matches a table column that the statement's column list omits.
     pub(crate) fn is_omitted(&self, field: &str) -> bool {
         let Some(table) = self.table.as_ref().filter(|table| table.len() > self.columns.len()) else {
             return false;
@@ -222,7 +221,7 @@ impl DecodeSpec {
         table.iter().any(same) && !self.columns.iter().any(|column| same(&column.name))
     }
 
-    /// Reports a field of a file that no column took, where a table takes columns by their names.
+    /// Reports a file's field that matched no column, if columns are matched to a table by name.
     pub(crate) fn report_unmatched(&self, field: &str) {
         if self.table.is_some() && !self.is_omitted(field) {
             self.report(Finding::UnmatchedField, field);
@@ -235,7 +234,7 @@ impl DecodeSpec {
         }
     }
 
-    /// The number that row errors give to the n-th column.
+    /// The number that row errors show for the n-th column.
     pub fn number(&self, index: usize) -> usize {
         self.numbers.get(index).copied().unwrap_or(index + 1)
     }
@@ -255,46 +254,44 @@ impl DecodeSpec {
     }
 }
 
-/// A row that was rejected. The text is one sentence, as in
-/// `invalid value 'b' for column 1 (b INT): invalid digit`; values are cut at 100 characters.
+/// A rejected row. The message is one sentence, such as `invalid value 'b' for column 1 (b INT): invalid digit`. Values are
+/// truncated to 100 characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowError {
-    /// Text formats: the physical line at which the record starts, from 1 within the file (or part).
-    /// Columnar formats: the row, from 1 within the file.
+    /// For text formats, the 1-based physical line on which the record starts within the file or part.
+    /// For columnar formats, the 1-based row within the file.
     pub line: u64,
-    /// The row within the file (or part), from 0, rejected rows counted.
+    /// The 0-based row within the file or part, counting rejected rows.
     pub row: u64,
-    /// What is wrong.
     pub message: String,
 }
 
 impl RowError {
-    /// JSON: people find an element by its number, which the message then begins with.
+    /// Prefixes the message with the JSON element's number, which is how users find the element.
     pub fn name_element(&mut self) {
         self.message.insert_str(0, &format!("element {}: ", self.row + 1));
     }
 }
 
-/// Some rows of one file, in file order.
+/// A batch of rows from one file, in file order.
 #[derive(Debug, Clone)]
 pub struct DecodedBatch {
-    /// The good rows. All fields are nullable.
+    /// The accepted rows. All fields are nullable.
     pub batch: RecordBatch,
-    /// For each row of `batch`: its number within the file (or part), from 0, rejected rows counted
-    /// (`metadata$file_row_number`).
+    /// For each row of `batch`, its 0-based number within the file or part, counting rejected rows (`metadata$file_row_number`).
     pub row_numbers: Vec<u64>,
-    /// For each row of `batch`: the line (as [`RowError::line`]), so that a later cast error names it.
+    /// For each row of `batch`, its line (see [`RowError::line`]), so that a later cast error can report it.
     pub lines: Vec<u64>,
-    /// For each column: the rows whose value is to be the column's default, if any.
+    /// For each column, the rows that should get the column's default, if any.
     pub defaulted: Vec<Option<BooleanArray>>,
     /// The rejected rows, in order.
     pub errors: Vec<RowError>,
-    /// Bytes of input (as stored, before decompression) that this batch stands for; for progress.
+    /// The input bytes (before decompression) attributed to this batch, for progress reporting.
     pub input_bytes: u64,
 }
 
 impl DecodedBatch {
-    /// Memory that it holds, about.
+    /// Approximate memory use.
     pub fn memory_bytes(&self) -> usize {
         let numbers = size_of::<u64>() * (self.row_numbers.len() + self.lines.len());
         let defaulted = self.defaulted.iter().flatten().map(|marked| marked.len() / 8).sum::<usize>();
@@ -304,14 +301,14 @@ impl DecodedBatch {
     }
 }
 
-/// The rows of several files that were decoded together, all of them good.
+/// The rows of several files that were decoded together, none of which was rejected.
 #[derive(Debug)]
 pub struct JoinedRows {
-    /// Their lines and row numbers are those of no file.
+    /// The lines and row numbers in these batches do not refer to any individual file.
     pub batches: Vec<DecodedBatch>,
     /// How many rows each file has.
     pub rows: Vec<u64>,
 }
 
-/// Takes batches, and breaks off where it has enough of them.
+/// A callback that receives batches, and returns `Break` when it has enough.
 pub type EachBatch<'a> = dyn FnMut(DecodedBatch) -> stevedore_types::Result<std::ops::ControlFlow<()>> + 'a;

@@ -1,9 +1,8 @@
 //! Distances between VECTOR values.
 //!
-//! Comes in: two arrays of vectors (fixed-size lists, or lists as literals give them) of 32- or 64-bit
-//! floats; one of them may have a single row, which is then compared with every row of the other. Goes
-//! out: a FLOAT per row, NULL where a vector or one of its elements is NULL. Vectors of different
-//! dimensions are an error of the query.
+//! Takes two arrays of vectors of 32- or 64-bit floats, as fixed-size lists or as the lists that literals produce. One array
+//! may have a single row, which is compared with every row of the other. Returns a FLOAT per row, or NULL if a vector or one of
+//! its elements is NULL. Vectors of different dimensions fail the query.
 
 use arrow::array::{
     Array, ArrayRef, AsArray, FixedSizeListArray, Float32Array, GenericListArray, OffsetSizeTrait,
@@ -12,10 +11,10 @@ use arrow::compute;
 use arrow::datatypes::{DataType, Float32Type};
 use stevedore_types::error::{Error, Result};
 
-/// 1 − the cosine of the angle; NaN where a vector is all zeros.
+/// 1 − the cosine of the angle, or NaN if a vector is all zeros.
 ///
 /// # Errors
-/// Where dimensions, row counts or types do not fit.
+/// The dimensions, row counts or types do not match.
 pub fn cosine_distance(left: &ArrayRef, right: &ArrayRef) -> Result<Float32Array> {
     distance("cosine_distance", left, right, |a, b| {
         let mut dot = [0f32; LANES];
@@ -26,7 +25,7 @@ pub fn cosine_distance(left: &ArrayRef, right: &ArrayRef) -> Result<Float32Array
             aa[lane] += x * x;
             bb[lane] += y * y;
         });
-        // Rounding may lead out of the range; NaN stays.
+        // Rounding may push the result out of range. NaN is preserved.
         (1.0 - sum(&dot) / (sum(&aa).sqrt() * sum(&bb).sqrt())).clamp(0.0, 2.0)
     })
 }
@@ -34,7 +33,7 @@ pub fn cosine_distance(left: &ArrayRef, right: &ArrayRef) -> Result<Float32Array
 /// The sum of the absolute differences.
 ///
 /// # Errors
-/// As [`cosine_distance`].
+/// Same as [`cosine_distance`].
 pub fn l1_distance(left: &ArrayRef, right: &ArrayRef) -> Result<Float32Array> {
     distance("l1_distance", left, right, |a, b| {
         let mut total = [0f32; LANES];
@@ -46,7 +45,7 @@ pub fn l1_distance(left: &ArrayRef, right: &ArrayRef) -> Result<Float32Array> {
 /// The Euclidean distance.
 ///
 /// # Errors
-/// As [`cosine_distance`].
+/// Same as [`cosine_distance`].
 pub fn l2_distance(left: &ArrayRef, right: &ArrayRef) -> Result<Float32Array> {
     distance("l2_distance", left, right, |a, b| {
         let mut total = [0f32; LANES];
@@ -107,11 +106,11 @@ fn distance(
     Ok(Float32Array::from(values))
 }
 
-/// An array of vectors seen as one run of floats.
+/// An array of vectors, viewed as one flat run of floats.
 struct Vectors {
     array: ArrayRef,
     values: Float32Array,
-    /// Where each row starts; one more than rows.
+    /// The start offset of each row, plus the end of the last.
     offsets: Vec<usize>,
 }
 

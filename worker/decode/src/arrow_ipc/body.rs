@@ -1,8 +1,8 @@
-//! The buffers of a message: what is claimed of them checked, those that are wanted decompressed.
+//! Validates the buffers that a message declares, and decompresses the ones that are needed.
 //!
-//! The library takes memory for what compressed buffers claim to be, and does not bound what LZ4 makes of
-//! them. So buffers are decompressed here, into one body, each behind the mark of a buffer that is not
-//! compressed, and the places of the buffers in the metadata are set to where they are now.
+//! The Arrow library allocates whatever size a compressed buffer declares, and does not limit the output of LZ4. So this module
+//! decompresses the buffers into one new body, prefixes each with the "not compressed" marker, and updates the buffer offsets
+//! in the metadata.
 
 use std::collections::VecDeque;
 use std::io::Read;
@@ -15,32 +15,32 @@ use stevedore_types::error::{Error, Result};
 
 use super::message::{damaged, has_union_validity, parse};
 
-/// Entries that an array may claim, however few bytes there are: NULLs take none.
+/// The number of entries that an array may declare regardless of the body size, because NULLs take no bytes.
 const FREE_ENTRIES: u64 = 1 << 24;
-/// Where buffers begin: any array may lie there.
+/// Buffer alignment that suits every array type.
 const ALIGNMENT: usize = 64;
-/// What stands before a compressed buffer: its size once decompressed.
+/// Size of the prefix that holds a compressed buffer's uncompressed length.
 const SIZE_BYTES: usize = 8;
-/// In its place: the buffer is as it is.
+/// The prefix value that marks a buffer as not compressed.
 const AS_IT_IS: i64 = -1;
 
-/// A message whose buffers can be used as they are.
+/// A message whose buffers need no decompression.
 #[derive(Debug)]
 pub(super) struct Unpacked {
     pub(super) metadata: Bytes,
     pub(super) body: Buffer,
 }
 
-/// A buffer of a message: where it is, and where it goes.
+/// The location of a buffer in the message body, and its size in the new body.
 struct BufferLocation {
     from: usize,
     length: usize,
-    /// Bytes once decompressed, behind the mark; `None`: it is not wanted.
+    /// Uncompressed size without the prefix, or `None` if the buffer is not needed.
     size: Option<usize>,
 }
 
-/// Checks the record batch of a message (of rows or a dictionary) and decompresses its buffers. `wanted`
-/// says for each buffer whether it will be looked at; `None`: all are.
+/// Validates the record batch of a message (rows or a dictionary) and decompresses its buffers. `wanted` has a flag for each
+/// buffer that will be read; `None` means all of them.
 pub(super) fn unpack(
     metadata: &[u8],
     body: Bytes,
@@ -110,7 +110,7 @@ pub(super) fn unpack(
         second.copy_from_slice(&(length as i64).to_le_bytes());
     }
     let metadata = Bytes::from(patched);
-    // Tables of hostile metadata may overlap: what was written may have changed more than it should.
+    // Tables in malicious metadata may overlap, so patching the offsets may have changed other fields. Validate again.
     let body: Buffer = unpacked.into();
     {
         let message = parse(&metadata, part)?;
@@ -121,15 +121,14 @@ pub(super) fn unpack(
     Ok(Unpacked { metadata, body })
 }
 
-/// Checks what a record batch claims of which no buffer is looked at, so that it does not claim more rows than
-/// there can be.
+/// Validates a record batch whose buffers are not read, so that it cannot declare more rows than its size allows.
 pub(super) fn check_claims(metadata: &[u8], body: &[u8], limit: u64, part: &str) -> Result<()> {
     let message = parse(metadata, part)?;
     let batch = batch_of(&message).ok_or_else(|| damaged(part, "it has no record batch"))?;
     check(&batch, body, part)?;
     let mut bytes = body.len() as u64;
     if batch.compression().is_some() {
-        // As large as its buffers say that they are, which may be no more than what could be read.
+        // Use the sizes that the buffers declare, up to the amount that could be read.
         let claimed = |buffer: &ipc::Buffer| {
             let from = buffer.offset() as usize;
             let size = body[from..from + buffer.length() as usize].first_chunk::<SIZE_BYTES>()?;
@@ -157,7 +156,7 @@ fn batch_of<'a>(message: &ipc::Message<'a>) -> Option<ipc::RecordBatch<'a>> {
     }
 }
 
-/// Every buffer lies within the body.
+/// Checks that every buffer is inside the body.
 fn check(batch: &ipc::RecordBatch<'_>, body: &[u8], part: &str) -> Result<()> {
     let within = |buffer: &ipc::Buffer| {
         let (offset, length) = (u64::try_from(buffer.offset()).ok()?, u64::try_from(buffer.length()).ok()?);
@@ -169,7 +168,7 @@ fn check(batch: &ipc::RecordBatch<'_>, body: &[u8], part: &str) -> Result<()> {
     Ok(())
 }
 
-/// No array claims more entries than so many bytes can hold.
+/// Checks that no array declares more entries than `bytes` can hold.
 fn check_entries(batch: &ipc::RecordBatch<'_>, bytes: u64, part: &str) -> Result<()> {
     let most = FREE_ENTRIES.max(bytes.saturating_mul(8));
     let lengths = batch.nodes().into_iter().flatten().map(|node| (node.length(), node.null_count()));
@@ -181,7 +180,7 @@ fn check_entries(batch: &ipc::RecordBatch<'_>, bytes: u64, part: &str) -> Result
     Ok(())
 }
 
-/// Decompresses a buffer into exactly the bytes that it claims to be.
+/// Decompresses a buffer, which must produce exactly its declared size.
 fn decompress(codec: CompressionType, stored: &[u8], out: &mut [u8]) -> Result<(), String> {
     let (claimed, packed) = stored.split_at(SIZE_BYTES);
     if claimed == AS_IT_IS.to_le_bytes() {
@@ -208,7 +207,7 @@ fn decompress(codec: CompressionType, stored: &[u8], out: &mut [u8]) -> Result<(
     }
 }
 
-/// For each buffer of a batch, whether it is of a column that is read.
+/// Returns, for each buffer of a batch, whether it belongs to a column that is read.
 pub(super) fn wanted_buffers(
     batch: &ipc::RecordBatch<'_>,
     schema: &Schema,
@@ -227,7 +226,7 @@ pub(super) fn wanted_buffers(
     wanted
 }
 
-/// How many buffers a column has; `most` at the most.
+/// Returns the number of buffers in a column, capped at `most`.
 fn count(field: &Field, variadic: &mut VecDeque<i64>, version: MetadataVersion, most: usize) -> usize {
     let mut child = |field: &Field| count(field, variadic, version, most);
     let count = match field.data_type() {

@@ -1,4 +1,4 @@
-//! The footer of a file: where its messages are.
+//! Reads the footer of an Arrow file, which lists the locations of its messages.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use super::message::{
 };
 use crate::errors::cut;
 
-/// How many bytes of the end to look at first: enough for the footers of most files.
+/// The number of trailing bytes to fetch first. This covers the footer of most files.
 pub const TAIL_BYTES: u64 = 64 * 1024;
 const MAGIC: &[u8; 6] = b"ARROW1";
-/// The end of every file: the length of the footer and the magic.
+/// Every file ends with the footer length and the magic bytes.
 const END_BYTES: usize = 4 + MAGIC.len();
 
-/// What the end of a file gives.
+/// The result of reading the end of a file.
 #[derive(Debug)]
 pub enum Tail {
-    /// All that is needed.
+    /// The footer was complete.
     Ready(FileLayout),
-    /// So many bytes of the end are needed.
+    /// This many trailing bytes are needed.
     Need(u64),
 }
 
-/// Where the messages of a file are, and its schema.
+/// The schema of a file and the locations of its messages.
 #[derive(Debug, Clone)]
 pub struct FileLayout {
     schema: SchemaRef,
@@ -36,44 +36,43 @@ pub struct FileLayout {
     batches: Vec<BatchLocation>,
 }
 
-/// A message of a file.
+/// The location of a message in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchLocation {
-    /// Its number among those of its kind, from 1.
+    /// The 1-based number among messages of the same kind.
     number: u64,
-    /// Its bytes: frame, metadata, body.
+    /// The byte range of the frame, metadata and body.
     pub range: Range<u64>,
-    /// The bytes of frame and metadata.
+    /// The size of the frame and metadata in bytes.
     metadata: u64,
 }
 
 impl BatchLocation {
-    /// The bytes that say what the message is.
+    /// The byte range of the frame and metadata.
     pub fn metadata_range(&self) -> Range<u64> {
         self.range.start..self.range.start + self.metadata
     }
 
-    /// How many of its kind come before it.
+    /// The 0-based index among messages of the same kind.
     pub fn index(&self) -> usize {
         self.number as usize - 1
     }
 
-    /// The bytes of the whole message.
+    /// The size of the whole message.
     pub fn bytes(&self) -> u64 {
         self.range.end - self.range.start
     }
 }
 
-/// What the metadata of a record batch says.
+/// Information from the metadata of a record batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHead {
-    /// How many rows it has.
     pub rows: u64,
-    /// What it may be expected to take in memory.
+    /// Estimated memory use in bytes.
     pub memory: u64,
 }
 
-/// What a record batch of so many bytes may be expected to take in memory.
+/// Estimates the memory use of a record batch whose stored size is `bytes`.
 pub(super) fn memory_of(bytes: u64, metadata: &[u8]) -> u64 {
     let compressed = parse(metadata, "").ok().is_some_and(|message| {
         message.header_as_record_batch().is_some_and(|batch| batch.compression().is_some())
@@ -84,7 +83,7 @@ pub(super) fn memory_of(bytes: u64, metadata: &[u8]) -> u64 {
 /// Reads the footer from the last bytes of a file of `size` bytes.
 ///
 /// # Errors
-/// Bad data that says why this is not an Arrow file; not supported for what cannot be read.
+/// Bad data, with the reason, if this is not an Arrow file. Unsupported for variants that cannot be read.
 pub fn read_tail(size: u64, tail: &[u8]) -> Result<Tail> {
     let not_arrow = |why: &str| Error::bad_data(format!("not an Arrow file: {why}"));
     if tail.starts_with(b"FEA1") || tail.ends_with(b"FEA1") {
@@ -118,7 +117,7 @@ pub fn read_tail(size: u64, tail: &[u8]) -> Result<Tail> {
     Ok(Tail::Ready(FileLayout { schema, dictionaries, batches }))
 }
 
-/// The messages of a footer; `None` where one does not lie within the file.
+/// Returns the message locations in a footer, or `None` if one is outside the file.
 fn places(blocks: Option<Vec<ipc::Block>>, end: u64) -> Option<Vec<BatchLocation>> {
     let mut places = Vec::new();
     for (number, block) in (1..).zip(blocks.into_iter().flatten()) {
@@ -135,7 +134,7 @@ fn places(blocks: Option<Vec<ipc::Block>>, end: u64) -> Option<Vec<BatchLocation
     Some(places)
 }
 
-/// A message taken apart.
+/// A message split into its parts.
 struct Whole {
     kind: Kind,
     metadata: Bytes,
@@ -154,7 +153,7 @@ fn split(place: &BatchLocation, bytes: &Bytes, part: &str) -> Result<Whole> {
     let head = head(&metadata, part)?;
     let body = bytes.slice(metadata_end..);
     let length = usize::try_from(head.body).unwrap_or(usize::MAX);
-    // Of a message whose metadata alone was fetched, the body is not there.
+    // The body is absent if only the metadata was fetched.
     let body = if body.is_empty() {
         body
     } else {
@@ -167,34 +166,33 @@ fn split(place: &BatchLocation, bytes: &Bytes, part: &str) -> Result<Whole> {
 }
 
 impl FileLayout {
-    /// The schema of the file.
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
     }
 
-    /// The messages with dictionaries, in order.
+    /// The dictionary messages, in order.
     pub fn dictionaries(&self) -> &[BatchLocation] {
         &self.dictionaries
     }
 
-    /// The record batches to decode: all of them, or those whose first byte lies in `range`, so that ranges
-    /// which cover a file cover each batch once.
+    /// Returns the record batches to decode: all of them, or those whose first byte is in `range`. Ranges that cover a file
+    /// therefore cover each batch exactly once.
     pub fn plan(&self, range: Option<Range<u64>>) -> Vec<BatchLocation> {
         let chosen =
             |place: &&BatchLocation| range.as_ref().is_none_or(|range| range.contains(&place.range.start));
         self.batches.iter().filter(chosen).cloned().collect()
     }
 
-    /// The batches that come before the last one of a plan in the file's order: their rows count.
+    /// Returns the batches that precede the plan's last batch in the file. Their row counts are needed to number rows.
     pub fn before(&self, plan: &[BatchLocation]) -> &[BatchLocation] {
         let last = plan.last().map_or(0, |place| place.number as usize - 1);
         &self.batches[..last]
     }
 
-    /// Adds a dictionary from the bytes of its place. They may take `limit` bytes together.
+    /// Adds a dictionary from the bytes at its location. All dictionaries together may use `limit` bytes.
     ///
     /// # Errors
-    /// Bad data for what is no dictionary of the schema; resource exhausted above the limit.
+    /// Bad data if the message is not a dictionary of this schema. Resource exhausted above the limit.
     pub fn add_dictionary(
         &self,
         place: &BatchLocation,
@@ -210,10 +208,10 @@ impl FileLayout {
         dictionaries.add(&self.schema, &whole.metadata, whole.body, limit, &part)
     }
 
-    /// What a batch is like, from the bytes of its place or of its metadata.
+    /// Returns the row count and memory estimate of a batch. `bytes` is the whole message or just its metadata.
     ///
     /// # Errors
-    /// Bad data for what is no record batch.
+    /// Bad data if the message is not a record batch.
     pub fn head(&self, place: &BatchLocation, bytes: &Bytes) -> Result<BatchHead> {
         let part = batch(place.number);
         let whole = split(place, bytes, &part)?;
@@ -223,11 +221,10 @@ impl FileLayout {
         }
     }
 
-    /// The batch that the bytes of its place hold; `first_row` is the number of its first row within the
-    /// file.
+    /// Parses the record batch in `bytes`. `first_row` is the number of its first row within the file.
     ///
     /// # Errors
-    /// Bad data for what is no record batch.
+    /// Bad data if the message is not a record batch.
     pub fn message(
         &self,
         place: &BatchLocation,
@@ -252,7 +249,7 @@ impl FileLayout {
     }
 }
 
-/// What people call a record batch.
+/// Names a record batch for error messages.
 pub(super) fn batch(number: u64) -> String {
     format!("record batch {} of the Arrow data", cut(&number.to_string()))
 }

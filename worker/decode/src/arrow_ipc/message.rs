@@ -1,4 +1,4 @@
-//! Messages: their frame, what they are, the schema and the dictionaries among them.
+//! Parses IPC messages: framing, message kinds, schemas and dictionaries.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,28 +15,27 @@ use super::file::memory_of;
 use crate::columnar::guarded;
 use crate::errors::cut;
 
-/// What stands before a message, since version 0.15 of Arrow.
+/// The marker that precedes each message since Arrow 0.15.
 const CONTINUATION: [u8; 4] = [0xff; 4];
-/// The most metadata of a message.
+/// The maximum size of a message's metadata.
 pub(super) const MAX_METADATA: usize = 256 << 20;
-/// Columns of a file, nested ones too.
+/// The maximum number of columns in a file, including nested ones.
 const MAX_FIELDS: usize = 100_000;
 
-/// Rows that a record batch may claim before its body is looked at: those of a file can be added up.
+/// The maximum row count that a record batch may declare before its body is validated. Keeps a file's total from overflowing.
 const MAX_ROWS: u64 = 1 << 40;
 
-/// The frame of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// So many bytes of frame, then so many of metadata.
+    /// The sizes in bytes of the frame and of the metadata that follows it.
     Message { frame: usize, metadata: usize },
-    /// The end of a stream, and the bytes that say so.
+    /// The end-of-stream marker, with its size in bytes.
     End(usize),
-    /// More bytes are needed to tell.
+    /// More bytes are needed.
     More,
 }
 
-/// Reads the frame at the beginning of some bytes; `None` where no message begins there.
+/// Reads the frame at the start of `bytes`. Returns `None` if no message starts there.
 pub(super) fn frame(bytes: &[u8]) -> Option<Frame> {
     let Some(first) = bytes.first_chunk::<4>() else { return Some(Frame::More) };
     let (frame, length) = if *first == CONTINUATION {
@@ -54,34 +53,33 @@ pub(super) fn frame(bytes: &[u8]) -> Option<Frame> {
     }
 }
 
-/// A damaged part of a file.
+/// Builds the error for a damaged part of a file.
 pub(super) fn damaged(part: &str, what: impl std::fmt::Display) -> Error {
     Error::bad_data(format!("{part} is damaged ({})", cut(&what.to_string())))
 }
 
-/// What a message is, as its metadata says.
+/// The message type, from its metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Schema,
     Dictionary,
-    /// Rows: how many.
+    /// A record batch, with its row count.
     Batch(u64),
 }
 
-/// What the metadata of a message says.
+/// Information from the metadata of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) kind: Kind,
-    /// Bytes of the body.
+    /// The body size in bytes.
     pub(super) body: u64,
 }
 
-/// Parses metadata. `part` is what people call the message.
+/// Parses metadata. `part` names the message in errors.
 pub(super) fn parse<'a>(metadata: &'a [u8], part: &str) -> Result<ipc::Message<'a>> {
     ipc::root_as_message(metadata).map_err(|error| damaged(part, first_line(&error.to_string())))
 }
 
-/// The head of a message.
 pub(super) fn head(metadata: &[u8], part: &str) -> Result<Head> {
     let message = parse(metadata, part)?;
     let body = u64::try_from(message.bodyLength()).map_err(|_| damaged(part, "negative size"))?;
@@ -104,7 +102,7 @@ pub(super) fn head(metadata: &[u8], part: &str) -> Result<Head> {
     Ok(Head { kind, body })
 }
 
-/// The schema that a message or a footer holds.
+/// Converts the schema in a message or footer.
 pub(super) fn schema(schema: ipc::Schema<'_>) -> Result<SchemaRef> {
     let part = "the schema of the Arrow data";
     if schema.endianness() != ipc::Endianness::Little {
@@ -120,21 +118,21 @@ pub(super) fn schema(schema: ipc::Schema<'_>) -> Result<SchemaRef> {
     Ok(Arc::new(schema))
 }
 
-/// The values that the columns with dictionaries refer to, as far as the file was read.
+/// The values that dictionary-encoded columns refer to, up to the current position in the file.
 #[derive(Debug, Clone, Default)]
 pub struct Dictionaries {
     pub(super) arrays: HashMap<i64, ArrayRef>,
-    /// Bytes of each.
+    /// The size of each dictionary in bytes.
     bytes: HashMap<i64, u64>,
 }
 
 impl Dictionaries {
-    /// Bytes of all of them.
+    /// The total size of all dictionaries.
     pub fn bytes(&self) -> u64 {
         self.bytes.values().sum()
     }
 
-    /// Takes a message with a dictionary, or more of one.
+    /// Adds a dictionary message or a dictionary delta.
     pub(super) fn add(
         &mut self,
         schema: &Schema,
@@ -167,30 +165,29 @@ impl Dictionaries {
     }
 }
 
-/// A record batch on its way to be decoded.
+/// A record batch that is waiting to be decoded.
 #[derive(Debug, Clone)]
 pub struct BatchMessage {
-    /// Its number within the file, from 1.
+    /// The 1-based number within the file.
     pub(super) number: u64,
     pub(super) metadata: Bytes,
     pub(super) body: Bytes,
     pub(super) dictionaries: Arc<Dictionaries>,
-    /// How many rows it has.
     pub rows: u64,
-    /// The number of its first row within the file, from 0.
+    /// The 0-based number of its first row within the file.
     pub first_row: u64,
-    /// What it takes in the file.
+    /// Its size in the file.
     pub input_bytes: u64,
 }
 
 impl BatchMessage {
-    /// What it may be expected to take in memory.
+    /// Estimated memory use in bytes.
     pub fn memory(&self) -> u64 {
         memory_of(self.input_bytes, &self.metadata)
     }
 }
 
-/// The versions that differ in layout: before 5 unions had validity of their own.
+/// Before metadata version 5, unions had their own validity buffer. This is the only layout difference between versions.
 pub(super) fn has_union_validity(version: MetadataVersion) -> bool {
     version < MetadataVersion::V5
 }

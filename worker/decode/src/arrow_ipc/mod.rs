@@ -1,16 +1,17 @@
-//! Arrow IPC, files and streams: from messages to batches.
+//! Decodes Arrow IPC files and streams.
 //!
-//! Comes in: the end of a file, then the byte ranges of its messages; or a stream from its first byte on.
-//! Goes out: [`DecodedBatch`]es whose columns are cast to the types wanted, with a reject per row whose value
-//! does not fit. A record batch is one piece of CPU work; with the dictionaries before it, it is independent
-//! of the others. What messages claim (lengths, places, sizes once decompressed) is checked here before memory
-//! is taken for it; buffers are decompressed here too, only those that are wanted; the arrays are built by the
-//! library, which checks their offsets, keys and text. Nothing here does I/O. A damaged file is an error that
-//! says what is damaged, also where the library panics on it.
+//! Takes the end of a file followed by the byte ranges of its messages, or a stream from its first byte. Returns
+//! [`DecodedBatch`]es whose columns are cast to the requested types, with a reject for each row whose value does not fit. Each
+//! record batch is one unit of CPU work and depends only on the dictionaries before it.
+//!
+//! This module validates the lengths, offsets and uncompressed sizes that messages declare before allocating memory, and
+//! decompresses only the buffers that are needed. The Arrow library builds the arrays and validates their offsets, keys and
+//! strings. There is no I/O here. A damaged file produces an error that names the damaged part, even if the library panics on
+//! it.
 //!
 //! ```text
-//! tail ──read_tail──▶ FileLayout ──plan──▶ BatchPlaces ──fetch, message──▶ BatchMessage ─┐
-//! bytes ──StreamCutter────────────────────────────────────────────────────▶ BatchMessage ─┤
+//! tail ──read_tail──▶ FileLayout ──plan──▶ BatchLocations ──fetch, message──▶ BatchMessage ─┐
+//! bytes ──StreamSplitter────────────────────────────────────────────────────▶ BatchMessage ─┤
 //!                    ArrowFile::open ──▶ ArrowFile ──decode──▶ BatchDecoder ──iterate──▶ DecodedBatch
 //! ```
 //!

@@ -1,4 +1,4 @@
-//! A file or stream and what is wanted of it; record batches decoded.
+//! Matches the requested columns to a file or stream, and decodes its record batches.
 
 use std::sync::Arc;
 
@@ -15,13 +15,13 @@ use super::size_estimate::{may_grow, rows_within};
 use crate::columnar::{ColumnPlan, FileColumn, HeldRows, columns_in_sql, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
-/// Values that are stored once and stand in many rows are written out in batches of about this size.
+/// Values that are stored once but shared by many rows are expanded in batches of about this size.
 const BATCH_BYTES: u64 = 64 << 20;
 
-/// The columns of a schema, their types and whether they may be NULL.
+/// Returns the name, type and nullability of each column of a schema.
 ///
 /// # Errors
-/// Names the column that the dialect has no type for.
+/// A column has no SQL type. The error names it.
 pub fn schema_columns(schema: &Schema) -> Result<Vec<(String, SqlType, bool)>> {
     columns_in_sql(&columns(schema))
 }
@@ -30,28 +30,28 @@ fn columns(schema: &Schema) -> Vec<FileColumn> {
     schema.fields().iter().map(|field| FileColumn::foreign(field.as_ref().clone())).collect()
 }
 
-/// A file or stream that is about to be decoded. Cheap to share: everything in it is immutable.
+/// A file or stream that is ready for decoding. It is immutable, so it is cheap to share.
 pub struct ArrowFile {
     schema: SchemaRef,
     columns: ColumnPlan,
     limit: u64,
-    /// Whether values of the columns that are read may stand in many rows and be stored once.
+    /// Whether a column that is read may store a value once for many rows.
     may_grow: bool,
 }
 
 impl ArrowFile {
-    /// Matches the columns of a spec to a schema. A record batch may take `limit` bytes in memory.
+    /// Matches the columns of a spec to a schema. A record batch may use `limit` bytes of memory.
     ///
     /// # Errors
-    /// A wanted column is missing (MISSING_FIELD_AS = ERROR), ambiguous, of a type that the dialect does not
-    /// know, or never casts to the type wanted.
+    /// A requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has no SQL type, or cannot be cast to the
+    /// requested type.
     pub fn open(schema: &SchemaRef, spec: &DecodeSpec, limit: u64) -> Result<Self> {
         let columns = ColumnPlan::new(columns(schema), spec)?;
         let may_grow = columns.read.iter().any(|column| may_grow(schema.field(*column).data_type()));
         Ok(Self { schema: Arc::clone(schema), columns, limit, may_grow })
     }
 
-    /// The schema of the batches.
+    /// The schema of the output batches.
     pub fn schema(&self) -> &SchemaRef {
         &self.columns.schema
     }
@@ -62,7 +62,7 @@ impl ArrowFile {
         BatchDecoder { file: Arc::clone(self), message, rows }
     }
 
-    /// The columns that are read of a record batch.
+    /// Reads the needed columns of a record batch.
     fn rows(&self, message: &BatchMessage) -> Result<RecordBatch> {
         let part = batch(message.number);
         let read = &self.columns.read;
@@ -97,7 +97,7 @@ impl ArrowFile {
     }
 }
 
-/// The batches of one record batch, in order. After an error it yields nothing more.
+/// Yields the output batches of one record batch, in order. Stops after an error.
 pub struct BatchDecoder {
     file: Arc<ArrowFile>,
     message: BatchMessage,

@@ -1,13 +1,13 @@
-//! How large rows become when values that are stored once and stand in many rows are written out:
-//! dictionaries, views, runs. A file of a few bytes may hold a billion bytes of rows that way.
+//! Estimates the size of rows after shared values (dictionaries, views, runs) are expanded. With these encodings, a file of a
+//! few bytes can expand to a gigabyte of rows.
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::DataType;
 
-/// What a value takes besides its own bytes.
+/// The overhead of each value in addition to its own bytes.
 const ENTRY_BYTES: u64 = 16;
 
-/// Whether values of a type may stand in many rows and be stored once.
+/// Whether a type can store a value once for many rows.
 pub(super) fn may_grow(data_type: &DataType) -> bool {
     match data_type {
         DataType::Dictionary(..)
@@ -17,7 +17,7 @@ pub(super) fn may_grow(data_type: &DataType) -> bool {
         | DataType::ListView(_)
         | DataType::LargeListView(_) => true,
         DataType::FixedSizeList(item, _) => {
-            // Items without bytes of their own.
+            // Null items take no bytes in the file.
             item.data_type().is_null() || may_grow(item.data_type())
         }
         DataType::List(item) | DataType::LargeList(item) | DataType::Map(item, _) => {
@@ -29,7 +29,7 @@ pub(super) fn may_grow(data_type: &DataType) -> bool {
     }
 }
 
-/// How many of the rows from `first`, `rows` at most and one at least, take `bytes` or less.
+/// Returns how many rows starting at `first` fit in `bytes`: at least one, and at most `rows`.
 pub(super) fn rows_within(batch: &RecordBatch, first: usize, rows: usize, bytes: u64) -> usize {
     let columns: Vec<&dyn Array> =
         batch.columns().iter().map(AsRef::as_ref).filter(|array| may_grow(array.data_type())).collect();
@@ -48,7 +48,7 @@ pub(super) fn rows_within(batch: &RecordBatch, first: usize, rows: usize, bytes:
     rows
 }
 
-/// What a value takes; nothing is looked at beyond `enough` bytes.
+/// Estimates the size of a value. Stops counting after `enough` bytes.
 fn weigh(array: &dyn Array, row: usize, enough: u64) -> u64 {
     if array.is_null(row) {
         return ENTRY_BYTES;
@@ -146,7 +146,7 @@ fn key(keys: &dyn Array, row: usize) -> Option<usize> {
     }
 }
 
-/// The values of runs, and which of them stands in a row.
+/// Returns the values of a run-end encoded array, and the index of the value for `row`.
 fn run(array: &dyn Array, row: usize) -> Option<(&arrow::array::ArrayRef, usize)> {
     use arrow::datatypes::{Int16Type, Int32Type, Int64Type};
     if let Some(runs) = array.as_run_opt::<Int32Type>() {

@@ -1,4 +1,4 @@
-//! A stream cut into its messages.
+//! Splits an Arrow stream into messages.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use stevedore_types::error::{Error, Result};
 use super::file::batch;
 use super::message::{BatchMessage, Dictionaries, Frame, Kind, damaged, frame, head, parse, schema};
 
-/// Takes a stream apart, from its first byte on.
+/// Splits a stream into messages, starting at its first byte.
 #[derive(Debug)]
 pub struct StreamSplitter {
-    /// Bytes of the file that have not come.
+    /// The number of bytes of the file not yet received.
     to_come: u64,
     limit: u64,
     buffer: BytesMut,
@@ -25,7 +25,7 @@ pub struct StreamSplitter {
 }
 
 impl StreamSplitter {
-    /// For a file of `size` bytes. No message and no dictionaries may take more than `limit` bytes.
+    /// Creates a splitter for a file of `size` bytes. `limit` caps the size of each message and of the dictionaries.
     pub fn new(size: u64, limit: u64) -> Self {
         Self {
             to_come: size,
@@ -40,16 +40,15 @@ impl StreamSplitter {
         }
     }
 
-    /// The schema, once it has come.
+    /// The schema, once it has been read.
     pub fn schema(&self) -> Option<&SchemaRef> {
         self.schema.as_ref()
     }
 
-    /// Takes the next bytes and adds the batches that are complete. What was found before an error is added
-    /// too.
+    /// Consumes the next bytes and appends the completed batches, including those found before an error.
     ///
     /// # Errors
-    /// Bad data that names the message.
+    /// Bad data. The error names the message.
     pub fn push(&mut self, bytes: &[u8], batches: &mut Vec<BatchMessage>) -> Result<()> {
         self.to_come = self.to_come.saturating_sub(bytes.len() as u64);
         self.buffer.extend_from_slice(bytes);
@@ -60,10 +59,10 @@ impl StreamSplitter {
         Ok(())
     }
 
-    /// Takes the end of the file.
+    /// Signals the end of the file.
     ///
     /// # Errors
-    /// Bad data where the file ends within a message, or has none.
+    /// Bad data if the file ends inside a message, or has no messages.
     pub fn finish(&mut self) -> Result<()> {
         if !self.buffer.is_empty() {
             return Err(Error::bad_data(format!(
@@ -77,7 +76,7 @@ impl StreamSplitter {
         Ok(())
     }
 
-    /// Takes the next message from the buffer, if it is there.
+    /// Takes the next message from the buffer, if it is complete.
     fn next_message(&mut self, batches: &mut Vec<BatchMessage>) -> Result<bool> {
         let part = format!("message {} of the Arrow stream", self.messages + 1);
         if self.messages == 0 && self.buffer.starts_with(b"ARROW1") {
@@ -132,7 +131,7 @@ impl StreamSplitter {
         Ok(true)
     }
 
-    /// Makes room for a message once, rather than by doubling.
+    /// Reserves space for a whole message at once, instead of growing by doubling.
     fn expect(&mut self, length: usize) {
         self.buffer.reserve(length.saturating_sub(self.buffer.len()));
     }

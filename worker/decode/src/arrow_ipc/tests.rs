@@ -1,4 +1,4 @@
-//! Arrow IPC from bytes to batches, as a caller sees it.
+//! Tests Arrow IPC decoding through its public interface.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn stream_of(batches: &[RecordBatch], compression: Option<CompressionType>) -> B
     writer.into_inner().unwrap().into()
 }
 
-/// `a INT`, `b INT NOT NULL`, `a` for the file's type, `$1` for the whole row.
+/// Columns are written as `a INT`, `b INT NOT NULL`, `a` (keeps the file's type) or `$1` (the whole row).
 fn spec(kind: FormatKind, columns: &[&str]) -> DecodeSpec {
     let columns = columns.iter().map(|text| {
         let (name, ty) = text.split_once(' ').map_or((*text, None), |(name, ty)| (name, Some(ty)));
@@ -54,7 +54,7 @@ fn spec(kind: FormatKind, columns: &[&str]) -> DecodeSpec {
     DecodeSpec::new(FileFormat::defaults(kind), columns.collect())
 }
 
-/// Rows as text, `~` for NULL; then the errors.
+/// The rows as strings, with `~` for NULL, and the errors.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Decoded {
     rows: Vec<String>,
@@ -139,7 +139,7 @@ fn decode_stream(bytes: &Bytes, spec: &DecodeSpec, piece: usize) -> Result<Decod
     Ok(decoded)
 }
 
-/// Both forms, all codecs, must give the same.
+/// Asserts that files and streams give the same result with every codec.
 fn decode(batches: &[RecordBatch], columns: &[&str]) -> Decoded {
     let mut all = Vec::new();
     for codec in [None, Some(CompressionType::LZ4_FRAME), Some(CompressionType::ZSTD)] {
@@ -406,7 +406,7 @@ fn lying_sizes_are_told_before_memory_is_taken() {
     ]);
     for codec in [CompressionType::LZ4_FRAME, CompressionType::ZSTD] {
         let bytes = stream_of(std::slice::from_ref(&numbers), Some(codec)).to_vec();
-        // The size that the first buffer of data claims to have.
+        // Find the declared size of the first data buffer.
         let at = bytes.windows(8).position(|window| window == 32_000i64.to_le_bytes()).unwrap();
         for (claim, told) in [
             (i64::MAX, "in memory"),
@@ -421,7 +421,7 @@ fn lying_sizes_are_told_before_memory_is_taken() {
             assert!(error.contains(told) || error.contains("is damaged"), "{claim}: {error}");
         }
     }
-    // A message that says it is larger than the file, after a good one.
+    // A valid message, followed by one that declares a size larger than the file.
     let mut bytes = stream_of(&[numbers], None).to_vec();
     bytes.truncate(bytes.len() - 8);
     let mut cutter = StreamSplitter::new(bytes.len() as u64 + 100, LIMIT);

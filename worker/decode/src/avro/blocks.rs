@@ -1,4 +1,4 @@
-//! Cuts the bytes after the header into blocks, and puts small blocks together.
+//! Splits the bytes after the header into blocks, and groups small blocks.
 
 use bytes::{Bytes, BytesMut};
 use stevedore_types::error::{Error, Result};
@@ -6,32 +6,33 @@ use stevedore_types::error::{Error, Result};
 use super::header::{AvroHeader, Long, read_long};
 use crate::spec::DecodeSpec;
 
-/// Blocks are put together up to this many bytes as stored.
+/// Blocks are grouped up to this stored size.
 const GROUP_BYTES: u64 = 1 << 20;
-/// Records that a block may claim: where no column is read, they are only counted, and lies cost time.
+/// The maximum record count that a block may declare. If no column is read, records are only counted, so a false count would
+/// waste time.
 const MAX_RECORDS: u64 = 1 << 24;
 
-/// Some blocks of a file, one piece of work.
+/// Consecutive blocks of a file that form one unit of work.
 #[derive(Debug, Clone, Default)]
 pub struct BlockGroup {
-    /// For each block: its number within the file, from 1, its records, its bytes as stored.
+    /// For each block: its 1-based number in the file, its record count and its stored bytes.
     pub(super) blocks: Vec<(u64, usize, Bytes)>,
-    /// How many records they hold.
+    /// The total record count.
     pub rows: u64,
-    /// The number of the first record within the file, from 0.
+    /// The 0-based number of the first record within the file.
     pub first_row: u64,
-    /// What they take in the file.
+    /// The size of the blocks in the file.
     pub input_bytes: u64,
 }
 
-/// Finds blocks in the bytes of a file, given in order.
+/// Finds the blocks in a file's bytes, which must be pushed in order.
 #[derive(Debug)]
 pub struct BlockSplitter {
     sync: [u8; 16],
     group_rows: u64,
     max_block_bytes: usize,
     buffer: BytesMut,
-    /// Bytes of the header that are still to come.
+    /// The number of header bytes still to skip.
     skip: usize,
     /// Blocks found so far.
     blocks: u64,
@@ -39,7 +40,7 @@ pub struct BlockSplitter {
 }
 
 impl BlockSplitter {
-    /// Takes a file from its first byte on. Groups of blocks end where they fill a batch.
+    /// Creates a splitter that expects the file from its first byte. A group ends when its blocks fill a batch.
     pub fn new(header: &AvroHeader, spec: &DecodeSpec) -> Self {
         Self {
             sync: header.sync,
@@ -52,11 +53,10 @@ impl BlockSplitter {
         }
     }
 
-    /// Takes the next bytes and adds the groups that are complete. What was found before an error is
-    /// added too.
+    /// Consumes the next bytes and appends the completed groups, including blocks found before an error.
     ///
     /// # Errors
-    /// Bad data that names the block.
+    /// Bad data. The error names the block.
     pub fn push(&mut self, bytes: &[u8], groups: &mut Vec<BlockGroup>) -> Result<()> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;
@@ -77,10 +77,10 @@ impl BlockSplitter {
         }
     }
 
-    /// Takes the end of the file, and adds the last group.
+    /// Signals the end of the file and appends the last group.
     ///
     /// # Errors
-    /// Bad data where the file ends within a block.
+    /// Bad data if the file ends inside a block.
     pub fn finish(&mut self, groups: &mut Vec<BlockGroup>) -> Result<()> {
         self.end_group(groups);
         if self.buffer.is_empty() && self.skip == 0 {
@@ -97,7 +97,7 @@ impl BlockSplitter {
         }
     }
 
-    /// Moves the next block from the buffer to the group; whether there was one.
+    /// Moves the next block from the buffer to the group. Returns whether there was one.
     fn next_block(&mut self) -> Result<bool> {
         let number = self.blocks + 1;
         let damaged =

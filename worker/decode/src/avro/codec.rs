@@ -1,15 +1,15 @@
-//! What blocks are compressed with.
+//! Compression codecs of Avro blocks.
 
 use std::io::Read;
 
 use stevedore_types::error::{Error, Result};
 
-/// Memory that an xz block may ask for.
+/// The maximum memory that an xz block may request.
 const XZ_MEMORY: u64 = 128 << 20;
-/// Window that a zstandard block may ask for, as a power of two.
+/// The base-2 logarithm of the largest window that a zstandard block may request.
 const ZSTD_WINDOW_LOG: u32 = 27;
 
-/// A block codec of the specification.
+/// A block codec from the Avro specification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BlockCodec {
     Null,
@@ -38,7 +38,7 @@ impl BlockCodec {
         })
     }
 
-    /// Appends what a block holds, at most so many bytes. The error says what is wrong, without the block.
+    /// Appends the decompressed block, up to `most` bytes. Errors do not name the block.
     pub(super) fn decompress(self, block: &[u8], most: usize, out: &mut Vec<u8>) -> Result<()> {
         let failed = |error: std::io::Error| Error::bad_data(error.to_string());
         match self {
@@ -56,7 +56,7 @@ impl BlockCodec {
                 append(liblzma::bufread::XzDecoder::new_stream(block, stream), most, out)?;
             }
             Self::Snappy => {
-                // Four bytes of checksum follow what is compressed.
+                // A four-byte checksum follows the compressed data.
                 let (packed, sum) =
                     block.split_last_chunk::<4>().ok_or_else(|| Error::bad_data("it has no checksum"))?;
                 let snappy = |error: snap::Error| Error::bad_data(error.to_string());

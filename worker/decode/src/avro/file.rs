@@ -1,4 +1,4 @@
-//! A file and what is wanted of it; groups of blocks decoded to batches.
+//! Matches the requested columns to a file, and decodes groups of blocks into batches.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -18,32 +18,32 @@ use crate::cast::{UUID_EXTENSION, WIDE_DECIMAL_SCALE};
 use crate::columnar::{ColumnPlan, FileColumn, HeldRows, columns_in_sql, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
-/// Records without bytes that a block may claim.
+/// The maximum record count that an empty block may declare.
 const MAX_EMPTY_RECORDS: usize = 1 << 24;
-/// What NULLs of fixed types may take, at the most, in a group.
+/// The maximum memory that NULLs of fixed types may use in one group.
 const MAX_FIXED: u64 = 8 << 30;
-/// The same for types of a size that nobody has use for: there, few records are enough.
+/// The same limit for unreasonably large fixed types, where a few records are enough to exhaust memory.
 const MAX_LARGE_FIXED: u64 = 256 << 20;
 const LARGE_FIXED: u64 = 4096;
-/// The marker between our own header and block; its bytes do not matter.
+/// The sync marker for the header and block that we generate. Its value is arbitrary.
 const SYNC: [u8; 16] = [0x5e; 16];
 
-/// A file that is about to be decoded. Cheap to share: everything in it is immutable.
+/// A file that is ready for decoding. It is immutable, so it is cheap to share.
 pub struct AvroFile {
     columns: ColumnPlan,
     codec: BlockCodec,
     max_block_bytes: usize,
     largest_fixed: u64,
-    /// A header of an uncompressed file of the same records, for the library.
+    /// A generated header that presents the records to the library as an uncompressed file.
     header: Vec<u8>,
-    /// The columns that the library decodes, where it need not decode all.
+    /// The columns for the library to decode, or `None` for all.
     projection: Option<Vec<usize>>,
 }
 
-/// The columns of a file, their types and whether they may be NULL.
+/// Returns the name, type and nullability of each column of a file.
 ///
 /// # Errors
-/// Names the column that the dialect has no type for; bad data for a schema that is not valid.
+/// A column has no SQL type; the error names it. Bad data if the schema is invalid.
 pub fn file_schema(header: &AvroHeader, format: &FileFormat) -> Result<Vec<(String, SqlType, bool)>> {
     let schema = plain(&header.schema, format.use_logic_type)?;
     columns_in_sql(&columns(&library_header(&schema), header)?)
@@ -53,8 +53,8 @@ impl AvroFile {
     /// Matches the columns of a spec to a file.
     ///
     /// # Errors
-    /// A wanted column is missing (MISSING_FIELD_AS = ERROR), ambiguous, of a type that the dialect
-    /// does not know, or never casts to the type wanted; a schema that is not valid.
+    /// The schema is invalid, or a requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has no SQL type, or
+    /// cannot be cast to the requested type.
     pub fn open(header: &AvroHeader, spec: &DecodeSpec) -> Result<Self> {
         let schema = plain(&header.schema, spec.format.use_logic_type)?;
         let own = library_header(&schema);
@@ -71,17 +71,16 @@ impl AvroFile {
         })
     }
 
-    /// The schema of the batches.
+    /// The schema of the output batches.
     pub fn schema(&self) -> &SchemaRef {
         &self.columns.schema
     }
 
-    /// The columns of the file.
     pub fn columns(&self) -> &[FileColumn] {
         &self.columns.columns
     }
 
-    /// How much larger than its bytes as stored a group may be expected to be.
+    /// The expected ratio of a group's decoded size to its stored size.
     pub fn growth(&self) -> u64 {
         match self.codec {
             BlockCodec::Null => 3,
@@ -89,13 +88,13 @@ impl AvroFile {
         }
     }
 
-    /// Decodes some blocks.
+    /// Decodes a group of blocks.
     pub fn decode(self: &Arc<Self>, group: BlockGroup) -> GroupDecoder {
         let rows = HeldRows::new(group.first_row, group.rows, group.input_bytes);
         GroupDecoder { file: self.clone(), group, rows }
     }
 
-    /// The columns that are read, of all records of a group.
+    /// Reads the needed columns of all records in a group.
     fn records(&self, group: &BlockGroup) -> Result<RecordBatch> {
         let rows = usize::try_from(group.rows).map_err(|_| Error::bad_data("too many records in a block"))?;
         let mut data = Vec::new();
@@ -130,7 +129,7 @@ impl AvroFile {
         }
         let read = self.columns.read.iter().map(|column| &self.columns.columns[*column]);
         if data.is_empty() {
-            // Records of NULLs alone, or nothing of them is wanted.
+            // The records contain only NULLs, or no column is needed.
             let (fields, nulls): (Vec<Field>, Vec<ArrayRef>) = read
                 .map(|column| {
                     let ty = column.raw.as_ref().unwrap_or(&column.field).data_type().clone();
@@ -146,8 +145,7 @@ impl AvroFile {
             let damaged =
                 |error: &dyn std::fmt::Display| Error::bad_data(format!("{} is damaged: {error}", parts()));
             let mut before = Vec::with_capacity(20);
-            // More records are claimed than there are, so that the library never finds itself with bytes
-            // and no records left, which it cannot end.
+            // Declare more records than there are. The library never terminates if it has bytes left but no records.
             write_long(i64::MAX, &mut before);
             write_long(data.len() as i64, &mut before);
             let input = self.header.as_slice().chain(&before[..]).chain(&data[..]).chain(&SYNC[..]);
@@ -163,7 +161,7 @@ impl AvroFile {
     }
 }
 
-/// The header of an uncompressed file with a schema.
+/// Builds the header of an uncompressed file with this schema.
 fn library_header(schema: &PlainSchema) -> Vec<u8> {
     let mut header = b"Obj\x01".to_vec();
     let text = schema.json.to_string();
@@ -194,7 +192,7 @@ fn columns(own: &[u8], header: &AvroHeader) -> Result<Vec<FileColumn>> {
     Ok(schema.fields().iter().map(|field| column(field.as_ref())).collect())
 }
 
-/// The field with UUIDs marked by their Arrow extension and wide decimals by their scale, at any depth.
+/// Marks UUIDs with their Arrow extension and wide decimals with their scale, at any depth.
 fn with_uuids(field: &Field) -> Field {
     let walk = |field: &FieldRef| Arc::new(with_uuids(field));
     let data_type = match field.data_type() {
@@ -210,12 +208,12 @@ fn with_uuids(field: &Field) -> Field {
     let extension = marked.then(|| (EXTENSION_NAME.to_owned(), UUID_EXTENSION.to_owned()));
     let scale = field.metadata().get_key_value(WIDE_DECIMAL_SCALE);
     let scale = scale.map(|(key, scale)| (key.clone(), scale.clone()));
-    // The library's own remarks are of no use to anybody.
+    // Drop the library's own metadata, which nothing uses.
     Field::new(field.name(), data_type, field.is_nullable())
         .with_metadata(extension.into_iter().chain(scale).collect())
 }
 
-/// The batches of some blocks, in order. After an error it yields nothing more.
+/// Yields the batches of a group of blocks, in order. Stops after an error.
 pub struct GroupDecoder {
     file: Arc<AvroFile>,
     group: BlockGroup,

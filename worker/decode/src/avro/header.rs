@@ -1,4 +1,4 @@
-//! The header: from the first bytes of a file to its schema, codec and sync marker.
+//! Parses the file header: schema, codec and sync marker.
 
 use serde_json::Value;
 use stevedore_types::error::{Error, Result};
@@ -6,13 +6,13 @@ use stevedore_types::error::{Error, Result};
 use super::codec::BlockCodec;
 use crate::columnar::Calendars;
 
-/// How many bytes of the beginning to look at first: enough for the headers of most files.
+/// The number of leading bytes to fetch first. This covers the header of most files.
 pub const HEADER_BYTES: usize = 64 * 1024;
 /// The largest header accepted.
 const MAX_HEADER_BYTES: usize = 64 << 20;
 const MAGIC: &[u8; 4] = b"Obj\x01";
 
-/// What the beginning of a file tells.
+/// The parsed header of a file.
 #[derive(Debug, Clone)]
 pub struct AvroHeader {
     /// The schema that the file was written with.
@@ -20,15 +20,15 @@ pub struct AvroHeader {
     pub(super) codec: BlockCodec,
     pub(super) sync: [u8; 16],
     pub(super) calendars: Calendars,
-    /// How long the header is: the first block follows.
+    /// The header size, which is also the offset of the first block.
     pub length: usize,
 }
 
-/// Reads the header from the first bytes of a file; `None`: more of them are needed. `is_all` says that
-/// there are no more.
+/// Reads the header from the first bytes of a file. Returns `None` if more bytes are needed. `is_all` means that `bytes` is the
+/// whole file.
 ///
 /// # Errors
-/// Bad data that says why this is not an Avro file; not supported for an unknown codec.
+/// Bad data, with the reason, if this is not an Avro file. Unsupported for an unknown codec.
 pub fn read_header(bytes: &[u8], is_all: bool) -> Result<Option<AvroHeader>> {
     let start = bytes.get(..MAGIC.len()).unwrap_or(bytes);
     if !MAGIC.starts_with(start) || (is_all && start.len() < MAGIC.len()) {
@@ -50,7 +50,7 @@ fn not_avro(why: &str) -> Error {
 }
 
 enum Stop {
-    /// The bytes end before the header does.
+    /// The header is incomplete.
     More,
     Error(Error),
 }
@@ -99,7 +99,7 @@ fn parse(bytes: &[u8]) -> Result<AvroHeader, Stop> {
     Ok(AvroHeader { schema, codec, sync, calendars, length: bytes.len() - rest.0.len() })
 }
 
-/// What is left to read.
+/// The unread bytes.
 struct Bytes<'a>(&'a [u8]);
 
 impl<'a> Bytes<'a> {
@@ -127,15 +127,15 @@ impl<'a> Bytes<'a> {
     }
 }
 
-/// A number as Avro writes it.
+/// The result of reading an Avro `long`.
 pub(super) enum Long {
-    /// The number, and the bytes that it takes.
+    /// The value and its encoded length.
     Value(i64, usize),
     More,
     Endless,
 }
 
-/// Reads the number that bytes begin with: zigzag, seven bits a byte.
+/// Reads the zigzag varint at the start of `bytes`.
 pub(super) fn read_long(bytes: &[u8]) -> Long {
     let mut value = 0u64;
     for (place, byte) in bytes.iter().take(10).enumerate() {
@@ -147,7 +147,7 @@ pub(super) fn read_long(bytes: &[u8]) -> Long {
     if bytes.len() < 10 { Long::More } else { Long::Endless }
 }
 
-/// A number as Avro writes it.
+/// Appends a value as a zigzag varint.
 pub(super) fn write_long(value: i64, out: &mut Vec<u8>) {
     let mut rest = ((value << 1) ^ (value >> 63)) as u64;
     while rest >= 0x80 {

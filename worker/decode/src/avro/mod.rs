@@ -1,10 +1,11 @@
-//! Avro object container files: from the header to blocks, from blocks to batches.
+//! Decodes Avro object container files.
 //!
-//! Comes in: the bytes of a file, in order. Goes out: [`DecodedBatch`]es whose columns are cast to the
-//! types wanted, with a reject per row whose value does not fit. Blocks are independent of each other:
-//! some of them are one piece of CPU work. The container (header, block borders, sync markers, block
-//! codecs) is read here, since the library neither bounds nor checks it; the records are decoded by the
-//! library, in memory. Nothing here does I/O. A damaged file is an error that says what is damaged.
+//! Takes the bytes of a file in order. Returns [`DecodedBatch`]es whose columns are cast to the requested types, with a reject
+//! for each row whose value does not fit. Blocks are independent, and a group of them is one unit of CPU work.
+//!
+//! This module reads the container (header, block boundaries, sync markers, codecs), because the library neither limits nor
+//! validates it. The library decodes the records in memory. There is no I/O here. A damaged file produces an error that names
+//! the damaged part.
 //!
 //! ```text
 //! first bytes ──read_header──▶ AvroHeader ──AvroFile::open──▶ AvroFile

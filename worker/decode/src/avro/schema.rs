@@ -1,9 +1,8 @@
-//! The schema of a file, made plain for the library: named types in the places that use them, only the
-//! attributes that decide about types.
+//! Simplifies a file's schema for the library: inlines named types and keeps only the attributes that determine types.
 //!
-//! Plain schemas keep us clear of what the library refuses or gets wrong (references in projections,
-//! logical types that are not valid, UUIDs that are none and would fail the file rather than the row), and
-//! of what would make it work without end (lists whose items take no bytes).
+//! This avoids input that the library rejects or mishandles: references in projections, invalid logical types, and invalid
+//! UUIDs, which would fail the file instead of the row. It also avoids lists of zero-size items, on which the library would
+//! never terminate.
 
 use std::collections::HashMap;
 
@@ -12,25 +11,24 @@ use stevedore_types::error::{Error, Result};
 
 use crate::cast::{MAX_WIDE_DIGITS, WIDE_DECIMAL_SCALE};
 
-/// The attribute that marks a fixed of 16 bytes as a UUID.
+/// The attribute that marks a 16-byte fixed type as a UUID.
 pub(super) const UUID_MARK: &str = "stevedore.uuid";
-/// Types in a schema, once named ones stand where they are used.
+/// The maximum number of types in a schema after named types are inlined.
 const MAX_TYPES: usize = 20_000;
-/// The deepest nesting.
 const MAX_DEPTH: usize = 100;
 
-/// A schema made plain.
+/// A simplified schema.
 #[derive(Debug, Clone)]
 pub(super) struct PlainSchema {
     pub(super) json: Value,
-    /// The largest fixed in it, in bytes.
+    /// The size of the largest fixed type, in bytes.
     pub(super) largest_fixed: u64,
 }
 
-/// Makes a schema plain; without logical types where `logical` says so.
+/// Simplifies a schema. Drops logical types unless `logical` is set.
 ///
 /// # Errors
-/// Bad data for what is no schema of records; not supported for types that contain themselves.
+/// Bad data if it is not a valid record schema. Unsupported for recursive types.
 pub(super) fn plain(schema: &Value, logical: bool) -> Result<PlainSchema> {
     let mut walk = Walk { logical, named: HashMap::new(), types: 0, largest_fixed: 0 };
     let root = walk.visit(schema, "", 0)?;
@@ -40,11 +38,11 @@ pub(super) fn plain(schema: &Value, logical: bool) -> Result<PlainSchema> {
     Ok(PlainSchema { json: root.json, largest_fixed: walk.largest_fixed })
 }
 
-/// A type made plain.
+/// A simplified type.
 #[derive(Clone)]
 struct Plain {
     json: Value,
-    /// Whether values may take no bytes at all.
+    /// Whether a value can be encoded in zero bytes.
     may_be_empty: bool,
 }
 
@@ -54,12 +52,12 @@ impl Plain {
     }
 }
 
-/// A named type, and the namespace around it.
+/// A named type and its enclosing namespace.
 type Definition<'a> = (&'a Map<String, Value>, String);
 
 struct Walk<'a> {
     logical: bool,
-    /// Definitions by full name; `None` while we are within one.
+    /// Definitions by full name. The value is `None` while that definition is being visited.
     named: HashMap<String, Option<Definition<'a>>>,
     types: usize,
     largest_fixed: u64,
@@ -152,7 +150,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// A type with a name; its content is walked again wherever it is used.
+    /// Defines a named type. Its content is visited again at each use.
     fn define(
         &mut self,
         key: &str,
@@ -163,7 +161,7 @@ impl<'a> Walk<'a> {
     ) -> Result<Plain> {
         self.named.insert(key.to_owned(), None);
         self.types += 1;
-        // Each use is a type of its own.
+        // Each use becomes a separate type.
         let name = format!("t{}", self.types);
         let plain = match kind {
             "enum" => {
@@ -225,7 +223,7 @@ impl<'a> Walk<'a> {
                 | "local-timestamp-micros"
                 | "local-timestamp-nanos",
             ) => json!({ "type": kind, "logicalType": logical }),
-            // UUIDs in text stay the text that they are; others are to be ignored.
+            // String UUIDs remain strings. Other logical types must be ignored.
             _ => json!(kind),
         }
     }
@@ -258,7 +256,7 @@ fn full_name(name: &str, namespace: &str) -> String {
     if namespace.is_empty() { name.to_owned() } else { format!("{namespace}.{name}") }
 }
 
-/// Precision and scale of a decimal, where they are valid and the library reads it.
+/// Returns the precision and scale of a decimal, if they are valid and the library supports them.
 fn decimal(object: &Map<String, Value>, size: Option<u64>) -> Option<(u64, u64)> {
     let most = match size {
         Some(bytes @ ..=32) => digits_of(bytes),
@@ -278,7 +276,7 @@ fn wide_scale(object: &Map<String, Value>, size: Option<u64>) -> Option<u64> {
     precision_and_scale(object, most.min(MAX_WIDE_DIGITS as u64)).map(|(_, scale)| scale)
 }
 
-/// The digits that so many bytes of two's complement can hold.
+/// The number of decimal digits that fit in a two's complement integer of `bytes` bytes.
 fn digits_of(bytes: u64) -> u64 {
     ((bytes * 8).saturating_sub(1) as f64 * std::f64::consts::LOG10_2).floor() as u64
 }

@@ -41,7 +41,7 @@ fn spec(columns: Vec<OutputColumn>) -> DecodeSpec {
     DecodeSpec::new(FileFormat::defaults(FormatKind::Avro), columns)
 }
 
-/// A record as Avro writes it.
+/// An Avro-encoded record.
 #[derive(Default)]
 struct Rec(Vec<u8>);
 
@@ -91,12 +91,12 @@ fn compress(codec: &str, data: &[u8]) -> Vec<u8> {
     }
 }
 
-/// A file of blocks of records.
+/// Builds a file from blocks of records.
 fn file(schema: &Value, codec: &str, blocks: &[Vec<Rec>]) -> Vec<u8> {
     file_with(schema, codec, &[], blocks)
 }
 
-/// The same with more in its header.
+/// Like `file`, with extra header metadata.
 fn file_with(schema: &Value, codec: &str, remarks: &[(&str, &str)], blocks: &[Vec<Rec>]) -> Vec<u8> {
     let mut out = Rec(b"Obj\x01".to_vec())
         .long(2 + remarks.len() as i64)
@@ -119,7 +119,7 @@ fn record(fields: Value) -> Value {
     json!({"type": "record", "name": "r", "namespace": "x.y", "fields": fields})
 }
 
-/// Decodes a file given in chunks of some bytes.
+/// Decodes a file that is pushed in pieces of `chunk` bytes.
 fn decode_in(file: &[u8], spec: &DecodeSpec, chunk: usize) -> Result<Vec<DecodedBatch>> {
     let header = read_header(file, true)?.unwrap();
     let avro = Arc::new(AvroFile::open(&header, spec)?);
@@ -142,7 +142,7 @@ fn decode(file: &[u8], spec: &DecodeSpec) -> Result<Vec<DecodedBatch>> {
     decode_in(file, spec, 1 << 20)
 }
 
-/// The good rows as text, and the errors as `line: message`.
+/// Returns the valid rows as strings, and the errors as `line: message`.
 fn shown(batches: &[DecodedBatch]) -> (Vec<Vec<String>>, Vec<String>) {
     let mut rows = Vec::new();
     let mut errors = Vec::new();
@@ -210,7 +210,7 @@ trait Replace {
 }
 
 impl Replace for Vec<u8> {
-    /// With the codec's name replaced, which stands last in the header.
+    /// Replaces the codec name, which comes last in the header.
     fn replace(&self, from: &[u8; 4], to: &[u8; 4]) -> Vec<u8> {
         let sync = self.windows(16).position(|window| window == SYNC).unwrap();
         let place = self[..sync].windows(4).rposition(|window| window == from).unwrap();
@@ -258,7 +258,7 @@ fn columns_are_found_by_name_and_missing_ones_as_the_format_says() {
     let mut exact = spec(vec![column("id", None)]);
     exact.case_sensitive = true;
     assert!(decode(&file, &exact).is_err());
-    // No column at all: rows are counted.
+    // With no columns, rows are only counted.
     let counted = decode(&file, &spec(vec![])).unwrap();
     assert_eq!(counted.iter().map(|batch| batch.batch.num_rows()).sum::<usize>(), 5);
 }
@@ -356,7 +356,7 @@ fn logical_types_become_sql_types_unless_only_physical_ones_are_wanted() {
     assert_eq!(rows[0][..4], ["19000", "3723004", "1700000000000", "1700000000000001"]);
 }
 
-/// Nested and named types, in the ways in which a schema can say them.
+/// Nested and named types in the various forms that a schema allows.
 fn nested_schema() -> Value {
     record(json!([
         {"name": "a", "type": {"type": "array", "items": ["null", "int"]}},
@@ -374,7 +374,7 @@ fn nested_record(n: i64) -> Rec {
     let point = |rec: Rec| rec.raw(&1.5f64.to_le_bytes()).long(0).raw(&2.5f32.to_le_bytes());
     let rec = Rec::default().long(2).long(1).long(n).long(0).long(0);
     let rec = point(rec);
-    // A map in a block that says its size.
+    // A map in a block that declares its size.
     let entry = point(Rec::default().text("k"));
     let rec = rec.long(-1).long(entry.0.len() as i64).raw(&entry.0).long(0);
     let rec = if n % 2 == 0 { rec.long(0) } else { point(rec.long(1)) };
@@ -490,11 +490,11 @@ fn files_that_are_none_are_told() {
         let error = decode(&whole[..length], &wanted).unwrap_err().to_string();
         assert!(error.contains("its header is cut off"), "{error}");
     }
-    // Without its blocks a file has no rows.
+    // A file with only a header has no rows.
     assert!(decode(&whole[..header], &wanted).unwrap().is_empty());
     for length in header + 1..whole.len() {
         let Err(error) = decode(&whole[..length], &wanted) else {
-            // Between two blocks nothing tells that one is missing.
+            // Truncation between two blocks cannot be detected.
             assert!(whole[..length].ends_with(&SYNC));
             continue;
         };
@@ -528,7 +528,7 @@ fn damaged_blocks_are_told_and_rows_before_them_are_given() {
     let whole = file(&people_schema(), "null", &blocks);
     let mut wanted = spec(vec![column("id", None)]);
     wanted.batch_rows = 1;
-    // The last marker.
+    // Corrupt the last sync marker.
     let mut marker = whole.clone();
     *marker.last_mut().unwrap() ^= 1;
     let header = read_header(&marker, true).unwrap().unwrap();
@@ -536,7 +536,7 @@ fn damaged_blocks_are_told_and_rows_before_them_are_given() {
     let error = BlockSplitter::new(&header, &wanted).push(&marker, &mut groups).unwrap_err().to_string();
     assert!(error.contains("block 3 of the Avro file is damaged"), "{error}");
     assert_eq!(groups.len(), 2);
-    // A record more, and a record fewer, than the block holds.
+    // Declare one record more, and one fewer, than the block contains.
     let two = |claimed: i64| {
         let data: Vec<u8> = [person(1, None).0, person(2, None).0].concat();
         Rec(file(&people_schema(), "null", &[])).long(claimed).text(data).raw(&SYNC).0
@@ -546,7 +546,7 @@ fn damaged_blocks_are_told_and_rows_before_them_are_given() {
     assert!(error.contains("block 1 of the Avro file is damaged"), "{error}");
     let error = decode(&two(1), &wanted).unwrap_err().to_string();
     assert!(error.contains("bytes are left after its records"), "{error}");
-    // What is compressed, and has a checksum.
+    // Codecs that have a checksum.
     for codec in ["snappy", "bzip2", "xz"] {
         let mut packed = people(codec);
         let header = read_header(&packed, true).unwrap().unwrap().length;
@@ -560,7 +560,7 @@ fn damaged_blocks_are_told_and_rows_before_them_are_given() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// Bytes changed anywhere: rows or an error, never a panic that leaves the decoder, never no end.
+    /// Corrupting any bytes yields rows or an error. No panic escapes the decoder, and it always terminates.
     #[test]
     fn damage_never_panics(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6), nested in any::<bool>()) {
         let mut bytes = if nested {

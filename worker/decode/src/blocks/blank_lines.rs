@@ -1,15 +1,15 @@
-//! Empty lines of TSV: records, but at the end of a file whose records have several fields.
+//! Empty lines in TSV. They are records, except at the end of a file whose records have several fields.
 //!
-//! Editors and spreadsheets leave them there. Since nobody knows where a file ends before it does, empty lines stay with
-//! what follows them when a block is cut, and with what precedes them when a file is read in parts.
+//! Editors and spreadsheets leave such trailing lines. The end of a file is not known in advance, so empty lines stay with the
+//! following record when a block is split off, and with the preceding record when a file is read in parts.
 
 use super::record_ends::ends_record;
 use crate::csv::dialect::{CarriageReturn, Dialect};
 
-/// Empty lines beyond this many bytes are records wherever they stand, so that no more is held for them.
+/// A run of empty lines longer than this always counts as records, which bounds buffering.
 const MAX_BYTES: usize = 4096;
 
-/// The start of the empty lines that `text` has before `end`, which is a record's end; `end` where there are none.
+/// Returns the start of the empty lines that precede `end`, or `end` if there are none. `end` must be a record end.
 pub(super) fn before(dialect: &Dialect, text: &[u8], end: usize) -> usize {
     let mut start = end;
     while start > 0 && text[start - 1] == dialect.record_end {
@@ -31,7 +31,7 @@ pub(super) fn before(dialect: &Dialect, text: &[u8], end: usize) -> usize {
     start
 }
 
-/// The end of the empty lines that begin at `start`, a record's start; `None` where more text must tell.
+/// Returns the end of the empty lines at `start`, or `None` if more text is needed. `start` must be a record start.
 pub(super) fn after(dialect: &Dialect, text: &[u8], start: usize) -> Option<usize> {
     let mut end = start;
     while end - start <= MAX_BYTES {
@@ -50,7 +50,7 @@ pub(super) fn after(dialect: &Dialect, text: &[u8], start: usize) -> Option<usiz
     Some(start)
 }
 
-/// Whether the last record of `text` that holds anything has several fields; `None` where there is no such record.
+/// Whether the last non-empty record of `text` has several fields. `None` if there is no such record.
 pub(super) fn follow_fields(dialect: &Dialect, text: &[u8]) -> Option<bool> {
     let mut end = text.len();
     while end > 0 {

@@ -1,16 +1,13 @@
-//! Cutting JSON text into blocks of whole elements that decode independently of each other.
+//! Splits JSON text into blocks of whole elements that can be decoded independently.
 //!
-//! Comes in: decompressed UTF-8 in pieces of any size, that holds JSON values one after the other. Goes
-//! out: [`TextBlock`]s of about `block_bytes` that know where each element begins and ends, and the
-//! physical line of their first byte. An element is an element of an array that stands at the top, or any
-//! other value there. Only the structure is looked at here: strings and brackets, 64 bytes at a time. What
-//! an element holds is the decoder's business, and a mistake within it costs its row only; it has its end
-//! where its brackets, of either kind, are closed.
+//! Takes a sequence of JSON values as decompressed UTF-8, in pieces of any size. Returns [`TextBlock`]s of about `block_bytes`,
+//! with the bounds of each element and the physical line of the first byte. An element is an item of a top-level array, or any
+//! other top-level value. Only strings and brackets are scanned here, 64 bytes at a time. An element ends when its brackets, of
+//! either kind, are balanced. The decoder validates its content, so an error inside an element rejects only that row.
 //!
-//! Fails where the structure of the file is broken, since nobody can say then where the next element
-//! begins: text other than a comma between elements, an array or an element that the file does not close.
-//! What stood before is handed out first. It holds one block and one element at most; an element above
-//! `max_record_bytes` is an error of the file.
+//! Fails if the structure of the file is broken, because the start of the next element is then unknown. That means text other
+//! than a comma between elements, or an unclosed array or element. The preceding elements are emitted first. Buffers at most
+//! one block and one element. An element larger than `max_record_bytes` fails the file.
 
 use bytes::Bytes;
 use stevedore_types::{Error, Result};
@@ -19,7 +16,7 @@ use crate::bits::{Chunk, escaped, prefix_xor};
 use crate::blocks::{LARGEST_BLOCK, PIECE, TextBlock, last_line};
 use crate::limits::TextLimits;
 
-/// What comes next between elements.
+/// What the scanner expects between elements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Between {
     /// A value, or the end of the file.
@@ -28,14 +25,14 @@ enum Between {
     First,
     /// A comma, or the end of the array.
     Comma,
-    /// An element, since there was a comma.
+    /// An element, because a comma came before.
     Element,
 }
 
-/// The value that the walk is in.
+/// The kind of value that the scanner is inside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Within {
-    /// An object or array: brackets that are open; whether it is in a string, and whether the next byte is
+    /// An object or array: the number of open brackets, whether the scanner is in a string, and whether the next byte is
     /// escaped.
     Nested { depth: usize, in_string: bool, is_escaped: bool },
     /// A string.
@@ -44,44 +41,45 @@ enum Within {
     Word,
 }
 
-/// What follows the bytes that are held.
+/// What follows the buffered bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rest {
-    /// More bytes, later.
+    /// More bytes will arrive.
     ToCome,
-    /// The end of the file: a word ends there.
+    /// The end of the file, which also ends a bare word.
     End,
-    /// Bytes that cannot be read: a word may go on in them.
+    /// Unreadable bytes, in which a bare word might continue.
     Lost,
 }
 
-/// Cuts blocks of elements. See the module.
+/// Splits JSON text into blocks of elements.
 #[derive(Debug)]
 pub(crate) struct ElementSplitter {
     limits: TextLimits,
     buffer: Vec<u8>,
-    /// The line of the buffer's first byte, and how many bytes of that line came before it.
+    /// The line of the buffer's first byte, and the number of bytes of that line that precede it.
     line: u64,
     before_in_line: u64,
-    /// How far the buffer was walked.
+    /// The offset up to which the buffer has been scanned.
     at: usize,
     between: Between,
-    /// The element that the walk is in began at `start`.
+    /// The element being scanned, which began at `start`.
     within: Option<Within>,
     start: usize,
-    /// The line in which the array began that is open.
+    /// The line on which the open array started.
     array_line: u64,
-    /// A place up to which lines were counted, and its line: a file may begin an array with every other byte.
+    /// The offset up to which lines have been counted, and its line. Cached because a file may start an array at every other
+    /// byte.
     counted: (usize, u64),
-    /// The elements of the buffer that are whole.
+    /// The complete elements in the buffer.
     elements: Vec<(u32, u32)>,
-    /// Elements of earlier blocks.
+    /// The number of elements in earlier blocks.
     before: u64,
     input_bytes: u64,
 }
 
 impl ElementSplitter {
-    /// For a whole file.
+    /// Creates a splitter for a whole file.
     pub(crate) fn new(limits: TextLimits) -> Self {
         Self {
             limits: TextLimits { block_bytes: limits.block_bytes.clamp(1, LARGEST_BLOCK), ..limits },
@@ -100,15 +98,15 @@ impl ElementSplitter {
         }
     }
 
-    /// Counts bytes of input as stored; the next block stands for them.
+    /// Adds stored input bytes, which are attributed to the next block.
     pub(crate) fn count_input(&mut self, bytes: u64) {
         self.input_bytes += bytes;
     }
 
-    /// Takes bytes and hands out the blocks that they complete.
+    /// Consumes bytes and emits the completed blocks.
     ///
     /// # Errors
-    /// A broken structure, an element above the limit, and the errors of `each`.
+    /// The structure is broken, an element exceeds the limit, or `each` fails.
     pub(crate) fn push(&mut self, data: &[u8], each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         for piece in data.chunks(PIECE) {
             if self.buffer.capacity() == 0 {
@@ -124,10 +122,10 @@ impl ElementSplitter {
         Ok(())
     }
 
-    /// Ends the stream and hands out the rest.
+    /// Ends the stream and emits the rest.
     ///
     /// # Errors
-    /// As [`ElementSplitter::push`].
+    /// Same as [`ElementSplitter::push`].
     pub(crate) fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         self.walk_on(Rest::End, each)?;
         let unfinished = match (self.within, self.between) {
@@ -154,17 +152,17 @@ impl ElementSplitter {
         unfinished.map_or(Ok(()), Err)
     }
 
-    /// Hands out the whole elements that are held: nothing follows them, since the stream is damaged there.
+    /// Emits the complete elements in the buffer. Called when the stream is damaged and nothing more will arrive.
     ///
     /// # Errors
-    /// Those of `each`.
+    /// Errors from `each`.
     pub(crate) fn rescue(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
-        // What is broken after them is not the first damage.
+        // Ignore structural errors: the damage to the stream is the one to report.
         let _ = self.walk(Rest::Lost);
         self.hand_out(each)
     }
 
-    /// The number of the element that is next, from 1.
+    /// The 1-based number of the next element.
     fn next_number(&self) -> u64 {
         self.before + self.elements.len() as u64 + 1
     }
@@ -173,7 +171,7 @@ impl ElementSplitter {
         self.line + lines(&self.buffer[..at])
     }
 
-    /// Walks what there is; hands out what stood before a broken place.
+    /// Scans the buffer. On a structural error, first emits the elements before it.
     fn walk_on(&mut self, rest: Rest, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         let Err(reason) = self.walk(rest) else { return Ok(()) };
         let line_start = memchr::memrchr(b'\n', &self.buffer[..self.at]).map(|end| end + 1);
@@ -230,7 +228,7 @@ impl ElementSplitter {
                         b'"' => Within::Text,
                         _ => Within::Word,
                     });
-                    // The quote that opens a text does not close it.
+                    // Skip the opening quote, so that it is not taken for the closing one.
                     self.at += usize::from(byte == b'"');
                     continue;
                 }
@@ -239,14 +237,14 @@ impl ElementSplitter {
         }
     }
 
-    /// Goes to the end of an object or array, or as far as there are bytes.
+    /// Advances to the end of an object or array, or to the end of the buffer.
     fn end_of_nested(&mut self, is_all: bool) -> bool {
         let Some(Within::Nested { mut depth, mut in_string, mut is_escaped }) = self.within else {
             return false;
         };
         let mut ended = false;
         while !ended {
-            // A part of a chunk is left until there is more, so that nothing is looked at twice.
+            // A partial chunk waits for more input, so that no byte is scanned twice.
             let mut padded = [0; 64];
             let rest = &self.buffer[self.at..];
             let chunk = match rest.first_chunk::<64>() {
@@ -322,7 +320,7 @@ impl ElementSplitter {
         }
     }
 
-    /// Hands out the whole elements, if there are any.
+    /// Emits the complete elements, if there are any.
     fn cut(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         let kept = if self.within.is_some() { self.start } else { self.at };
         if kept > 0 {
@@ -335,7 +333,7 @@ impl ElementSplitter {
         Ok(())
     }
 
-    /// Hands out what was walked, and the input that was counted.
+    /// Emits the scanned bytes together with the counted input.
     fn hand_out(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         let walked = if self.within.is_some() { self.start } else { self.at };
         if walked > 0 || self.input_bytes > 0 {
@@ -344,7 +342,7 @@ impl ElementSplitter {
         Ok(())
     }
 
-    /// Takes the first bytes of the buffer, which end no element within.
+    /// Takes the first `end` bytes of the buffer. `end` must not be inside an element.
     fn take(&mut self, end: usize) -> TextBlock {
         let mut rest = Vec::with_capacity(self.limits.block_bytes + PIECE);
         rest.extend_from_slice(&self.buffer[end..]);
@@ -406,7 +404,7 @@ mod tests {
 
     use super::*;
 
-    /// The elements of a text, each after its line, and the error that ended it.
+    /// Returns the elements of `text`, each prefixed with its line, and the final error, if any.
     fn cut(text: &str, block_bytes: usize, piece: usize) -> (Vec<String>, Option<String>) {
         let limits = TextLimits { block_bytes, max_record_bytes: 1 << 20 };
         let mut cutter = ElementSplitter::new(limits);
@@ -520,7 +518,7 @@ mod tests {
 
     #[test]
     fn many_arrays_take_no_longer_than_their_bytes() {
-        // Minutes, if the lines before each of them were counted anew.
+        // This would take minutes if lines were recounted from the start for each array.
         let text = "[]\n".repeat(2_000_000) + "[1,";
         let (elements, error) = cut(&text, 1 << 26, usize::MAX);
         assert_eq!(elements, ["2000001 1"]);
@@ -545,7 +543,7 @@ mod tests {
             };
             text.chunks(piece).try_for_each(|piece| cutter.push(piece, &mut each)).unwrap();
             cutter.rescue(&mut each).unwrap();
-            // The last one may have been 34.
+            // The last element might have continued after 34.
             assert_eq!(elements, [r#"{"a": 1}"#, "12", r#"{"b": [2]}"#], "pieces of {piece}");
         }
     }

@@ -1,7 +1,7 @@
-//! What stands above the records of a file: lines to skip, and the header.
+//! Consumes the lines above a file's records: skipped lines and the header.
 //!
-//! Comes in: text that begins with what is left of it, and grows at its end. Goes out: how much of the text it is, and
-//! the header. It is taken before the first block leaves, so that each block of the file can have the header with it.
+//! Takes a growing buffer that starts with the unconsumed part of these lines. Returns the number of bytes consumed, and keeps
+//! the header. This happens before the first block is emitted, so every block of the file can carry the header.
 
 use std::sync::Arc;
 
@@ -11,14 +11,13 @@ use stevedore_types::file_format::FileFormat;
 use crate::csv::dialect::{Dialect, Ending};
 use crate::csv::header::Header;
 
-/// The top of one file.
+/// The state of skipped lines and the header for one file.
 #[derive(Debug)]
 pub(super) struct Head {
     skip: u64,
     wants_header: bool,
-    /// The record that named the columns.
     pub(super) header: Option<Arc<Header>>,
-    /// A record that has no end yet is looked at again when there is so much text.
+    /// An incomplete record is scanned again when the text reaches this length.
     again_at: usize,
 }
 
@@ -33,21 +32,21 @@ impl Head {
         }
     }
 
-    /// For a text that begins in the middle of a file.
+    /// Disables skipping, for text that starts in the middle of a file.
     pub(super) fn skip_nothing(&mut self) {
         self.skip = 0;
     }
 
-    /// Whether records follow.
+    /// Whether all skipped lines and the header have been consumed.
     pub(super) fn is_passed(&self) -> bool {
         self.skip == 0 && !self.wants_header
     }
 
-    /// Takes what is whole at the beginning of `text`; answers how many bytes. `line` is the physical line of the
-    /// first byte, and then of the first one that is left.
+    /// Consumes the complete lines at the start of `text` and returns their size in bytes. `line` is the physical line of the
+    /// first byte, and is advanced to that of the first remaining byte.
     ///
     /// # Errors
-    /// Bad data for a header that cannot be taken apart.
+    /// Bad data if the header cannot be parsed.
     pub(super) fn take(
         &mut self,
         dialect: &Dialect,
@@ -71,7 +70,7 @@ impl Head {
             let next_line = *line + record.lines();
             let is_blank = fields == 1 && text[at..last].trim_ascii().is_empty();
             if self.skip > 0 {
-                // People count the lines that an editor shows, those that hold nothing too.
+                // Users count the lines that an editor shows, including empty ones.
                 self.skip -= 1;
             } else if fields > 0 && !is_blank {
                 let header = Header::parse(dialect, &text[at..record.next], *line, next_line)?;

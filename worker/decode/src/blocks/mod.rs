@@ -1,16 +1,14 @@
-//! Cutting a stream of text into blocks of whole records that decode independently of each other.
+//! Splits a stream of text into blocks of whole records that can be decoded independently.
 //!
-//! Comes in: decompressed UTF-8 in pieces of any size. Goes out: [`TextBlock`]s of about `block_bytes`
-//! that know the physical line of their first record. The number of a block's first *record* is not known
-//! here: quoted line ends make it costly, and the decoder counts records anyway, so the caller adds it up
-//! in file order ([`crate::text::RowNumbering`]).
+//! Takes decompressed UTF-8 in pieces of any size. Returns [`TextBlock`]s of about `block_bytes`, each with the physical line
+//! of its first record. The *record* number is not computed here: quoted line breaks make that expensive, and the decoder
+//! counts records anyway. The caller adds up the counts in file order ([`crate::text::RowNumbering`]).
 //!
-//! Bytes that can be shared are cut where they are ([`BlockSplitter::push_shared`]): only a record that goes
-//! on in the next bytes is copied. Other bytes are gathered until they make a block. Where records end is
-//! found by `record_ends`; line ends are counted once, when a block leaves. What stands above the records is taken
-//! off by `head`.
+//! Shared bytes are split in place ([`BlockSplitter::push_shared`]), and only a record that continues in the next piece is
+//! copied. Other bytes are buffered until they fill a block. `record_ends` finds record boundaries, and `head` consumes skipped
+//! lines and the header. Line breaks are counted once, when a block is emitted.
 //!
-//! It holds one block and one record at most; a record above `max_record_bytes` is an error of the file.
+//! Buffers at most one block and one record. A record larger than `max_record_bytes` fails the file.
 
 mod blank_lines;
 pub(crate) mod elements;
@@ -34,31 +32,30 @@ use crate::limits::TextLimits;
 /// Whole records, in file order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TextBlock {
-    /// The records; the last one of a file may have no delimiter.
+    /// The records. The last record of a file may lack its delimiter.
     pub bytes: Bytes,
-    /// The physical line of the first record, from 1 within the file (or part).
+    /// The 1-based physical line of the first record within the file or part.
     pub first_line: u64,
-    /// The physical line that its last byte is in.
+    /// The physical line of the last byte.
     pub last_line: u64,
-    /// Bytes of input as stored that the block stands for, as counted by [`BlockSplitter::count_input`].
+    /// The stored input bytes attributed to this block by [`BlockSplitter::count_input`].
     pub input_bytes: u64,
-    /// JSON: where the elements begin and end in `bytes`. Other formats have none: their records end
-    /// where their delimiters do.
+    /// For JSON, the start and end of each element in `bytes`. `None` for formats whose records end at delimiters.
     pub elements: Option<Vec<(u32, u32)>>,
-    /// CSV and TSV under PARSE_HEADER: the header of the file, the same for all of its blocks. A file without one has
-    /// no records either.
+    /// For CSV and TSV with PARSE_HEADER, the header, which all blocks of the file share. A file without a header has no
+    /// records either.
     pub header: Option<Arc<Header>>,
 }
 
 impl TextBlock {
-    /// What to make room for: a record has a line at least, or is an element.
+    /// An upper bound for preallocation: each record is an element or takes at least one line.
     pub(crate) fn max_records(&self) -> usize {
         let lines = self.last_line.saturating_sub(self.first_line) as usize + 1;
         self.elements.as_ref().map_or(lines, Vec::len)
     }
 
-    /// The records from `position` on, which is in physical line `line` and has `input_bytes` of the input behind
-    /// it; `elements` are those of them that JSON has. `None`: there are none.
+    /// Returns the records from `position` onward, or `None` if there are none. `line` is the physical line at `position`,
+    /// `input_bytes` is the remaining input, and `elements` are the remaining JSON elements.
     pub(crate) fn rest(
         &self,
         position: usize,
@@ -82,27 +79,27 @@ impl TextBlock {
     }
 }
 
-/// The physical line that the last of `bytes` is in, when the line ends in them lead up to `line`.
+/// Returns the physical line of the last byte of `bytes`. `line` is the line number after counting all of their line breaks.
 pub(crate) fn last_line(line: u64, bytes: &[u8], line_end: u8) -> u64 {
     line - 1 + u64::from(bytes.last().is_some_and(|byte| *byte != line_end))
 }
 
-/// How many bytes before a part's start are read to see whether a line end there is escaped (TSV).
+/// The number of bytes read before a part's start to check whether a line break there is escaped (TSV).
 const LOOK_BACK: u64 = 4096;
-/// Blocks beyond this gain nothing, and offsets within a block are 32 bits.
+/// Larger blocks bring no benefit, and offsets within a block are 32-bit.
 pub(crate) const LARGEST_BLOCK: usize = 1 << 28;
-/// Input is taken in pieces of this size, so that blocks stay near their size.
+/// Input is consumed in pieces of this size, so that blocks stay close to their target size.
 pub(crate) const PIECE: usize = 64 << 10;
-/// The first piece in which the rest of a record is looked for.
+/// The size of the first piece that is searched for the end of an incomplete record.
 const FIRST_PIECE: usize = 1 << 10;
 
-/// Cuts blocks. See the module.
+/// Splits text into blocks of whole records.
 #[derive(Debug)]
 pub struct BlockSplitter {
     dialect: Dialect,
     limits: TextLimits,
     head: Head,
-    /// Whether the last record that holds anything had several fields (formats with empty records).
+    /// Whether the last non-empty record had several fields. Used by formats in which empty lines are records.
     after_fields: bool,
     buffer: Vec<u8>,
     /// The line of the buffer's first byte.
@@ -113,7 +110,7 @@ pub struct BlockSplitter {
     part: Option<Part>,
 }
 
-/// A range of a file whose records are read.
+/// A byte range of a file whose records are read.
 #[derive(Debug)]
 struct Part {
     /// The offset in the file of the buffer's first byte.
@@ -125,7 +122,7 @@ struct Part {
 }
 
 impl BlockSplitter {
-    /// For a whole file (or stream).
+    /// Creates a splitter for a whole file or stream.
     pub fn new(format: &FileFormat, limits: TextLimits) -> Self {
         let dialect = if format.kind.is_delimited() { Dialect::new(format) } else { Dialect::lines() };
         Self {
@@ -141,15 +138,15 @@ impl BlockSplitter {
         }
     }
 
-    /// Whether files of a format, uncompressed and in UTF-8, can be read in parts.
+    /// Whether uncompressed UTF-8 files of this format can be read in parts.
     pub fn is_splittable(format: &FileFormat) -> bool {
         // Only the first part has a header.
         format.kind.traits().parts == Parts::Lines && !format.parse_header
     }
 
-    /// For the records that begin in `[start, end)` of a file. A byte order mark is skipped. Bytes are to be pushed from
-    /// [`BlockSplitter::read_from`] on until [`BlockSplitter::is_done`]. The parts of a file, together, have
-    /// each record once. Lines count from the part's first record.
+    /// Creates a splitter for the records that start in `[start, end)` of a file. A byte order mark is skipped. Push bytes from
+    /// [`BlockSplitter::read_from`] until [`BlockSplitter::is_done`]. Together, the parts of a file contain each record exactly
+    /// once. Lines are counted from the part's first record.
     ///
     /// # Errors
     /// Unsupported for formats that are not [splittable](BlockSplitter::is_splittable).
@@ -178,20 +175,20 @@ impl BlockSplitter {
         self.part.as_ref().map_or(0, |part| part.buffer_at)
     }
 
-    /// Whether a part has all its bytes; more are ignored.
+    /// Whether the part is complete. Further bytes are ignored.
     pub fn is_done(&self) -> bool {
         self.part.as_ref().is_some_and(|part| part.found_end)
     }
 
-    /// Counts bytes of input as stored; the next block stands for them.
+    /// Adds stored input bytes, which are attributed to the next block.
     pub fn count_input(&mut self, bytes: u64) {
         self.input_bytes += bytes;
     }
 
-    /// Takes bytes and hands out the blocks that they complete.
+    /// Consumes bytes and emits the completed blocks.
     ///
     /// # Errors
-    /// A record above the limit, and the errors of `each`.
+    /// A record exceeds the limit, or `each` fails.
     pub fn push(&mut self, data: &[u8], each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         for piece in data.chunks(PIECE) {
             if self.is_done() {
@@ -211,10 +208,10 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// As [`BlockSplitter::push`], for bytes that can be shared: blocks are parts of them where they can be.
+    /// Like [`BlockSplitter::push`], but blocks are zero-copy slices of `data` where possible.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`BlockSplitter::push`].
     pub fn push_shared(&mut self, data: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         let (mut at, mut step) = (0, FIRST_PIECE);
         while at < data.len() && !self.is_done() {
@@ -224,7 +221,7 @@ impl BlockSplitter {
                 at += sharable;
                 continue;
             }
-            // The record that is held goes on: its end is looked for in larger and larger pieces.
+            // The buffered record continues. Search for its end in pieces of growing size.
             let piece = &data[at..data.len().min(at + step)];
             at += piece.len();
             step = (2 * step).min(PIECE);
@@ -234,7 +231,7 @@ impl BlockSplitter {
                     let after = self.buffer.len() - self.ends.last_end;
                     each(self.cut())?;
                     if sharable > 0 && after <= at && !self.is_done() {
-                        // What follows the record is all in `data`.
+                        // Everything after the record is in `data`.
                         at -= after;
                         self.buffer.clear();
                         self.ends.restart();
@@ -246,10 +243,10 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// Ends the stream with its last bytes. A stream that has no others is one block if it fits one.
+    /// Ends the stream with its last bytes. If they are the whole stream and fit in a block, they become a single block.
     ///
     /// # Errors
-    /// As [`BlockSplitter::push`].
+    /// Same as [`BlockSplitter::push`].
     pub fn finish_with(&mut self, data: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         if !self.buffer.is_empty() || self.part.is_some() || data.len() > self.limits.block_bytes {
             self.push_shared(data, each)?;
@@ -263,10 +260,10 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// Ends the stream and hands out the rest.
+    /// Ends the stream and emits the rest.
     ///
     /// # Errors
-    /// As [`BlockSplitter::push`].
+    /// Same as [`BlockSplitter::push`].
     pub fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         self.find_part(true)?;
         self.skip_held(true)?;
@@ -281,10 +278,10 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// Hands out the whole records that are held: nothing follows them, since the stream is damaged there.
+    /// Emits the complete records in the buffer. Called when the stream is damaged and nothing more will arrive.
     ///
     /// # Errors
-    /// Those of `each`.
+    /// Errors from `each`.
     pub fn rescue(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         if self.head.is_passed() && self.part.is_none() {
             self.ends.scan_all(&self.dialect, &self.buffer);
@@ -295,7 +292,7 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// Holds more bytes; answers whether records are wanted of what is held.
+    /// Buffers more bytes. Returns whether the buffer has reached the records to read.
     fn gather(&mut self, piece: &[u8]) -> Result<bool> {
         self.buffer.extend_from_slice(piece);
         self.find_part(false)?;
@@ -306,8 +303,7 @@ impl BlockSplitter {
         Ok(self.head.is_passed())
     }
 
-    /// How many of the next bytes may be cut where they are: those that are not skipped and are within the
-    /// part.
+    /// Returns how many of the next bytes can be split in place: those that are inside the part and not skipped.
     fn sharable(&self, bytes: usize) -> usize {
         match &self.part {
             _ if !self.head.is_passed() => 0,
@@ -320,10 +316,10 @@ impl BlockSplitter {
         }
     }
 
-    /// Cuts text that begins with a record; what is left of its last one is held.
+    /// Splits text that starts at a record boundary, and buffers the incomplete last record.
     fn cut_shared(&mut self, mut text: Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         while !text.is_empty() {
-            // Blocks of like size, so that the last one is not a small rest.
+            // Use blocks of similar size, so that the last one is not a small remainder.
             let most = self.limits.block_bytes;
             let blocks = ((text.len() + most / 2) / most).max(1);
             let mut window = text.len().div_ceil(blocks);
@@ -351,7 +347,7 @@ impl BlockSplitter {
         self.check_record(&text)
     }
 
-    /// Cuts what is held at the last record end.
+    /// Splits the buffer at the last record end.
     fn cut(&mut self) -> TextBlock {
         let rest = &self.buffer[self.ends.last_end..];
         let is_full = self.buffer.len() >= self.limits.block_bytes;
@@ -363,7 +359,7 @@ impl BlockSplitter {
         self.block(Bytes::from(bytes))
     }
 
-    /// Where the records end in the last text of a file: empty lines after records of several fields are none.
+    /// Returns the end of the records in a file's final text. Trailing empty lines after multi-field records are not records.
     fn end_of_records(&self, text: &[u8]) -> usize {
         if !self.dialect.has_blank_records {
             return text.len();
@@ -374,7 +370,7 @@ impl BlockSplitter {
         if after_fields.unwrap_or(self.after_fields || header) { end } else { text.len() }
     }
 
-    /// The next bytes as a block.
+    /// Wraps the next bytes in a block.
     fn block(&mut self, bytes: Bytes) -> TextBlock {
         if self.dialect.has_blank_records
             && let Some(after_fields) = blank_lines::follow_fields(&self.dialect, &bytes)
@@ -398,7 +394,7 @@ impl BlockSplitter {
         }
     }
 
-    /// Checks the record that has no end yet of `text`, whose first byte is in the current line.
+    /// Checks the size of the incomplete last record of `text`. `text` starts on the current line.
     fn check_record(&self, text: &[u8]) -> Result<()> {
         let unfinished = self.ends.last_end;
         let limit = self.limits.record_bytes();
@@ -420,7 +416,7 @@ impl BlockSplitter {
         Err(error)
     }
 
-    /// Takes what is held of the file's head off.
+    /// Removes skipped lines and the header from the buffer.
     fn skip_held(&mut self, at_end: bool) -> Result<()> {
         if self.head.is_passed() {
             return Ok(());
@@ -433,7 +429,7 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// Finds the bounds of a part in the buffer: drops what is before it and after it.
+    /// Finds the bounds of the part in the buffer, and drops the bytes outside them.
     fn find_part(&mut self, at_end: bool) -> Result<()> {
         let Some(part) = &self.part else { return Ok(()) };
         if !part.found_start && part.start == 0 {
@@ -443,7 +439,7 @@ impl BlockSplitter {
             let bom = if self.buffer.starts_with(BOM) { BOM.len() } else { 0 };
             self.buffer.drain(..bom);
             if let Some(part) = &mut self.part {
-                // The mark belongs to the first record: no later part sees a record begin after it.
+                // The BOM belongs to the first record, so no later part may see a record start right after it.
                 part.end = part.end.max(bom as u64 + 1);
                 part.buffer_at = bom as u64;
                 part.found_start = true;
@@ -484,8 +480,7 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// While a part's first record has not begun, what is before it need not be kept, but for the bytes
-    /// that may escape the next line end.
+    /// Discards the bytes before the part's first record, except those that may escape the next line break.
     fn forget_head(&mut self) -> Result<()> {
         let run = self.buffer.iter().rev().take_while(|byte| matches!(byte, b'\\' | b'\r' | b'\n')).count();
         let keep = (run + 1).min(self.buffer.len());
@@ -500,7 +495,7 @@ impl BlockSplitter {
         Ok(())
     }
 
-    /// The offset in the buffer of the first record that begins at or after `position` of the file.
+    /// Returns the buffer offset of the first record that starts at or after file offset `position`.
     fn boundary(&self, position: u64) -> Result<Option<usize>> {
         let Some(part) = &self.part else { return Ok(None) };
         let with_blank_lines = |end: usize| match self.dialect.has_blank_records {
@@ -510,7 +505,7 @@ impl BlockSplitter {
         if position <= part.buffer_at && part.found_start {
             return Ok(with_blank_lines(0));
         }
-        // A record begins at `position` if the byte before is a record's end.
+        // A record starts at `position` if the previous byte ends a record.
         let mut from = usize::try_from((position - 1).saturating_sub(part.buffer_at)).unwrap_or(usize::MAX);
         while let Some(rest) = self.buffer.get(from..)
             && let Some(at) = memchr::memchr(self.dialect.record_end, rest)

@@ -1,10 +1,9 @@
-//! Where the last whole record of a text ends.
+//! Finds the end of the last complete record in a buffer.
 //!
-//! Comes in: text that begins with a record and grows at its end. Goes out: the end of the last record that
-//! is whole. What was looked at is not looked at again. NDJSON and TSV are searched backwards, so this costs
-//! next to nothing. CSV needs to know what is inside quotes, from the start: from quote to quote, there with a
-//! prefix xor over the quote mask, as the tokeniser does; records with unusual quoting are walked, and so are all where
-//! there may be comments, whose quotes mean nothing.
+//! Takes a growing buffer that starts at a record boundary, and does not rescan bytes. NDJSON and TSV are searched backwards,
+//! which costs almost nothing. CSV must track quotes from the start: it jumps from quote to quote and applies a prefix XOR to
+//! the quote mask there, like the tokenizer. Records with unusual quoting are walked one by one. So are all records if there
+//! may be comments, because quotes in comments have no meaning.
 
 use std::ops::Range;
 
@@ -12,38 +11,38 @@ use super::blank_lines;
 use crate::bits::{chunk_at, prefix_xor};
 use crate::csv::dialect::{CarriageReturn, Dialect, Ending};
 
-/// The search through one text.
+/// The state of the search in one buffer.
 #[derive(Debug)]
 pub(super) struct RecordEnds {
-    /// The last record end found, as an offset after it; 0 for none.
+    /// The offset just after the last record end found, or 0 if there is none.
     pub(super) last_end: usize,
-    /// How far the text has been looked at.
+    /// The offset up to which the text has been scanned.
     scanned: usize,
     in_quotes: bool,
-    /// A record that must be walked is walked again when the text is this long.
+    /// An incomplete record that needs walking is retried when the text reaches this length.
     walk_at: usize,
     record_bytes: usize,
 }
 
 impl RecordEnds {
-    /// Records may have so many bytes.
+    /// `record_bytes` is the maximum size of a record.
     pub(super) fn new(record_bytes: usize) -> Self {
         Self { last_end: 0, scanned: 0, in_quotes: false, walk_at: 0, record_bytes }
     }
 
-    /// Begins with a new text.
+    /// Resets the state for a new buffer.
     pub(super) fn restart(&mut self) {
         *self = Self::new(self.record_bytes);
     }
 
-    /// The text now begins after the last record end.
+    /// Adjusts the state after the text up to the last record end was removed.
     pub(super) fn cut(&mut self) {
         self.scanned = self.scanned.saturating_sub(self.last_end);
         self.walk_at = 0;
         self.last_end = 0;
     }
 
-    /// As [`RecordEnds::scan`], for a text that nothing follows, or nothing that may be waited for.
+    /// Like [`RecordEnds::scan`], for when there is no more text or the caller cannot wait for it.
     pub(super) fn scan_all(&mut self, dialect: &Dialect, text: &[u8]) {
         self.walk_at = 0;
         self.scan(dialect, text);
@@ -54,7 +53,7 @@ impl RecordEnds {
         }
     }
 
-    /// Looks for record ends in what has come since the last time.
+    /// Searches for record ends in the text added since the last call.
     pub(super) fn scan(&mut self, dialect: &Dialect, text: &[u8]) {
         if dialect.quote.is_none() {
             if let Some(end) = last_end_in(dialect, text, self.scanned..text.len()) {
@@ -91,7 +90,7 @@ impl RecordEnds {
         let Some(quote) = dialect.quote else { return };
         let (delimiter, record_end) = (dialect.delimiter[0], dialect.record_end);
         let required = dialect.carriage_return == CarriageReturn::Required;
-        // A part of a chunk is left until there is more, so that nothing is looked at twice.
+        // A partial chunk waits for more input, so that no byte is scanned twice.
         while self.scanned + 64 <= text.len() {
             let base = self.scanned;
             let (chunk, _) = chunk_at(text, base);
@@ -119,7 +118,7 @@ impl RecordEnds {
             };
             let mut unusual = quotes & inside & !(separators << 1 | quotes << 1 | u64::from(first));
             if let Some(escape) = dialect.escape {
-                // A separator that may be escaped is walked too, also at the border between two chunks.
+                // A separator that may be escaped also needs walking, even at a chunk boundary.
                 unusual |= chunk.eq(escape) & (inside | separators >> 1);
                 unusual |= u64::from(before == Some(escape)) & separators;
             }
@@ -148,8 +147,8 @@ impl RecordEnds {
         }
     }
 
-    /// A record that has no end yet is walked again when there is twice as much of it, which keeps the
-    /// cost linear, or as much as a record may have.
+    /// Schedules another walk of an incomplete record for when it has doubled in size or reached the maximum record size.
+    /// Doubling keeps the cost linear.
     fn walk_later(&mut self, text: &[u8]) {
         let bytes = text.len() - self.last_end;
         self.walk_at = self.last_end + (2 * bytes).min(self.record_bytes);
@@ -162,7 +161,7 @@ fn last_end_in(dialect: &Dialect, text: &[u8], range: Range<usize>) -> Option<us
     ends.find(|at| ends_record(dialect, text, *at)).map(|at| at + 1)
 }
 
-/// Whether the record end byte at `at` is one, for formats without quotes.
+/// Whether the record delimiter byte at `at` really ends a record. Only for formats without quotes.
 pub(super) fn ends_record(dialect: &Dialect, text: &[u8], at: usize) -> bool {
     let before = &text[..at];
     if dialect.carriage_return == CarriageReturn::Required && !before.ends_with(b"\r") {

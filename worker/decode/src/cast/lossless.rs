@@ -1,7 +1,7 @@
-//! LOSSLESS for arrays of numbers, booleans and times; text has it from its parsers.
+//! Implements LOSSLESS for arrays of numbers, booleans and times. For strings, the parsers do the check.
 //!
-//! What was cast is cast back. Rows that come back as they were have lost nothing; the others are held against the
-//! rule of [`crate::parse::lossless`] one by one.
+//! The result of a cast is cast back. Rows that round-trip lost nothing. The others are checked one by one against the rules in
+//! [`crate::parse::lossless`].
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use arrow::compute;
@@ -14,14 +14,14 @@ use crate::parse::lossless::{float_is, is_same_number, would_change};
 use crate::parse::number::Float;
 use crate::spec::CastOptions;
 
-/// Whether a cast may change values without refusing them.
+/// Whether a cast may change values without rejecting them.
 pub(super) fn may_change(from: &SqlType, to: &SqlType) -> bool {
     let number = |ty: &SqlType| ty.is_numeric() || *ty == SqlType::Boolean;
     let instant = matches!(from, SqlType::Timestamp | SqlType::TimestampTz);
     number(from) && number(to) || instant && *to == SqlType::Date
 }
 
-/// The values that are those of `before`; the rows of others are rejected.
+/// Keeps the values that equal those in `before`, and rejects the other rows.
 pub(super) fn without_changed(
     before: &ArrayRef,
     from: &SqlType,
@@ -50,7 +50,7 @@ pub(super) fn without_changed(
     compute::nullif(&values, &BooleanArray::from(mask)).map_err(arrow_error)
 }
 
-/// Whether a value that does not come back as it was has lost nothing that counts.
+/// Whether a value that does not round-trip is acceptable anyway.
 fn is_kept(before: &ArrayRef, values: &ArrayRef, row: usize, inferred: bool) -> bool {
     let number = || show(before, row);
     if let Some(floats) = values.as_primitive_opt::<Float64Type>() {

@@ -3,15 +3,15 @@
 use stevedore_types::error::{Error, Result};
 use stevedore_types::sql_type::SqlType;
 
-/// Whether values of one type can ever be cast to another.
+/// Checks whether a cast between two types is possible.
 ///
-/// Everything casts to VARCHAR and VARIANT, and they to everything. Numbers and booleans cast to each
-/// other, numbers but FLOAT to DATE and TIMESTAMP (see [`crate::parse::epoch`]), these to integers and to each
-/// other. Arrays cast by element, maps by key and value, vectors and arrays of numbers to each other,
-/// tuples by field name or, where no name agrees, by position.
+/// Every type casts to and from VARCHAR and VARIANT. Numbers and booleans cast to each other. Numbers other than FLOAT cast to
+/// DATE and TIMESTAMP (see [`crate::parse::epoch`]), which cast to integers and to each other. Arrays cast by element, and maps
+/// by key and value. Vectors and arrays of numbers cast to each other. Tuples cast by field name, or by position if no name
+/// matches.
 ///
 /// # Errors
-/// `cannot cast DATE to BOOLEAN`.
+/// For example, `cannot cast DATE to BOOLEAN`.
 pub fn check(from: &SqlType, to: &SqlType) -> Result<()> {
     if castable(from, to) { Ok(()) } else { Err(Error::invalid(format!("cannot cast {from} to {to}"))) }
 }
@@ -47,8 +47,8 @@ fn castable(from: &SqlType, to: &SqlType) -> bool {
     }
 }
 
-/// For each wanted field of a tuple the field that it comes from: by name in any case where a name
-/// agrees at all (fields without a source are NULL), else by position; `None` where neither works.
+/// Returns the source field for each target field of a tuple. If any name matches, fields are matched by name, ignoring case,
+/// and unmatched fields are NULL. Otherwise they are matched by position. Returns `None` if neither works.
 pub(super) fn tuple_plan(from: &[(String, SqlType)], to: &[(String, SqlType)]) -> Option<Vec<Option<usize>>> {
     let by_name: Vec<Option<usize>> = to
         .iter()
@@ -66,7 +66,7 @@ pub(super) fn tuple_plan(from: &[(String, SqlType)], to: &[(String, SqlType)]) -
     }
 }
 
-/// The fields of tuples, at any depth, that a cast has no place for; each as its path below `name`.
+/// Returns the tuple fields, at any depth, that a cast would drop, as paths under `name`.
 pub(crate) fn dropped_fields(name: &str, from: &SqlType, to: &SqlType) -> Vec<String> {
     match (from, to) {
         (SqlType::Array(from), SqlType::Array(to)) | (SqlType::Map(_, from), SqlType::Map(_, to)) => {
@@ -87,8 +87,8 @@ pub(crate) fn dropped_fields(name: &str, from: &SqlType, to: &SqlType) -> Vec<St
     }
 }
 
-/// The first tuple, at any depth, whose fields a cast takes by position although both sides have named them; as its path below
-/// `name`. Names that end with a digit (`1`, `_1`, `col1`) are taken for generated ones.
+/// Returns the path under `name` of the first tuple, at any depth, that a cast matches by position although both sides have
+/// named fields. Names that end with a digit (`1`, `_1`, `col1`) count as generated.
 pub(crate) fn matched_by_position(name: &str, from: &SqlType, to: &SqlType) -> Option<String> {
     match (from, to) {
         (SqlType::Array(from), SqlType::Array(to)) | (SqlType::Map(_, from), SqlType::Map(_, to)) => {

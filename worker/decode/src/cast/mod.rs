@@ -1,11 +1,9 @@
-//! Casts between the types of the dialect, row by row safe: a value that cannot be cast is NULL in the
-//! result and its row is reported with a sentence; only a pair of types that can never be cast is an
-//! error, and [`check`] tells that before any data is there.
+//! Casts between SQL types, with per-row error handling. A value that cannot be cast becomes NULL, and its row is reported with
+//! a message. Only an impossible pair of types is an error, and [`check`] detects that without any data.
 //!
-//! Comes in: an Arrow array of any layout (dictionaries, views, large offsets, other time units) with
-//! its field, and the SQL type wanted. Goes out: an array of exactly [`SqlType::to_arrow`], the same
-//! array where nothing is to do, and the rejected rows. One kernel runs per pair of types over the
-//! whole array. Nothing here panics on data.
+//! Takes an Arrow array of any layout (dictionaries, views, large offsets, other time units), its field, and the target SQL
+//! type. Returns the rejected rows and an array of exactly [`SqlType::to_arrow`], which is the input array if nothing needs to
+//! change. Each pair of types has one kernel that runs over the whole array. No data can cause a panic.
 
 mod lossless;
 mod matrix;
@@ -35,20 +33,19 @@ use crate::errors;
 use crate::parse::datetime::Zone;
 use crate::spec::CastOptions;
 
-/// The column that the values are for; messages name it.
+/// The target column, as named in messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CastContext {
-    /// Its number, from 1.
+    /// 1-based.
     pub column_number: usize,
     pub column_name: String,
 }
 
-/// What a cast gives.
 #[derive(Debug, Clone)]
 pub struct CastResult {
-    /// The values, of the type's Arrow type; NULL in rejected rows.
+    /// The values in the target's Arrow type, with NULL in rejected rows.
     pub values: ArrayRef,
-    /// The rejected rows, where there are any.
+    /// The rejected rows, if any.
     pub rejects: Option<Rejects>,
 }
 
@@ -61,10 +58,10 @@ pub struct Rejects {
     pub messages: Vec<(usize, String)>,
 }
 
-/// Casts an array. `from` is the field that describes it (it tells a VARIANT from a VARCHAR).
+/// Casts an array. `from` is its field, which distinguishes VARIANT from VARCHAR.
 ///
 /// # Errors
-/// `cannot cast DATE to BOOLEAN` and the like; see [`check`]. Never for a value.
+/// The types cannot be cast; see [`check`]. An individual value never causes an error.
 pub fn cast(
     array: &ArrayRef,
     from: &Field,
@@ -95,18 +92,18 @@ pub fn cast(
     Ok(CastResult { values, rejects: Some(Rejects { mask: BooleanArray::new(mask, None), messages }) })
 }
 
-/// As [`cast`], but what cannot be cast is just NULL (`TRY_CAST`).
+/// Like [`cast`], but values that cannot be cast just become NULL (`TRY_CAST`).
 ///
 /// # Errors
-/// As [`cast`].
+/// Same as [`cast`].
 pub fn try_cast(array: &ArrayRef, from: &Field, to: &SqlType, options: &CastOptions) -> Result<ArrayRef> {
     convert(array, from, to, &Env::new(options)?, &mut Vec::new())
 }
 
-/// As [`check`], for the field of an array.
+/// Like [`check`], for the field of an array.
 ///
 /// # Errors
-/// As there, and where the dialect has no type for the field.
+/// Same as [`check`], or the field has no SQL type.
 pub fn check_field(from: &Field, to: &SqlType) -> Result<()> {
     check(&natural_type(from)?, to)
 }
@@ -119,7 +116,7 @@ struct Reject {
     reason: Cow<'static, str>,
 }
 
-/// What every kernel may need.
+/// Context shared by all kernels.
 struct Env<'a> {
     options: &'a CastOptions,
     zone: Zone,
@@ -131,7 +128,7 @@ impl<'a> Env<'a> {
     }
 }
 
-/// The recursive heart. Rejects may come unordered and several a row; [`settle`] puts that right.
+/// The recursive core of casting. Rejects may be unordered and repeat a row; [`settle`] sorts and deduplicates them.
 fn convert(
     array: &ArrayRef,
     from: &Field,
@@ -146,7 +143,7 @@ fn convert(
             SqlType::Date | SqlType::Timestamp | SqlType::TimestampTz => {
                 return Ok(temporal::within_years(array, rejects));
             }
-            // Dates and times inside are looked at as well.
+            // Nested dates and times must be checked too.
             SqlType::Array(_) | SqlType::Map(..) | SqlType::Tuple(_) if has_time(to) => {}
             _ => return Ok(array.clone()),
         }
@@ -171,7 +168,7 @@ fn has_time(ty: &SqlType) -> bool {
     }
 }
 
-/// The kernel for a pair of types; the array is plain.
+/// Runs the kernel for a pair of types. The array must have the plain layout.
 fn convert_plain(
     array: &ArrayRef,
     from: &Field,
@@ -199,14 +196,14 @@ fn convert_plain(
     }
 }
 
-/// The outermost layer of an array in the layout of its own type (see [`source`]); what that cannot
-/// hold is NULL.
+/// Converts the outermost layer of an array to the plain layout of its own type (see [`source`]). Values that the layout cannot
+/// hold become NULL.
 pub(crate) fn plain_or_null(
     array: &ArrayRef,
     from: &Field,
     options: &CastOptions,
 ) -> Result<(ArrayRef, Field)> {
-    // Nobody would learn of a value that LOSSLESS turned into NULL here.
+    // Disable LOSSLESS: a value that it turned into NULL here would not be reported.
     let options = CastOptions { lossless: false, ..options.clone() };
     let (array, field) = source::plain(array, from, &Env::new(&options)?, &mut Vec::new())?;
     Ok((array, field.into_owned()))
@@ -228,7 +225,7 @@ fn mask_of(rows: usize, rejects: &[Reject]) -> BooleanBuffer {
     BooleanBuffer::from(mask)
 }
 
-/// The NULLs of an array with the rejected rows added.
+/// Returns the null buffer of an array with the rejected rows added.
 fn nulls_with(nulls: Option<&NullBuffer>, rows: usize, rejects: &[Reject]) -> Option<NullBuffer> {
     if rejects.is_empty() {
         return nulls.cloned();
@@ -236,8 +233,8 @@ fn nulls_with(nulls: Option<&NullBuffer>, rows: usize, rejects: &[Reject]) -> Op
     NullBuffer::union(nulls, Some(&NullBuffer::new(!&mask_of(rows, rejects))))
 }
 
-/// A value for a message: timestamps in UTC (as integers where TIMESTAMP cannot hold them), nested values
-/// as JSON. Scalars never go through a cast here, so that a reject in it cannot come back.
+/// Formats a value for a message: timestamps in UTC (as integers if TIMESTAMP cannot hold them), and nested values as JSON.
+/// Scalars are never cast here, so a reject cannot recurse into this function.
 pub(crate) fn show(array: &dyn Array, row: usize) -> String {
     let one = array.slice(row, 1);
     let text = match one.data_type() {
@@ -274,7 +271,7 @@ pub(crate) fn show(array: &dyn Array, row: usize) -> String {
     text.unwrap_or_default()
 }
 
-/// The first value of an array as Arrow shows it.
+/// Formats the first value of an array with Arrow's formatter.
 fn plain_text(array: &dyn Array) -> String {
     match ArrayFormatter::try_new(array, &FormatOptions::default()) {
         Ok(formatter) => formatter.value(0).try_to_string().unwrap_or_default(),
@@ -294,7 +291,7 @@ fn reject_new_nulls(before: &dyn Array, after: &dyn Array, reason: &'static str,
     }
 }
 
-/// Casts with a kernel of Arrow that answers NULL for what does not fit.
+/// Casts with an Arrow kernel that returns NULL for values that do not fit.
 fn arrow_cast(
     array: &ArrayRef,
     to: &DataType,

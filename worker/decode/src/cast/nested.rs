@@ -1,5 +1,4 @@
-//! Arrays, vectors, maps and tuples: the children are cast as columns, and a child that is rejected
-//! rejects the row that holds it.
+//! Casts arrays, vectors, maps and tuples. Children are cast as columns, and a rejected child rejects its parent row.
 
 use std::sync::Arc;
 
@@ -45,7 +44,7 @@ pub(super) fn convert_nested(
     }
 }
 
-/// The item field that the array itself has: a cast of the layout must not touch it.
+/// Returns the array's own item field, which a layout cast must not change.
 fn child_field(array: &ArrayRef, declared: &FieldRef) -> FieldRef {
     match array.data_type() {
         DataType::FixedSizeList(item, _) => item.clone(),
@@ -53,8 +52,7 @@ fn child_field(array: &ArrayRef, declared: &FieldRef) -> FieldRef {
     }
 }
 
-/// Turns rejects of children into rejects of the rows that hold them; what lies in no row, or in a row
-/// that is NULL, does not count.
+/// Converts rejected children into rejects of their parent rows. Ignores children that belong to no row or to a NULL row.
 fn lift(
     mut inner: Vec<Reject>,
     offsets: &[i32],
@@ -80,7 +78,7 @@ fn lift(
     }
 }
 
-/// The children that a list's rows reach, and where the first of them stands.
+/// Returns the children that a list's rows refer to, and the offset of the first one.
 fn reached(values: &ArrayRef, offsets: &[i32]) -> (ArrayRef, i32) {
     let first = offsets.first().copied().unwrap_or(0);
     let last = offsets.last().copied().unwrap_or(0);
@@ -190,7 +188,7 @@ fn map_to_map(
     let mut inner = Vec::new();
     let keys = convert(&keys, key_field, key, env, &mut inner)?;
     for row in (0..keys.len()).filter(|row| keys.is_null(*row)) {
-        // Behind the reason why it became NULL, if there is one: `settle` keeps the first.
+        // Pushed after any reject that made the key NULL, because `settle` keeps the first.
         inner.push(Reject { row, value: String::new(), reason: "it is NULL".into() });
     }
     lift(inner, map.offsets(), base, map.nulls(), "key", rejects);
@@ -202,7 +200,7 @@ fn map_to_map(
     let mut offsets = shifted(map.offsets(), base);
     let (mut keys, mut values) = (keys, values);
     if keys.null_count() > 0 {
-        // A key may be NULL only in a row that is NULL now; such rows give up their entries.
+        // A NULL key can only be in a row that is now NULL. Drop the entries of such rows.
         let mut kept = Vec::with_capacity(keys.len());
         let mut lengths = Vec::with_capacity(map.len());
         for row in 0..map.len() {

@@ -1,4 +1,4 @@
-//! Numbers and booleans.
+//! Casts between numbers and booleans.
 
 use std::fmt::LowerExp;
 use std::io::Write;
@@ -21,7 +21,7 @@ pub(super) fn power_of_ten(exponent: u8) -> i128 {
     10i128.pow(u32::from(exponent.min(38)))
 }
 
-/// Applies a function that may refuse a value to each value that is not NULL.
+/// Applies a fallible function to each non-NULL value, and rejects the rows where it fails.
 pub(super) fn map<S: ArrowPrimitiveType, T: ArrowPrimitiveType>(
     array: &PrimitiveArray<S>,
     rejects: &mut Vec<Reject>,
@@ -33,7 +33,7 @@ pub(super) fn map<S: ArrowPrimitiveType, T: ArrowPrimitiveType>(
     for (row, slot) in values.iter_mut().enumerate() {
         match convert(source[row]) {
             Ok(value) => *slot = value,
-            // What lies below a NULL is arbitrary and no error.
+            // The value under a NULL is arbitrary, so a failure there is not an error.
             Err(reason) if array.is_valid(row) => refused.push((row, reason)),
             Err(_) => {}
         }
@@ -84,7 +84,7 @@ pub(super) fn convert_number(
         (SqlType::Float32 | SqlType::Float64, SqlType::Decimal(precision, scale)) => {
             let limit = power_of_ten(*precision);
             let values = if *from == SqlType::Float32 {
-                // By way of the shortest text of a FLOAT, so that 0.1 stays 0.1.
+                // Convert through the shortest string form of the FLOAT, so that 0.1 stays 0.1.
                 map::<Float32Type, Decimal128Type>(array.as_primitive(), rejects, |v| {
                     let double = fast_float2::parse(ShortestText::of(v).as_bytes());
                     float_to_decimal(double.unwrap_or(v.into()), *scale, limit)
@@ -117,19 +117,19 @@ pub(super) fn convert_number(
             Ok(Arc::new(values.with_data_type(target)))
         }
         (from, SqlType::Decimal(..)) if from.is_integer() => integer_to_decimal(array, array, to, rejects),
-        // Booleans and integers to each other, integers to floats, floats to booleans and wider.
+        // Booleans and integers to each other, integers to floats, and floats to booleans or wider floats.
         _ => arrow_cast(array, &target, "out of range", rejects),
     }
 }
 
-/// Divides by ten to the power of `digits`, rounding half away from zero.
+/// Divides by `divisor`, rounding half away from zero.
 fn divide_rounding(value: i128, divisor: i128) -> i128 {
     let (quotient, rest) = (value / divisor, value % divisor);
-    // |rest| < divisor ≤ 10³⁸, so twice of it may not fit; compare with what is missing instead.
+    // |rest| < divisor ≤ 10³⁸, so doubling it could overflow. Compare it with the distance to `divisor` instead.
     if rest.abs() >= divisor - rest.abs() { quotient + value.signum() } else { quotient }
 }
 
-/// A decimal's digits at another scale; `limit` is ten to the power of the precision.
+/// Converts a decimal's unscaled value to another scale. `limit` is ten to the power of the precision.
 pub(super) fn rescale(value: i128, from: u8, to: u8, limit: i128) -> Result<i128, &'static str> {
     let scaled = if to >= from {
         value.checked_mul(power_of_ten(to - from))
@@ -139,7 +139,7 @@ pub(super) fn rescale(value: i128, from: u8, to: u8, limit: i128) -> Result<i128
     scaled.filter(|v| -limit < *v && *v < limit).ok_or("out of range")
 }
 
-/// The shortest decimal number that only this floating-point number is nearest to, as it is shown: `1.1e0`.
+/// The shortest decimal string that round-trips to a floating-point number, such as `1.1e0`.
 struct ShortestText {
     text: [u8; 32],
     length: usize,
@@ -149,7 +149,7 @@ impl ShortestText {
     fn of(value: impl LowerExp) -> Self {
         let mut text = [0; 32];
         let mut rest = text.as_mut_slice();
-        // 17 digits, signs, point and exponent are 24 bytes at most.
+        // 17 digits, the signs, the point and the exponent take at most 24 bytes.
         let _ = write!(rest, "{value:e}");
         let length = 32 - rest.len();
         Self { text, length }
@@ -160,7 +160,7 @@ impl ShortestText {
     }
 }
 
-/// The digits that a number is shown with, at a scale: 1.1 is 1.1 and not the double that stands for it.
+/// Converts the number as it is displayed to a decimal, so 1.1 becomes 1.1 and not the exact value of the nearest double.
 fn float_to_decimal(value: f64, scale: u8, limit: i128) -> Result<i128, &'static str> {
     if !value.is_finite() {
         return Err("not a finite number");
@@ -168,7 +168,7 @@ fn float_to_decimal(value: f64, scale: u8, limit: i128) -> Result<i128, &'static
     let factor = power_of_ten(scale) as f64;
     let product = value * factor;
     let scaled = product.round();
-    // Only one number of up to 15 digits has this double as its nearest.
+    // At most one number of up to 15 digits rounds to this double.
     let is_shown_so = scaled.abs() < 1e15 && scale <= 22 && scaled / factor == value;
     let is_far_from_half = product.abs() < 1e12 && (product.fract().abs() - 0.5).abs() > 1e-3;
     let digits = if is_shown_so || is_far_from_half {
@@ -180,7 +180,7 @@ fn float_to_decimal(value: f64, scale: u8, limit: i128) -> Result<i128, &'static
 }
 
 fn decimal_to_float(value: i128, scale: u8) -> f64 {
-    // Both exact in a double: one rounding, so the result is the nearest.
+    // Both operands are exact as doubles, so there is only one rounding and the result is the nearest double.
     if value.unsigned_abs() <= 1 << 53 && scale <= 22 {
         return value as f64 / power_of_ten(scale) as f64;
     }

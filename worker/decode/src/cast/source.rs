@@ -1,5 +1,5 @@
-//! One layout per SQL type: the outermost layer of an array is brought to the layout that the kernels
-//! expect. Inner layers are done when the kernels reach them.
+//! Converts the outermost layer of an array to the one layout per SQL type that the kernels expect. Inner layers are converted
+//! when the kernels reach them.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::names::name_unnamed;
 use crate::parse::datetime::{OUT_OF_YEARS, Zone};
 use crate::parse::lossless::SKIPPED_TIME;
 
-/// The canonical extension of UUIDs; they are VARCHAR in SQL.
+/// Arrow's canonical extension for UUIDs, which map to VARCHAR.
 pub(crate) const UUID_EXTENSION: &str = "arrow.uuid";
 
 pub(crate) fn is_uuid(field: &Field) -> bool {
@@ -28,7 +28,7 @@ pub(crate) fn is_uuid(field: &Field) -> bool {
         && field.metadata().get(EXTENSION_NAME).is_some_and(|name| name == UUID_EXTENSION)
 }
 
-/// Marks the months, days and milliseconds of Parquet's INTERVAL; they are VARCHAR in SQL.
+/// Marks Parquet's INTERVAL (months, days and milliseconds), which maps to VARCHAR.
 pub(crate) const INTERVAL_EXTENSION: &str = "parquet.interval";
 
 fn is_interval(field: &Field) -> bool {
@@ -36,7 +36,7 @@ fn is_interval(field: &Field) -> bool {
         && field.metadata().get(EXTENSION_NAME).is_some_and(|name| name == INTERVAL_EXTENSION)
 }
 
-/// Types that have no SQL type but a faithful text.
+/// Whether a type has no SQL equivalent but can be represented exactly as a string.
 fn reads_as_text(data_type: &DataType) -> bool {
     match data_type {
         DataType::Decimal256(p, s) => *p > 38 || *s < 0,
@@ -46,11 +46,11 @@ fn reads_as_text(data_type: &DataType) -> bool {
     }
 }
 
-/// The SQL type of a field of a file or query: [`SqlType::from_arrow_field`], and VARCHAR for UUIDs,
-/// durations, intervals and decimals that DECIMAL cannot hold.
+/// Returns the SQL type of a field of a file or query. This is [`SqlType::from_arrow_field`], plus VARCHAR for UUIDs,
+/// durations, intervals and decimals that do not fit DECIMAL.
 ///
 /// # Errors
-/// Where the dialect has nothing for it.
+/// The field has no SQL type.
 pub fn natural_type(field: &Field) -> Result<SqlType> {
     if is_uuid(field)
         || is_interval(field)
@@ -82,7 +82,7 @@ pub fn natural_type(field: &Field) -> Result<SqlType> {
     }
 }
 
-/// The fields of a struct in SQL; those without a name are called by their place.
+/// Returns the SQL fields of a struct. Unnamed fields are named by position.
 pub(super) fn tuple_fields(fields: &Fields) -> Result<Vec<(String, SqlType)>> {
     let named = fields.iter().map(|field| Ok((field.name().clone(), natural_type(field)?)));
     let mut named = named.collect::<Result<Vec<_>>>()?;
@@ -94,9 +94,9 @@ fn with_type(field: &Field, data_type: &DataType) -> Field {
     field.clone().with_data_type(data_type.clone())
 }
 
-/// The array with the outermost layer in one of the layouts Boolean, (U)Int*, Float32/64, Decimal128,
-/// Date32, Timestamp(µs, UTC), Utf8, Binary, List, Map, Struct, FixedSizeList<Float32>, and its field.
-/// Values that the layout cannot hold (a DATE in the year 900000) are rejected.
+/// Returns the array and its field, with the outermost layer converted to one of Boolean, (U)Int*, Float32/64, Decimal128,
+/// Date32, Timestamp(µs, UTC), Utf8, Binary, List, Map, Struct or `FixedSizeList<Float32>`. Rejects values that the layout
+/// cannot hold, such as a DATE in the year 900000.
 pub(super) fn plain<'a>(
     array: &ArrayRef,
     from: &'a Field,
@@ -164,8 +164,8 @@ pub(super) fn plain<'a>(
         }
         _ => return Ok((array.clone(), Cow::Borrowed(from))),
     };
-    // The field may describe its children with more (extension names) than the array does; the layout
-    // change is the array's business alone.
+    // The field's children may carry more metadata (extension names) than the array's. Only the array determines the layout
+    // change.
     let target = match (&to, array.data_type()) {
         (
             DataType::List(_),
@@ -181,7 +181,7 @@ pub(super) fn plain<'a>(
     Ok((values, Cow::Owned(with_type(from, &to))))
 }
 
-/// Timestamps of any unit as microseconds in UTC; those without a zone are read in the session's.
+/// Converts timestamps of any unit to microseconds in UTC. Those without a time zone use the session's.
 fn timestamps(array: &ArrayRef, env: &Env<'_>, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let DataType::Timestamp(unit, zone) = array.data_type() else {
         return Err(super::wrong_layout(array, "Timestamp"));
@@ -219,7 +219,7 @@ fn timestamps(array: &ArrayRef, env: &Env<'_>, rejects: &mut Vec<Reject>) -> Res
     Ok(Arc::new(values.with_timezone("UTC")))
 }
 
-/// Three unsigned little-endian numbers each.
+/// Each interval is three unsigned little-endian integers.
 fn intervals(array: &ArrayRef, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let bytes = array.as_fixed_size_binary();
     let interval = |value: &[u8]| {

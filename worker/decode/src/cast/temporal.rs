@@ -1,7 +1,7 @@
-//! Dates and timestamps: instants, civil time in a zone, their text.
+//! Casts and formats dates and timestamps.
 //!
-//! A TIMESTAMP is microseconds since 1970-01-01 in UTC. Where a date or a time without zone meets an
-//! instant, the session's time zone is between them.
+//! A TIMESTAMP is microseconds since 1970-01-01 UTC. Conversions between an instant and a date or zoneless time use the
+//! session's time zone.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,11 +23,10 @@ use crate::parse::epoch_unit::Epochs;
 
 const INEXACT: &str = "TIMESTAMP cannot store it exactly: it has nanoseconds, or is a local time that does not exist";
 
-/// Microseconds of a day.
 pub const MICROS_PER_DAY: i64 = 86_400_000_000;
-/// The instant of a civil time in a zone; `None` on overflow.
+/// Converts a local time in a zone to an instant. Returns `None` on overflow.
 pub fn local_to_utc(local: i64, zone: Zone) -> Option<i64> {
-    // No offset reaches two days, so what is further from the ends cannot overflow.
+    // Offsets are less than two days, so values further than that from the limits cannot overflow.
     let margin = 2 * MICROS_PER_DAY;
     if zone == Zone::Utc || (i64::MIN + margin..=i64::MAX - margin).contains(&local) {
         Some(zone.to_utc(local))
@@ -36,12 +35,12 @@ pub fn local_to_utc(local: i64, zone: Zone) -> Option<i64> {
     }
 }
 
-/// The civil time of an instant in a zone.
+/// Converts an instant to local time in a zone.
 pub fn utc_to_local(micros: i64, zone: Zone) -> i64 {
     let seconds = match zone {
         Zone::Utc => return micros,
         Zone::Fixed(seconds) => seconds,
-        // Beyond chrono's years zones are unknown; the time is shown in UTC.
+        // Zone rules are unknown beyond chrono's range of years, so use UTC there.
         Zone::Named(zone) => match DateTime::from_timestamp_micros(micros) {
             Some(instant) => zone.offset_from_utc_datetime(&instant.naive_utc()).fix().local_minus_utc(),
             None => 0,
@@ -97,7 +96,7 @@ fn civil(days: i64) -> (i64, i64, i64) {
     (year_of_era + era * 400 + i64::from(month <= 2), month, day)
 }
 
-/// The same array where all of its dates or times are of the years 1 to 9999; the others are rejected.
+/// Rejects dates and times outside the years 1 to 9999. Returns the same array if there are none.
 pub(super) fn within_years(array: &ArrayRef, rejects: &mut Vec<Reject>) -> ArrayRef {
     if let Some(dates) = array.as_primitive_opt::<Date32Type>() {
         checked(array, dates, DAYS, rejects)
@@ -115,7 +114,7 @@ fn checked<T: ArrowPrimitiveType<Native: PartialOrd>>(
     rejects: &mut Vec<Reject>,
 ) -> ArrayRef {
     let outside = |value: &T::Native| (*value < range.start) | (*value >= range.end);
-    // Without a branch for each value, so that many are compared at once.
+    // Branch-free, so that the comparison is vectorized.
     if !values.values().iter().fold(false, |found, value| found | outside(value)) {
         return array.clone();
     }
@@ -123,12 +122,12 @@ fn checked<T: ArrowPrimitiveType<Native: PartialOrd>>(
     Arc::new(numeric::map::<T, T>(values, rejects, same).with_data_type(array.data_type().clone()))
 }
 
-/// An instant that a TIMESTAMP may be.
+/// Checks that an instant is within the range of TIMESTAMP.
 pub(super) fn instant(micros: Option<i64>) -> Result<i64, &'static str> {
     micros.filter(|micros| INSTANTS.contains(micros)).ok_or(OUT_OF_YEARS)
 }
 
-/// Everything with DATE or TIMESTAMP on one side and no text.
+/// Handles casts with DATE or TIMESTAMP on one side, except those to or from strings.
 pub(super) fn convert(
     array: &ArrayRef,
     from: &SqlType,
@@ -214,7 +213,7 @@ pub(super) fn convert(
     }
 }
 
-/// The numbers with 0 in place of the arbitrary values under NULLs, which must not count for the unit of a column.
+/// Replaces the arbitrary values under NULLs with 0, so that they do not affect the column's inferred unit.
 fn countable<T: ArrowPrimitiveType>(array: &ArrayRef, epochs: &Epochs) -> PrimitiveArray<T> {
     let numbers = array.as_primitive::<T>();
     match epochs {
@@ -225,7 +224,7 @@ fn countable<T: ArrowPrimitiveType>(array: &ArrayRef, epochs: &Epochs) -> Primit
     }
 }
 
-/// A number in millionths. FLOAT is not asked: it has too few digits for a day, let alone a time.
+/// Converts a number to millionths. FLOAT never gets here: it has too few digits for a date, let alone a time.
 fn millionths(value: f64) -> Option<i128> {
     let scaled = (value * 1e6).round();
     (scaled.abs() < 1e25).then_some(scaled as i128)
@@ -268,7 +267,7 @@ mod tests {
     fn local_times_become_instants_across_clock_changes() {
         let berlin = Zone::parse("Europe/Berlin").unwrap();
         let hour = 3_600_000_000i64;
-        // 2024-03-31 02:30 does not exist there, 2024-10-27 02:30 exists twice.
+        // In that zone, 2024-03-31 02:30 does not exist and 2024-10-27 02:30 occurs twice.
         let spring = 1_711_852_200_000_000i64;
         assert_eq!(local_to_utc(spring, berlin), Some(spring - hour));
         let autumn = 1_729_996_200_000_000i64;

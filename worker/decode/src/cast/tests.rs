@@ -19,7 +19,7 @@ fn field_of(array: &ArrayRef) -> Field {
     Field::new("b", array.data_type().clone(), true)
 }
 
-/// Each row as text: the value, `NULL`, or `!` and the reason of the reject.
+/// Formats each row as its value, `NULL`, or `!` followed by the reason for the reject.
 fn rows_with(array: &ArrayRef, from: &Field, to: &str, options: &CastOptions) -> Vec<String> {
     let to = SqlType::parse(to).unwrap();
     let result = cast(array, from, &to, options, &context()).unwrap();
@@ -337,7 +337,7 @@ fn times() {
     assert_eq!(rows(Int32Array::from(vec![19782]), "DATE"), ["2024-02-29"]);
     assert_eq!(rows(Date64Array::from(vec![-1, i64::MAX]), "DATE"), ["1969-12-31", beyond]);
     assert_eq!(rows(Time64MicrosecondArray::from(vec![1_500_000]), "VARCHAR"), ["00:00:01.500"]);
-    // Numbers with fractions, and days of the calendar.
+    // Fractional numbers, and calendar dates.
     assert_eq!(
         rows(Float64Array::from(vec![1_714_550_400.1, 20_240_501.0, f64::NAN]), "TIMESTAMP"),
         ["2024-05-01T08:00:00.100000Z", "2024-05-01T00:00:00Z", no_time]
@@ -633,8 +633,8 @@ fn any_text() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..Default::default() })]
 
-    /// Text to a type, that to another: no panic, and every row is a value, a NULL from a NULL (or a
-    /// JSON null), or a reject.
+    /// Casts strings to one type and then to another. Nothing panics, and every row is a value, a reject, or a NULL that came
+    /// from a NULL or JSON null.
     #[test]
     fn rejects_and_values_partition_the_rows(
         texts in prop::collection::vec(prop::option::of(any_text()), 0..12),
@@ -684,7 +684,7 @@ proptest! {
         }
     }
 
-    /// Whatever is valid JSON survives, canonical text is a fixed point, and damage is no panic.
+    /// Valid JSON is preserved, canonical text is a fixed point, and corrupt input does not panic.
     #[test]
     fn json_text_never_panics(text in any_text(), cut in 0usize..40) {
         let mut out = String::new();

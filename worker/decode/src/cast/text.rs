@@ -1,4 +1,4 @@
-//! Text to everything and everything to text.
+//! Casts to and from strings.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::parse::values::{Native, TextRules, ValueText, WithParser, with_parser
 use crate::variant::literal::literal_to_json;
 use crate::variant::{MAX_NESTING, canonical_into};
 
-/// Parses each string that is not NULL.
+/// Parses each non-NULL string.
 struct Strings<'a> {
     strings: &'a StringArray,
     to: &'a SqlType,
@@ -72,7 +72,7 @@ pub(super) fn from_text(
     }
     Ok(match to {
         SqlType::Boolean => booleans(strings, rejects),
-        // Other layouts of text are text by now.
+        // Other string layouts were already converted.
         SqlType::String => array.clone(),
         SqlType::Binary => {
             let (offsets, values, nulls) = strings.clone().into_parts();
@@ -106,7 +106,7 @@ fn booleans(strings: &StringArray, rejects: &mut Vec<Reject>) -> ArrayRef {
     Arc::new(BooleanArray::new(BooleanBuffer::from(values), nulls))
 }
 
-/// Text to VARIANT: the text is JSON.
+/// Parses strings as JSON into a VARIANT.
 pub(super) fn to_variant(array: &ArrayRef, env: &Env<'_>, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     Ok(json_or_reject(as_strings(array)?, env.options.invalid_json_as_null, rejects))
 }
@@ -135,7 +135,7 @@ fn json_or_reject(strings: &StringArray, invalid_as_null: bool, rejects: &mut Ve
     Arc::new(builder.finish())
 }
 
-/// Text to the JSON of a nested type: it is that, or a value as Databend writes it.
+/// Converts strings to JSON for a nested type. Each string is either JSON or a Databend-style literal.
 fn nested_json(strings: &StringArray, to: &SqlType, rejects: &mut Vec<Reject>) -> ArrayRef {
     let first = rejects.len();
     let json = json_or_reject(strings, false, rejects);
@@ -163,8 +163,8 @@ fn nested_json(strings: &StringArray, to: &SqlType, rejects: &mut Vec<Reject>) -
     Arc::new(values.collect::<StringArray>())
 }
 
-/// Everything but VARIANT to text: numbers and dates as they print, timestamps in the session's time
-/// zone, nested values as JSON, BINARY as the UTF-8 that it must be.
+/// Casts any type except VARIANT to strings. Numbers and dates use their display form, timestamps use the session's time zone,
+/// and nested values become JSON. BINARY must be valid UTF-8.
 pub(super) fn to_text(
     array: &ArrayRef,
     field: &Field,
@@ -186,7 +186,7 @@ pub(super) fn to_text(
         SqlType::Array(_) | SqlType::Map(..) | SqlType::Tuple(_) | SqlType::Vector(_) => {
             Ok(Arc::new(crate::variant::to_json(array, field, env.options)?))
         }
-        // Arrow prints numbers and booleans the way the dialect does.
+        // Arrow formats numbers and booleans the same way as our SQL dialect.
         _ => arrow::compute::cast(array, &DataType::Utf8).map_err(arrow_error),
     }
 }
@@ -211,7 +211,7 @@ fn print<S: ArrowPrimitiveType>(
 }
 
 fn binary_to_text(array: &BinaryArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
-    // All at once where all are text, which is the rule.
+    // Fast path for the usual case: convert the whole array at once if it is all valid UTF-8.
     let (offsets, values, nulls) = array.clone().into_parts();
     if let Ok(strings) = StringArray::try_new(offsets, values, nulls) {
         return Ok(Arc::new(strings));

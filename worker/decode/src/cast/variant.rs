@@ -1,5 +1,5 @@
-//! VARIANT to everything. JSON `null` becomes NULL; strings lose their quotes and are then read as
-//! text; arrays and objects become columns of VARIANT that the other kernels cast on.
+//! Casts from VARIANT. JSON `null` becomes NULL. Strings are unquoted and then parsed like VARCHAR. Arrays and objects become
+//! VARIANT columns, which the other kernels cast further.
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub(super) fn from_variant(
     }
 }
 
-/// The text of strings, the JSON of other values, NULL for `null`; booleans as digits on request.
+/// Returns the content of strings, the JSON of other values, and NULL for `null`. Optionally writes booleans as digits.
 fn unquoted(json: &StringArray, booleans_as_digits: bool) -> StringArray {
     let mut builder = StringBuilder::with_capacity(json.len(), json.value_data().len());
     for value in json {
@@ -69,7 +69,7 @@ fn unquoted(json: &StringArray, booleans_as_digits: bool) -> StringArray {
     builder.finish()
 }
 
-/// BINARY stands as hexadecimal digits in JSON.
+/// JSON represents BINARY as hexadecimal digits.
 fn binary(json: &StringArray, rejects: &mut Vec<Reject>) -> ArrayRef {
     let mut builder = BinaryBuilder::new();
     for (row, value) in json.iter().enumerate() {
@@ -92,8 +92,8 @@ fn reject(row: usize, value: &str, reason: &'static str) -> Reject {
     Reject { row, value: cut(value).into_owned(), reason: reason.into() }
 }
 
-/// Calls `take` with the JSON of each row that is of a kind; a string that holds such JSON counts.
-/// Other rows are NULL or rejected.
+/// Calls `take` with the JSON of each row of an accepted kind, including such JSON inside a string. Other rows become NULL or
+/// are rejected.
 fn rows_of(
     json: &StringArray,
     accepts: impl Fn(Kind) -> bool,
@@ -156,7 +156,7 @@ fn lists(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     Ok(Arc::new(list.map_err(arrow_error)?))
 }
 
-/// A value inside of another: `null` is NULL there.
+/// Appends a nested value. JSON `null` becomes NULL.
 fn append_json(builder: &mut StringBuilder, value: &str) {
     if value == "null" { builder.append_null() } else { builder.append_value(value) }
 }
@@ -190,7 +190,7 @@ fn maps(json: &StringArray, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     Ok(Arc::new(MapArray::try_new(field, offsets, entries, Some(nulls), false).map_err(arrow_error)?))
 }
 
-/// Objects by field name in any case, an exact name first; arrays by position.
+/// Matches objects by field name, ignoring case but preferring an exact match. Matches arrays by position.
 fn structs(json: &StringArray, fields: &[(String, SqlType)], rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let mut columns: Vec<StringBuilder> = fields.iter().map(|_| StringBuilder::new()).collect();
     let accepts = |kind| matches!(kind, Kind::Object | Kind::Array);

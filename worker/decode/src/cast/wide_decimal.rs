@@ -1,5 +1,5 @@
-//! Decimals that no Arrow type holds, such as BigQuery's BIGNUMERIC in Avro files: big-endian two's complement bytes,
-//! which are VARCHAR in SQL.
+//! Decimals too wide for any Arrow type, such as BigQuery's BIGNUMERIC in Avro files. They are stored as big-endian two's
+//! complement bytes and map to VARCHAR.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use stevedore_types::error::Result;
 
 use super::{Reject, arrow_error, reject_new_nulls};
 
-/// The key in the metadata of a binary field that marks it as such a decimal. Its value is the scale.
+/// The metadata key that marks a binary field as a wide decimal. Its value is the scale.
 pub(crate) const WIDE_DECIMAL_SCALE: &str = "stevedore.decimal.scale";
-/// The largest precision: converting a value takes the square of its length.
+/// The maximum precision. Conversion time is quadratic in the length of a value.
 pub(crate) const MAX_WIDE_DIGITS: usize = 1000;
 /// Enough bytes for that precision.
 const MAX_BYTES: usize = MAX_WIDE_DIGITS / 2;
@@ -28,7 +28,7 @@ pub(super) fn scale_of(field: &Field) -> Option<usize> {
     field.metadata().get(WIDE_DECIMAL_SCALE)?.parse().ok().filter(|scale| *scale <= MAX_WIDE_DIGITS)
 }
 
-/// The values as text, without trailing zeros in the fraction.
+/// Formats the values as strings, without trailing zeros in the fraction.
 pub(super) fn to_text(array: &ArrayRef, scale: usize, rejects: &mut Vec<Reject>) -> Result<ArrayRef> {
     let bytes = compute::cast(array, &DataType::Binary).map_err(arrow_error)?;
     let text: StringArray = bytes.as_binary::<i32>().iter().map(|value| format(value?, scale)).collect();

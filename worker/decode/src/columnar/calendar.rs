@@ -1,8 +1,8 @@
-//! Days and timestamps before 1582-10-15 of writers that used the hybrid calendar: Julian up to 1582-10-04.
+//! Rebases dates and timestamps before 1582-10-15 from writers that use the hybrid calendar, which is Julian up to 1582-10-04.
 //!
-//! Java's old classes count days so, and with them Hive and Spark before 3.0. Formats and SQL have the Gregorian
-//! calendar for all times: a Julian `0001-01-01` would be read as `0000-12-30` there. What is changed here keeps its
-//! date as people wrote it. Arrays without such early values are passed on as they are, after a look at their values.
+//! Java's legacy date classes use that calendar, and so do Hive and Spark before 3.0. The file formats and SQL use the
+//! proleptic Gregorian calendar, in which a Julian `0001-01-01` would be read as `0000-12-30`. Rebasing preserves the date as
+//! the user wrote it. Arrays without such early values are scanned and returned unchanged.
 
 use std::sync::Arc;
 
@@ -19,23 +19,23 @@ use super::map_fields;
 pub(crate) const FIRST_GREGORIAN: i32 = -141_427;
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// Which values of a file are in the hybrid calendar, as far as its metadata tell. Where they do not, values are what
-/// the format says.
+/// Which values of a file use the hybrid calendar, according to its metadata. Without such metadata, the format's own calendar
+/// applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Calendars {
-    /// Days, and timestamps but for INT96.
+    /// Applies to dates, and to timestamps other than INT96.
     pub(crate) is_hybrid: bool,
-    /// Timestamps that Parquet has as INT96.
+    /// Applies to Parquet INT96 timestamps.
     pub(crate) is_hybrid_int96: bool,
 }
 
 impl Calendars {
-    /// Goes by what Spark and Hive write into the metadata of Parquet and Avro files.
+    /// Reads the metadata that Spark and Hive write to Parquet and Avro files.
     pub(crate) fn of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Self {
         let has = |key| value(key).is_some();
         let of_spark = |first: [u32; 2], legacy| match value("org.apache.spark.version") {
             Some(version) => spark_version(version) < first || has(legacy),
-            // Only before 2.4.1 it did not say its version.
+            // Only versions before 2.4.1 omit the version.
             None => has("org.apache.spark.sql.parquet.row.metadata"),
         };
         let of_hive =
@@ -52,11 +52,11 @@ fn spark_version(version: &str) -> [u32; 2] {
     std::array::from_fn(|_| parts.next().unwrap_or(0))
 }
 
-/// What changes the values of one leaf of a column; `None`: they stay.
+/// Transforms the values of one leaf of a column. Returns `None` to leave them unchanged.
 pub(crate) type LeafChange<'a> = &'a dyn Fn(&ArrayRef, &DataType) -> Option<ArrayRef>;
 
-/// The leaves of a column that are in the hybrid calendar: its field, with NULL in the place of others. `None` where
-/// there are none.
+/// Returns the column's field with every leaf that does not use the hybrid calendar replaced by the NULL type. Returns `None`
+/// if no leaf uses it.
 pub(crate) fn hybrid_leaves(field: &Field, is_hybrid: &mut dyn FnMut(&Field) -> bool) -> Option<Field> {
     let mut any = false;
     let marked = mark(field, is_hybrid, &mut any);
@@ -73,7 +73,7 @@ fn mark(field: &Field, is_hybrid: &mut dyn FnMut(&Field) -> bool, any: &mut bool
             Some(nested) => nested,
             None => {
                 let early = matches!(other, DataType::Date32 | DataType::Timestamp(..));
-                // Leaves are told one by one, whatever they are.
+                // `is_hybrid` must be called for every leaf in order, whatever its type.
                 let is_hybrid = is_hybrid(field) && early;
                 *any |= is_hybrid;
                 if is_hybrid { other.clone() } else { DataType::Null }
@@ -83,19 +83,19 @@ fn mark(field: &Field, is_hybrid: &mut dyn FnMut(&Field) -> bool, any: &mut bool
     Field::new(field.name(), data_type, true)
 }
 
-/// An array with its days and timestamps in the Gregorian calendar.
+/// Rebases the dates and timestamps of an array to the Gregorian calendar.
 ///
 /// # Errors
-/// Never for a value.
+/// An individual value never causes an error.
 pub(crate) fn to_gregorian(array: &ArrayRef, hybrid: &Field) -> Result<ArrayRef> {
     change_leaves(array, hybrid.data_type(), &gregorian)
 }
 
-/// An array with its leaves changed. `data_type` says what they are, also where the array has them in other units:
-/// decimals of nanoseconds for timestamps.
+/// Applies a change to the leaves of an array. `data_type` gives their logical types, even if the array uses another
+/// representation, such as decimal nanoseconds for timestamps.
 ///
 /// # Errors
-/// Where the array is not of the type.
+/// The array does not match the type.
 pub(crate) fn change_leaves(
     array: &ArrayRef,
     data_type: &DataType,
@@ -146,7 +146,7 @@ fn gregorian(array: &ArrayRef, leaf: &DataType) -> Option<ArrayRef> {
                 TimeUnit::Second => SECONDS_PER_DAY,
                 TimeUnit::Millisecond => SECONDS_PER_DAY * 1000,
                 TimeUnit::Microsecond => SECONDS_PER_DAY * 1_000_000,
-                // They begin in the year 1677.
+                // Nanosecond timestamps cannot be earlier than 1677.
                 TimeUnit::Nanosecond => return None,
             };
             let first = i64::from(FIRST_GREGORIAN) * day;
@@ -168,7 +168,7 @@ fn gregorian(array: &ArrayRef, leaf: &DataType) -> Option<ArrayRef> {
     }
 }
 
-/// Changes the values before the first one that stays, if there are any.
+/// Changes the values below `first`, if there are any.
 fn early<T: ArrowPrimitiveType>(
     array: &ArrayRef,
     first: T::Native,
@@ -178,7 +178,7 @@ where
     T::Native: PartialOrd,
 {
     let array: &PrimitiveArray<T> = array.as_primitive_opt()?;
-    // No early exit: so several values are compared at once.
+    // There is no early exit, so that the comparison is vectorized.
     if !array.values().iter().fold(false, |any, value| any | (*value < first)) {
         return None;
     }
@@ -188,13 +188,13 @@ where
 
 fn gregorian_time(time: i128, units_of_day: i128) -> i128 {
     let day = time.div_euclid(units_of_day);
-    // Beyond what days can be, nothing is known of calendars.
+    // Calendars are undefined beyond the range of dates.
     let Ok(day) = i32::try_from(day) else { return time };
     time + (i128::from(gregorian_day(day)) - i128::from(day)) * units_of_day
 }
 
-/// The day that has the date in the Gregorian calendar that `day` has in the hybrid one. The leap days that only the
-/// Julian calendar has become the first of March.
+/// Returns the day number whose Gregorian date equals the hybrid-calendar date of `day`. Leap days that exist only in the
+/// Julian calendar become March 1.
 pub(crate) fn gregorian_day(day: i32) -> i32 {
     if day >= FIRST_GREGORIAN {
         return day;
@@ -204,7 +204,8 @@ pub(crate) fn gregorian_day(day: i32) -> i32 {
     let cycle = since.div_euclid(1461);
     let of_cycle = since.rem_euclid(1461);
     let year = 4 * cycle + (of_cycle / 365).min(3);
-    // Since then the Gregorian calendar has left three of four leap days of centuries out; it began two days later.
+    // Since then, the Gregorian calendar has skipped the leap day in three of every four century years. It started two days
+    // later.
     let left_out = year.div_euclid(100) - year.div_euclid(400);
     i32::try_from(i64::from(day) + 2 - left_out).unwrap_or(day)
 }
@@ -224,7 +225,7 @@ mod tests {
         (NaiveDate::from_ymd_opt(year, month, day).unwrap() - epoch).num_days() as i32
     }
 
-    /// A date of the Julian calendar, by its definition: every fourth year is a leap year.
+    /// Computes a Julian date from the definition: every fourth year is a leap year.
     fn julian(year: i32, month: usize, day: i32) -> i32 {
         let days = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334];
         let leap = i32::from(year.rem_euclid(4) == 0 && month > 2);
@@ -297,7 +298,7 @@ mod tests {
         assert_eq!(rows.column(0).null_count(), 1);
         assert_eq!(rows.column(1), &times);
         assert!(hybrid_leaves(&field, &mut |_| false).is_none());
-        // Nothing early: the same array.
+        // Without early values, the same array is returned.
         let late: ArrayRef = Arc::new(Date32Array::from(vec![0, 1]));
         let hybrid = Field::new("d", DataType::Date32, true);
         assert!(Arc::ptr_eq(&to_gregorian(&late, &hybrid).unwrap(), &late));
@@ -311,7 +312,7 @@ mod tests {
         let hybrid = Field::new("t", DataType::Timestamp(TimeUnit::Microsecond, None), true);
         let changed = to_gregorian(&times, &hybrid).unwrap();
         assert_eq!(changed.as_primitive::<Decimal128Type>().values()[..], [nanoseconds(new), nanoseconds(0)]);
-        // A decimal that is none of a timestamp stays.
+        // A decimal that is not a timestamp is unchanged.
         let hybrid = Field::new("t", DataType::Null, true);
         assert!(Arc::ptr_eq(&to_gregorian(&times, &hybrid).unwrap(), &times));
     }

@@ -1,4 +1,4 @@
-//! A column of a file: its name, what the file says it is, what casts start from.
+//! Describes a file's column: its name, its declared type, and the source type for casts.
 
 use std::sync::Arc;
 
@@ -15,20 +15,20 @@ use crate::names::name_unnamed;
 #[derive(Debug, Clone)]
 pub struct FileColumn {
     pub name: String,
-    /// What the file says it is, in Arrow, JSON marked by the extension `arrow.json`.
+    /// The declared type as an Arrow field. JSON is marked with the extension `arrow.json`.
     pub field: Field,
-    /// The type that its arrays are cast to first, where USE_LOGIC_TYPE = false asks for another.
+    /// The type that arrays are cast to first, if USE_LOGIC_TYPE = false requires a different one.
     pub(crate) physical: Option<DataType>,
-    /// The field as a source of casts.
+    /// The source field for casts.
     pub(crate) source: Field,
-    /// What the library's arrays are, where they have to be brought to `field` first.
+    /// The field of the library's arrays, if they must be converted to `field` first.
     pub(crate) raw: Option<Field>,
-    /// The days and timestamps in it that are in the hybrid calendar, if any: see [`hybrid_leaves`].
+    /// The dates and timestamps that use the hybrid calendar, if any. See [`hybrid_leaves`].
     pub(crate) hybrid: Option<Field>,
 }
 
 impl FileColumn {
-    /// A column whose text may claim to be JSON: it is text until it is parsed.
+    /// Creates a column whose strings may be declared as JSON. They are treated as strings until they are parsed.
     pub(crate) fn unchecked(field: Field, physical: Option<DataType>) -> Self {
         Self {
             name: field.name().clone(),
@@ -40,7 +40,7 @@ impl FileColumn {
         }
     }
 
-    /// A column of a library that shows unions and wide timestamps its own way.
+    /// Creates a column from a library that has its own representation of unions and wide timestamps.
     pub(crate) fn settled(raw: Field) -> Self {
         let field = settled_field(&raw);
         Self {
@@ -53,15 +53,15 @@ impl FileColumn {
         }
     }
 
-    /// The type that the column has in SQL when nobody asks for another.
+    /// The column's SQL type when no other type is requested.
     ///
     /// # Errors
-    /// Names the column, where the dialect has no type for it.
+    /// The column has no SQL type. The error names it.
     pub fn natural_type(&self) -> Result<SqlType> {
         cast::natural_type(&self.field).map_err(|error| error.context(format!("column '{}'", self.name)))
     }
 
-    /// A column of a library whose text may claim to be JSON, and that shows unions its own way.
+    /// Creates a column whose strings may be declared as JSON, from a library that has its own representation of unions.
     pub(crate) fn foreign(raw: Field) -> Self {
         let field = settled_field(&raw);
         let raw = without_json(&raw);
@@ -70,7 +70,7 @@ impl FileColumn {
         Self { name: field.name().clone(), source, field, physical: None, raw, hybrid: None }
     }
 
-    /// The column, with its leaves in the hybrid calendar that are told to be. They come in order.
+    /// Marks the leaves that use the hybrid calendar. `is_hybrid` is called for each leaf in order.
     pub(crate) fn with_hybrid(mut self, mut is_hybrid: impl FnMut(&Field) -> bool) -> Self {
         if self.physical.is_none() {
             self.hybrid = hybrid_leaves(self.raw.as_ref().unwrap_or(&self.field), &mut is_hybrid);
@@ -79,10 +79,10 @@ impl FileColumn {
     }
 }
 
-/// Name, type, and whether it may be NULL, of each column.
+/// Returns the name, type and nullability of each column.
 ///
 /// # Errors
-/// Names the column that the dialect has no type for.
+/// A column has no SQL type. The error names it.
 pub(crate) fn columns_in_sql(columns: &[FileColumn]) -> Result<Vec<(String, SqlType, bool)>> {
     let mut in_sql = columns
         .iter()
@@ -92,7 +92,7 @@ pub(crate) fn columns_in_sql(columns: &[FileColumn]) -> Result<Vec<(String, SqlT
     Ok(in_sql)
 }
 
-/// A nested type with each of its fields changed; `None` for a type that has none.
+/// Maps each field of a nested type. Returns `None` for a type without fields.
 pub(crate) fn map_fields(
     data_type: &DataType,
     mut walk: impl FnMut(&FieldRef) -> FieldRef,
@@ -109,7 +109,7 @@ pub(crate) fn map_fields(
     })
 }
 
-/// The field without the mark of JSON, at any depth.
+/// Removes the JSON marker from a field, at any depth.
 pub(crate) fn without_json(field: &Field) -> Field {
     let data_type = map_fields(field.data_type(), |field| Arc::new(without_json(field)));
     let data_type = data_type.unwrap_or_else(|| field.data_type().clone());

@@ -1,4 +1,4 @@
-//! The rows of a part that its library gives all at once, handed out batch by batch.
+//! Emits, batch by batch, the rows of a part that the library returns all at once.
 
 use arrow::array::RecordBatch;
 use stevedore_types::error::Result;
@@ -6,24 +6,24 @@ use stevedore_types::error::Result;
 use super::{ColumnPlan, PartRows, guarded};
 use crate::spec::DecodedBatch;
 
-/// A part of a file that is read whole, then cast a batch at a time. After an error it yields nothing more.
+/// A part of a file that is read whole and then cast one batch at a time. Stops after an error.
 pub(crate) struct HeldRows {
     /// The number of its first row within the file.
     first_row: u64,
     rows: PartRows,
-    /// The columns that are read, once they were.
+    /// The needed columns, once they have been read.
     all: Option<RecordBatch>,
     failed: bool,
 }
 
 impl HeldRows {
-    /// For a part of so many rows that takes `input_bytes` in the file.
+    /// Creates the state for a part that has `rows` rows and takes `input_bytes` in the file.
     pub(crate) fn new(first_row: u64, rows: u64, input_bytes: u64) -> Self {
         Self { first_row, rows: PartRows::new(rows, input_bytes), all: None, failed: false }
     }
 
-    /// The next batch. `part` is what people call the part, `read` reads it, and `most` says how many of
-    /// the rows from one on, so many at most, make a batch.
+    /// Returns the next batch. `part` names the part in errors, and `read` reads it. `most` takes a first row and a maximum
+    /// count, and returns the number of rows for the batch.
     pub(crate) fn next(
         &mut self,
         plan: &ColumnPlan,

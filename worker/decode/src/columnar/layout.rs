@@ -1,6 +1,5 @@
-//! Layouts that casts do not know, brought to ones that they do: unions become JSON (VARIANT in SQL), and
-//! timestamps that a library gives as decimals of nanoseconds, since 64 bits of them end in the year 2262,
-//! become microseconds.
+//! Converts layouts that casts do not support. Unions become JSON (VARIANT in SQL). Timestamps given as decimal nanoseconds
+//! become microseconds; a library uses decimals because 64-bit nanoseconds end in the year 2262.
 
 use std::sync::Arc;
 
@@ -16,10 +15,10 @@ use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION};
 use crate::spec::CastOptions;
 use crate::variant;
 
-/// The decimals that stand for nanoseconds since 1970.
+/// The decimal type that represents nanoseconds since 1970.
 pub(crate) const NANOSECONDS_AS: DataType = DataType::Decimal128(38, 9);
 
-/// The field that [`settle`] makes of a file's field: JSON where it says union, at any depth.
+/// Returns the field that [`settle`] produces from a file's field: unions become JSON, at any depth.
 pub(crate) fn settled_field(field: &Field) -> Field {
     let walk = |field: &FieldRef| Arc::new(settled_field(field));
     let data_type = match field.data_type() {
@@ -28,7 +27,7 @@ pub(crate) fn settled_field(field: &Field) -> Field {
         DataType::Struct(fields) => DataType::Struct(fields.iter().map(walk).collect()),
         DataType::Union(..) => {
             let json = (EXTENSION_NAME.to_owned(), JSON_EXTENSION.to_owned());
-            // A union has no NULLs of its own, its members have.
+            // A union has no NULLs of its own, but its members do.
             return Field::new(field.name(), DataType::Utf8, true).with_metadata([json].into());
         }
         other => other.clone(),
@@ -36,10 +35,10 @@ pub(crate) fn settled_field(field: &Field) -> Field {
     field.clone().with_data_type(data_type)
 }
 
-/// An array of a library as an array of the settled field. `field` is what the file says.
+/// Converts a library's array to the layout of [`settled_field`]. `field` is the file's declared field.
 ///
 /// # Errors
-/// Bad data for a timestamp that 64 bits of microseconds cannot hold.
+/// Bad data if a timestamp does not fit in 64-bit microseconds.
 pub(crate) fn settle(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<ArrayRef> {
     let broken = |error| Error::internal(format!("column '{}' cannot be rebuilt: {error}", field.name()));
     Ok(match (array.data_type(), field.data_type()) {
@@ -83,7 +82,7 @@ pub(crate) fn settle(array: &ArrayRef, field: &Field, options: &CastOptions) -> 
     })
 }
 
-/// Each value as the JSON of the member that it is.
+/// Converts each value to the JSON of its active member.
 fn json_of_union(array: &UnionArray, fields: &UnionFields, options: &CastOptions) -> Result<ArrayRef> {
     let mut members = Vec::with_capacity(fields.len());
     for (id, field) in fields.iter() {

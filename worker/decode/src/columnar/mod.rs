@@ -1,9 +1,9 @@
-//! What the formats with named, typed columns share: Parquet, ORC, Avro, Arrow.
+//! Code shared by the formats with named, typed columns: Parquet, ORC, Avro and Arrow.
 //!
-//! Comes in: the columns of a file as its library shows them, what is wanted of them, and batches of the
-//! columns that are read. Goes out: [`DecodedBatch`]es whose columns are cast to the types wanted, with a
-//! reject per row whose value does not fit. Knows nothing of bytes. A damaged file is an error that says
-//! what is damaged, also where a library panics on it ([`guarded`]).
+//! Takes a file's columns as its library presents them, the requested columns, and batches of the columns that are read.
+//! Returns [`DecodedBatch`]es whose columns are cast to the requested types, with a reject for each row whose value does not
+//! fit. Never handles raw bytes. A damaged file produces an error that names the damaged part, even if a library panics on it
+//! ([`guarded`]).
 //!
 //! [`DecodedBatch`]: crate::spec::DecodedBatch
 
@@ -27,10 +27,10 @@ pub(crate) use part_rows::PartRows;
 pub(crate) use plan::{ColumnOrigin, ColumnPlan, Output, is_text, shares_any};
 use stevedore_types::error::{Error, Result};
 
-/// Runs library code that may panic on damaged input; `what` is the part of the file that it reads.
+/// Runs library code that may panic on damaged input. `what` names the part of the file that it reads.
 pub(crate) fn guarded<T>(what: impl Fn() -> String, run: impl FnOnce() -> Result<T>) -> Result<T> {
-    // What a panic leaves half done is dropped by every caller. What it says is for those who know the
-    // library; it stands in the log.
+    // Every caller drops the state that a panic leaves incomplete. The panic message is only useful to those who know the
+    // library, and it appears in the log.
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
         Err(Error::bad_data(format!("{} is damaged (its structure is inconsistent)", what())))
     })

@@ -1,4 +1,4 @@
-//! How far a part of a file (a row group, a stripe) is decoded.
+//! Tracks decoding progress within a part of a file (a row group or stripe).
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::Schema;
 use stevedore_types::error::{Error, Result};
 
-/// The rows of a part: how many it has, how many were given, and the bytes that they stand for.
+/// A part's total rows, the rows emitted so far, and the input bytes attributed to them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PartRows {
     all: u64,
@@ -23,7 +23,7 @@ impl PartRows {
         self.all
     }
 
-    /// Rows given so far, rejected ones included.
+    /// The number of rows emitted so far, including rejected ones.
     pub(crate) fn done(&self) -> u64 {
         self.done
     }
@@ -32,7 +32,7 @@ impl PartRows {
         self.all - self.done
     }
 
-    /// The next rows of a part of which no column is read: they are only counted.
+    /// Returns the next rows of a part from which no column is read, as a row count only.
     pub(crate) fn count(&self, batch_rows: usize) -> Result<Option<RecordBatch>> {
         if self.left() == 0 {
             return Ok(None);
@@ -43,14 +43,14 @@ impl PartRows {
         empty.map(Some).map_err(|error| Error::internal(error.to_string()))
     }
 
-    /// The part of the bytes that the next rows stand for; the parts add up.
+    /// Returns the input bytes attributed to the next `rows` rows. The shares add up to the total.
     pub(crate) fn share_of(&self, rows: u64) -> u64 {
         let total = u128::from(self.input_bytes);
         let upto = |row: u64| (total * u128::from(row) / u128::from(self.all.max(1))) as u64;
         upto(self.done + rows) - upto(self.done)
     }
 
-    /// The next rows, of which there are no more than are left, were given.
+    /// Records that `rows` more rows were emitted. `rows` must not exceed the remaining count.
     pub(crate) fn advance(&mut self, rows: u64) {
         self.done += rows;
     }

@@ -1,4 +1,4 @@
-//! What is wanted of a file: output columns matched to the file's.
+//! Matches the requested output columns to a file's columns.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use crate::findings::Finding;
 use crate::names::name_unnamed;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT, OutputColumn};
 
-/// The columns of a file and those wanted, matched. Immutable.
+/// The immutable mapping between a file's columns and the requested ones.
 pub(crate) struct ColumnPlan {
     pub(crate) spec: DecodeSpec,
     pub(crate) columns: Vec<FileColumn>,
     pub(crate) outputs: Vec<Output>,
     /// The file's columns that are read, in order.
     pub(crate) read: Vec<usize>,
-    /// The schema of the batches.
+    /// The schema of the output batches.
     pub(crate) schema: SchemaRef,
 }
 
-/// An output column and where it comes from in this file.
+/// An output column and its source in this file.
 pub(crate) struct Output {
     pub(super) column: OutputColumn,
     pub(crate) ty: SqlType,
@@ -33,7 +33,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Whether a file that lacks it asks for the default of its column.
+    /// Whether the column's default applies if a file lacks the column.
     pub(crate) fn has_default(&self) -> bool {
         self.column.has_default
     }
@@ -47,9 +47,9 @@ impl Output {
 pub(crate) enum ColumnOrigin {
     /// The n-th column of the file.
     Column(usize),
-    /// All of them.
+    /// All columns of the file.
     WholeRow,
-    /// None: NULL, or the column's default.
+    /// No source. The value is NULL or the column's default.
     Missing,
 }
 
@@ -57,8 +57,8 @@ impl ColumnPlan {
     /// Matches the columns of a spec to a file's.
     ///
     /// # Errors
-    /// A wanted column is missing (MISSING_FIELD_AS = ERROR), ambiguous, of a type that the dialect
-    /// does not know, or never casts to the type wanted.
+    /// A requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has no SQL type, or cannot be cast to the
+    /// requested type.
     pub(crate) fn new(mut columns: Vec<FileColumn>, spec: &DecodeSpec) -> Result<Self> {
         name_unnamed(columns.iter_mut().map(|column| &mut column.name));
         if let Some(expected) = &spec.expected {
@@ -117,7 +117,7 @@ impl ColumnPlan {
     }
 }
 
-/// Whether a file has a column that is wanted by its name, or one is wanted otherwise.
+/// Whether the file has a column that is requested by name, or any column is requested in another way.
 pub(crate) fn shares_any(columns: &[FileColumn], spec: &DecodeSpec) -> bool {
     let key = |name: &str| if spec.case_sensitive { name.to_owned() } else { name.to_lowercase() };
     let there: HashSet<String> = columns.iter().map(|column| key(&column.name)).collect();
@@ -127,10 +127,7 @@ pub(crate) fn shares_any(columns: &[FileColumn], spec: &DecodeSpec) -> bool {
     })
 }
 
-/// Holds a file's columns against those that are expected.
-///
-/// # Errors
-/// They differ.
+/// Checks that a file's columns match the expected ones.
 fn check_columns(columns: &[FileColumn], expected: &ExpectedColumns, case_sensitive: bool) -> Result<()> {
     match expected {
         ExpectedColumns::Same(expected) => {
@@ -157,13 +154,13 @@ fn check_columns(columns: &[FileColumn], expected: &ExpectedColumns, case_sensit
     }
 }
 
-/// Holds the type of a file's column against that of another file's.
+/// Checks the type of a file's column against its type in another file.
 ///
 /// # Errors
-/// Values would change; says both types.
+/// Values would change. The error names both types.
 fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
     let natural = column.natural_type()?;
-    // A column of nothing but NULLs is one of any type.
+    // An all-NULL column is compatible with any type.
     if column.field.data_type().is_null() || reads_exactly(&natural, wanted) {
         return Ok(());
     }
@@ -174,10 +171,10 @@ fn check_type(column: &FileColumn, wanted: &SqlType, of: &str) -> Result<()> {
     Err(Error::bad_data(message).hint(MERGE_HINT))
 }
 
-/// Reports the fields within a file's column that the type of the n-th output lacks, or takes under other names.
+/// Reports nested fields of a file's column that the type of the n-th output lacks, or matches under other names.
 ///
 /// # Errors
-/// Bad data for the former where schema evolution inferred that type, and for the latter under LOSSLESS.
+/// Bad data for a lacking field if schema evolution inferred the type, and for a match under other names with LOSSLESS.
 fn check_fields(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output: usize) -> Result<()> {
     if spec.findings.is_none() || !column.source.data_type().is_nested() {
         return Ok(());
@@ -204,8 +201,8 @@ fn check_fields(column: &FileColumn, wanted: &SqlType, spec: &DecodeSpec, output
     Ok(())
 }
 
-/// Types that never cast are an error of the statement where it is planned. Here the statement is good for
-/// other files: it is this one whose column does not fit.
+/// An impossible cast is normally a statement error at planning time. Here the statement is valid for other files, so the error
+/// is attributed to this file.
 fn of_this_file(error: Error) -> Error {
     match error.kind() {
         ErrorKind::InvalidInput => Error::bad_data(error.message()),

@@ -1,12 +1,12 @@
-//! Precision that the columns of files have and SQL types lack.
+//! Detects values in files that are more precise than SQL types allow.
 
 use arrow::array::{Array, ArrayRef, AsArray, GenericListArray, OffsetSizeTrait};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute;
 use arrow::datatypes::{DataType, Decimal128Type, Int64Type, TimeUnit, TimestampNanosecondType};
 
-/// The rows that hold a timestamp with nanoseconds, at any depth; `None` if there is none. `declared` is the type in
-/// the file: the array may have decimals of nanoseconds for its timestamps.
+/// Returns the rows that contain a timestamp with nanoseconds, at any depth, or `None` if there are none. `declared` is the
+/// type in the file, which is needed because the array may represent timestamps as decimal nanoseconds.
 pub(super) fn rows_with_nanoseconds(array: &ArrayRef, declared: &DataType) -> Option<BooleanBuffer> {
     let rows = match (array.data_type(), declared) {
         (DataType::Timestamp(TimeUnit::Nanosecond, _), DataType::Timestamp(..)) => {
@@ -58,7 +58,7 @@ fn of_ranges<O: OffsetSizeTrait>(items: &BooleanBuffer, offsets: &[O]) -> Boolea
         .collect()
 }
 
-/// Whether DOUBLE would round some BIGINT of an array.
+/// Whether DOUBLE would round any BIGINT in an array.
 pub(super) fn exceeds_double(array: &ArrayRef) -> bool {
     let is_rounded = |value: i64| value as f64 as i128 != i128::from(value);
     let is_large = |value: &i64| value.unsigned_abs() > 1 << f64::MANTISSA_DIGITS;

@@ -1,4 +1,4 @@
-//! From a batch of a file's columns to output columns: casts, NULL_IF, NOT NULL, rejected rows.
+//! Converts a batch of a file's columns to output columns. Applies casts, NULL_IF and NOT NULL, and rejects rows.
 
 use std::sync::Arc;
 
@@ -19,15 +19,15 @@ use crate::parse::lossless::CUT_NANOSECONDS;
 use crate::spec::{DecodedBatch, RowError};
 use crate::{errors, variant};
 
-/// A rejected value: its row in the batch, its column, the message.
+/// A rejected value: its row in the batch, its column, and the message.
 type Rejected = (usize, usize, String);
 
 impl ColumnPlan {
-    /// The rows of a batch that holds the columns of [`ColumnPlan::read`]; `first_row` is the number of
-    /// the first of them within the file, `input_bytes` what they took there.
+    /// Decodes a batch that has the columns of [`ColumnPlan::read`]. `first_row` is the number of its first row within the
+    /// file, and `input_bytes` is the size of its rows there.
     ///
     /// # Errors
-    /// Never for a value.
+    /// An individual value never causes an error.
     pub(crate) fn decode(
         &self,
         batch: &RecordBatch,
@@ -37,10 +37,10 @@ impl ColumnPlan {
         self.decode_rows(batch, (first_row..first_row + batch.num_rows() as u64).collect(), input_bytes)
     }
 
-    /// As [`ColumnPlan::decode`], of rows with these numbers within the file.
+    /// Like [`ColumnPlan::decode`], for rows with the given numbers within the file.
     ///
     /// # Errors
-    /// As there.
+    /// Same as [`ColumnPlan::decode`].
     pub(crate) fn decode_rows(
         &self,
         batch: &RecordBatch,
@@ -97,20 +97,20 @@ impl ColumnPlan {
         Ok(DecodedBatch { batch, row_numbers, lines, defaulted, errors, input_bytes })
     }
 
-    /// The array of a column of the file within a batch, as its library gives it.
+    /// Returns a file column's array from a batch, as the library produced it.
     fn raw<'a>(&self, batch: &'a RecordBatch, column: usize) -> Result<&'a ArrayRef> {
         let position = self.read.binary_search(&column);
         let array = position.ok().and_then(|position| batch.columns().get(position));
         array.ok_or_else(|| Error::internal("a column was not read"))
     }
 
-    /// The same as casts take it.
+    /// Returns a file column's array from a batch, prepared for casting.
     fn source(&self, batch: &RecordBatch, column: usize) -> Result<(ArrayRef, Field)> {
         self.settled(self.raw(batch, column)?, column)
     }
 
-    /// The rows of a file's column that LOSSLESS rejects for their nanoseconds. Without LOSSLESS, lost precision is
-    /// reported instead.
+    /// Returns the rows of a file's column that LOSSLESS rejects because they have nanoseconds. Without LOSSLESS, the lost
+    /// precision is reported instead.
     fn too_precise(&self, array: &ArrayRef, column: usize, output: usize) -> Option<BooleanBuffer> {
         let (column, ty) = (&self.columns[column], &self.outputs[output].ty);
         let nanoseconds = || rows_with_nanoseconds(array, column.field.data_type());
@@ -153,7 +153,7 @@ impl ColumnPlan {
         Ok(())
     }
 
-    /// An array of a column of the file as casts take it.
+    /// Prepares an array of a file's column for casting.
     fn settled(&self, array: &ArrayRef, column: usize) -> Result<(ArrayRef, Field)> {
         let column = &self.columns[column];
         let mut field = column.source.clone();
@@ -176,7 +176,7 @@ impl ColumnPlan {
         Ok((array, field))
     }
 
-    /// Whether text of a column is good for an output, and the same there, whatever it says.
+    /// Whether a column's strings can be used unchanged for an output, whatever their content.
     pub(crate) fn takes_as_it_is(&self, texts: &ArrayRef, column: usize, output: usize) -> bool {
         let (column, output) = (&self.columns[column], &self.outputs[output]);
         let is_settled =
@@ -186,10 +186,10 @@ impl ColumnPlan {
         is_settled && is_text && (output.column.nullable || texts.null_count() == 0)
     }
 
-    /// The values of an output for those of its column in the file; `None` where a row of them is bad.
+    /// Converts the values of a file's column for an output. Returns `None` if any row is rejected.
     ///
     /// # Errors
-    /// As [`ColumnPlan::decode`].
+    /// Same as [`ColumnPlan::decode`].
     pub(crate) fn good_values(
         &self,
         array: &ArrayRef,
@@ -247,7 +247,7 @@ impl ColumnPlan {
                 let json: ArrayRef = Arc::new(variant::rows_to_json(&whole, options)?);
                 let from = SqlType::Variant.to_field("", true);
                 let values = convert(&json, &from, &output.ty, &output.column.name)?;
-                // Several columns of the file may have rejected one row.
+                // Several columns of the file may have rejected the same row.
                 rejected.sort_by_key(|(row, column, _)| (*column, *row));
                 Ok(values)
             }
@@ -255,7 +255,7 @@ impl ColumnPlan {
     }
 }
 
-/// NULL_IF: the strings of the list become NULL.
+/// Applies NULL_IF: the listed strings become NULL.
 fn nulls_for(array: &ArrayRef, null_if: &[String]) -> Result<ArrayRef> {
     let text = compute::cast(array, &DataType::Utf8)
         .map_err(|error| Error::bad_data(format!("values cannot be read as text: {error}")))?;

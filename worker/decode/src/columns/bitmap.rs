@@ -1,4 +1,4 @@
-//! Bits that are appended a word at a time: the values of booleans, and which rows are not NULL.
+//! A bitmap that is appended to one word at a time. Used for boolean values and validity.
 
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer};
 
@@ -21,7 +21,7 @@ impl Bitmap {
         self.push_word(bit.into(), 1);
     }
 
-    /// Appends the lowest 1 to 64 bits of a word, whose others are 0.
+    /// Appends the lowest `bits` (1 to 64) bits of a word. The other bits must be 0.
     #[inline]
     pub(super) fn push_word(&mut self, word: u64, bits: usize) {
         let used = self.len % 64;
@@ -35,7 +35,7 @@ impl Bitmap {
         }
     }
 
-    /// It is empty again afterwards.
+    /// Returns the bits and leaves the bitmap empty.
     pub(super) fn finish(&mut self) -> BooleanBuffer {
         let Self { words, len } = std::mem::take(self);
         BooleanBuffer::new(Buffer::from_vec(words), 0, len)

@@ -1,7 +1,7 @@
-//! Columns of variable width: VARCHAR, VARIANT, BINARY.
+//! Builders for variable-width columns: VARCHAR, VARIANT and BINARY.
 //!
-//! UTF-8 is checked once over the whole column when it is finished; only if that fails is each value
-//! looked at, to find the rows.
+//! UTF-8 is validated once for the whole column when it is finished. Only if that fails are values checked one by one to find
+//! the bad rows.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ use crate::ndjson::cells::JsonCells;
 use crate::parse::Reason;
 use crate::parse::binary::parse_binary;
 
-/// Values end to end, offsets, validity. A batch comes from one block, which is smaller than 2 GiB, and no
-/// text grows when it is unescaped, so offsets fit.
+/// Concatenated values with offsets and validity. Offsets cannot overflow: a batch comes from one block, which is smaller than
+/// 2 GiB, and unescaping never makes text longer.
 struct Slices {
     offsets: Vec<i32>,
     values: Vec<u8>,
@@ -66,7 +66,7 @@ impl Slices {
     }
 }
 
-/// The values that are UTF-8; the others become NULL and their rows are marked.
+/// Replaces values that are not valid UTF-8 with NULL, and marks their rows.
 #[cold]
 fn without_bad_text(array: &BinaryArray, mut marks: Option<&mut Marks<'_>>) -> StringArray {
     array

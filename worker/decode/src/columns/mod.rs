@@ -1,9 +1,9 @@
 //! Builders that turn the fields of many records into one Arrow array, column by column.
 //!
-//! Comes in: [`Cells`], the fields of one column over a run of records, from any text format. Goes out: an
-//! array with exactly one entry a record; a field that cannot be read is NULL there and its record is
-//! marked in [`Marks`], so that whoever assembles the batch drops the row. The inner loops are
-//! monomorphic in the type and in the format; one dynamic call covers about a thousand fields.
+//! A builder takes [`Cells`], the fields of one column over a run of records in any text format. It returns an array with
+//! exactly one entry per record. An invalid field becomes NULL and its record is marked in [`Marks`], so that the batch
+//! assembler drops the row. The inner loops are monomorphized by type and format, and one dynamic call covers about a thousand
+//! fields.
 
 mod bitmap;
 pub(crate) mod bytes;
@@ -30,7 +30,7 @@ use crate::parse::{Reason, lossy_head};
 use crate::spec::DecodeSpec;
 use crate::{Padded, errors};
 
-/// The text of a field. Where it has none, the row is marked as what it is.
+/// Returns the text of a field. If there is none, marks the row as NULL, default or invalid.
 #[inline(always)]
 fn text_of<'s, C: Cells>(
     cells: &'s C,
@@ -63,10 +63,10 @@ fn other_text<'s, C: Cells>(
     None
 }
 
-/// What a builder needs to know of its column, for messages and NULLs.
+/// What a builder needs to know about its column, for messages and NULL handling.
 #[derive(Debug)]
 pub(crate) struct ColumnInfo {
-    /// From 1, in the statement's list.
+    /// The 1-based position in the statement's column list.
     pub(crate) number: usize,
     pub(crate) name: String,
     pub(crate) ty: SqlType,
@@ -77,29 +77,29 @@ pub(crate) struct ColumnInfo {
     pub(crate) text: TextSize,
 }
 
-/// How many bytes the values without a fixed width take in a row of a column, as seen so far.
+/// The observed bytes per row of a column's variable-width values.
 #[derive(Debug, Default)]
 pub(crate) struct TextSize(AtomicUsize);
 
 impl TextSize {
-    /// A batch had so many in all. One of few rows says little.
+    /// Records the total size of a batch. Batches with few rows are not representative.
     pub(crate) fn seen(&self, bytes: usize, rows: usize) {
         if rows >= 32 {
             self.0.store(bytes.div_ceil(rows), Ordering::Relaxed);
         }
     }
 
-    /// What a batch of so many rows should have room for.
+    /// Returns the bytes to reserve for a batch of `rows` rows.
     pub(crate) fn expected(&self, rows: usize) -> usize {
         let bytes = self.0.load(Ordering::Relaxed) * rows;
         bytes + bytes / 16
     }
 }
 
-/// Messages beyond this many in one block are not written out: only the first of a file is ever shown.
+/// At most this many errors per block get a full message. Only the first error of a file is ever shown.
 const DESCRIBED_ERRORS: usize = 1000;
 
-/// The rejected rows of a batch; the first reason of a row stays.
+/// The rejected rows of a batch. The first reason for each row is kept.
 #[derive(Debug, Default)]
 pub(crate) struct Rejects {
     flags: Vec<u64>,
@@ -108,7 +108,7 @@ pub(crate) struct Rejects {
 }
 
 impl Rejects {
-    /// Rejects a row, unless it is already.
+    /// Rejects a row, unless it is already rejected.
     #[cold]
     pub(crate) fn reject(&mut self, row: usize, message: impl FnOnce() -> String) {
         let (word, bit) = (row / 64, 1 << (row % 64));
@@ -128,17 +128,15 @@ impl Rejects {
         self.errors.push((row, message));
     }
 
-    /// Whether a row is rejected.
     pub(crate) fn contains(&self, row: usize) -> bool {
         self.flags.get(row / 64).is_some_and(|word| word >> (row % 64) & 1 == 1)
     }
 
-    /// Whether no row is.
     pub(crate) fn is_empty(&self) -> bool {
         self.errors.is_empty()
     }
 
-    /// The rows and messages, by row; nothing stays but the count of messages.
+    /// Takes the rejected rows and their messages, ordered by row. Resets everything except the message count.
     pub(crate) fn take(&mut self) -> Vec<(usize, String)> {
         self.flags.clear();
         let mut errors = std::mem::take(&mut self.errors);
@@ -147,17 +145,17 @@ impl Rejects {
     }
 }
 
-/// Where a builder puts what is not a value.
+/// Where a builder records NULLs, defaults and invalid values.
 pub(crate) struct Marks<'a> {
     pub(crate) column: &'a ColumnInfo,
-    /// The row in the batch of the first cell.
+    /// The batch row of the first cell.
     pub(crate) base: usize,
     pub(crate) rejects: &'a mut Rejects,
     pub(crate) defaulted: &'a mut Vec<usize>,
 }
 
 impl Marks<'_> {
-    /// The value of a row cannot be read.
+    /// Marks a row whose value is invalid.
     #[cold]
     pub(crate) fn bad(&mut self, row: usize, value: &[u8], reason: &str) {
         let column = self.column;
@@ -166,14 +164,14 @@ impl Marks<'_> {
         });
     }
 
-    /// The bytes of a row's value are no text in the encoding of the file.
+    /// Marks a row whose value is not valid in the file's encoding.
     #[cold]
     pub(crate) fn bad_text(&mut self, row: usize, value: &[u8]) {
         let reason = format!("invalid {}", self.column.encoding);
         self.bad(row, value, &reason);
     }
 
-    /// The value of a row is NULL.
+    /// Marks a row whose value is NULL.
     #[inline(always)]
     pub(crate) fn null(&mut self, row: usize) {
         if !self.column.nullable {
@@ -183,7 +181,7 @@ impl Marks<'_> {
         }
     }
 
-    /// The value of a row is the column's default.
+    /// Marks a row that takes the column's default.
     pub(crate) fn default(&mut self, row: usize) {
         if self.column.has_default {
             self.defaulted.push(self.base + row);
@@ -201,23 +199,22 @@ pub(crate) trait Builder: Send {
     /// Appends the fields of a run of NDJSON records.
     fn append_json(&mut self, cells: &JsonCells<'_>, marks: &mut Marks<'_>);
 
-    /// Appends one validated JSON value. Exactly one entry is appended, also on an error.
+    /// Appends one validated JSON value. Always appends exactly one entry, even on an error.
     ///
     /// # Errors
-    /// Why the value does not fit the type.
+    /// The reason why the value does not fit the type.
     fn push_json(&mut self, raw: &[u8]) -> Result<(), Reason>;
 
-    /// Appends NULL.
     fn push_null(&mut self);
 
-    /// Entries so far.
+    /// The number of entries so far.
     fn len(&self) -> usize;
 
-    /// The array; the builder is empty again. Rows that only now turn out bad are marked, with rows
-    /// counted from the start of the array.
+    /// Returns the array and leaves the builder empty. Marks rows that are only now found to be invalid, counting rows from the
+    /// start of the array.
     ///
     /// # Errors
-    /// Internal, if the parts do not fit together.
+    /// Internal if the builder's buffers are inconsistent.
     fn finish(&mut self, marks: Option<&mut Marks<'_>>) -> Result<ArrayRef>;
 }
 
@@ -229,17 +226,17 @@ pub(crate) struct ValueRules {
     pub(crate) binary: BinaryFormat,
     pub(crate) max_nesting: usize,
     pub(crate) case_sensitive: bool,
-    /// Where keys that no field of a TUPLE takes are reported.
+    /// Receives the keys that match no field of a TUPLE.
     pub(crate) findings: Option<Arc<Findings>>,
-    /// The column, and the fields down to the value.
+    /// The column name, followed by the field names that lead to the value.
     pub(crate) path: String,
 }
 
 impl ValueRules {
-    /// The settings of a specification.
+    /// Reads the settings from a spec.
     ///
     /// # Errors
-    /// Invalid input for a time zone that does not exist.
+    /// Invalid input for an unknown time zone.
     pub(crate) fn new(spec: &DecodeSpec) -> Result<Self> {
         Ok(Self {
             text: TextRules {
@@ -260,7 +257,7 @@ impl ValueRules {
         })
     }
 
-    /// Those for the n-th column.
+    /// Returns the rules for the n-th column.
     pub(crate) fn of_column(&self, spec: &DecodeSpec, index: usize) -> Self {
         let (mut rules, cast) = (self.clone(), spec.cast_of(index));
         rules.text.lossless = cast.lossless || spec.sampled;
@@ -270,22 +267,22 @@ impl ValueRules {
         rules
     }
 
-    /// Those for values in ARRAY, MAP and TUPLE: a comma stands between them.
+    /// Returns the rules for values inside ARRAY, MAP and TUPLE, where commas separate values.
     pub(crate) fn nested(&self) -> Self {
         let text = TextRules { notation: Notation::default(), ..self.text.clone() };
         Self { text, ..self.clone() }
     }
 }
 
-/// What a builder makes room for at once.
+/// The initial capacity of a builder.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Capacity {
     pub(crate) rows: usize,
-    /// Of values without a fixed width, all together.
+    /// The total size of variable-width values.
     pub(crate) bytes: usize,
 }
 
-/// Builds the column of a parser.
+/// Creates the column builder for a parser.
 struct Column<'a> {
     ty: &'a SqlType,
     rows: usize,
@@ -299,10 +296,10 @@ impl WithParser for Column<'_> {
     }
 }
 
-/// A builder for a type.
+/// Creates a builder for a type.
 ///
 /// # Errors
-/// Unsupported, for a MAP whose keys are not scalars.
+/// Unsupported for a MAP whose keys are not scalars.
 pub(crate) fn builder(ty: &SqlType, rules: &ValueRules, room: Capacity) -> Result<Box<dyn Builder>> {
     if let Some(column) = with_parser(ty, &rules.text, Column { ty, rows: room.rows }) {
         return Ok(column);

@@ -1,8 +1,8 @@
-//! Columns of composite values, from JSON text: VECTOR, ARRAY, TUPLE, MAP. A text that is no JSON may be a value as
-//! Databend writes it ([`crate::variant::literal`]).
+//! Builders for composite columns (VECTOR, ARRAY, TUPLE, MAP) from JSON text. Text that is not JSON may be a Databend-style
+//! literal ([`crate::variant::literal`]).
 //!
-//! Every push appends exactly one entry, so a bad element inside leaves all children in step: the list or
-//! map keeps what was read so far under a NULL, and the row is dropped later.
+//! Every push appends exactly one entry, so the children stay aligned after an invalid element. The list or map keeps the
+//! elements read so far under a NULL, and the row is dropped later.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ fn append<C: Cells>(column: &mut impl JsonBuilder, cells: &C, marks: &mut Marks<
 }
 
 struct Failure {
-    /// `None`: the bytes are no text.
+    /// `None` if the bytes are not valid UTF-8.
     reason: Option<Reason>,
     appended: bool,
 }
@@ -74,7 +74,7 @@ fn push_checked<C: Cells>(
     let fail = |reason| Failure { reason: Some(reason), appended: false };
     let mut text = text.trim_ascii();
     let mut valid = C::JSON_IS_VALID;
-    // A JSON string may hold the value as text: "[1,2]".
+    // A JSON string may contain the value as text: "[1,2]".
     if valid && let [b'"', content @ .., b'"'] = text {
         inner.clear();
         unescape(content, inner).map_err(fail)?;
@@ -92,7 +92,7 @@ fn push_checked<C: Cells>(
     let mut json = String::new();
     match literal_to_json(characters, column.ty(), column.max_nesting(), &mut json) {
         Ok(()) => push(column, json.as_bytes()),
-        // Only one of the two forms has such quotes and brackets.
+        // Only literals use these quotes and parentheses, so report the literal's error.
         Err(reason) if characters.contains(['\'', '(']) => Err(fail(reason)),
         Err(_) => Err(fail(error.reason)),
     }
@@ -281,11 +281,11 @@ pub(crate) struct StructColumn {
     nulls: NullBufferBuilder,
     max_nesting: usize,
     rules: ValueRules,
-    /// Keys without a field that were reported.
+    /// Unmatched keys that were already reported.
     unmatched: Vec<Vec<u8>>,
 }
 
-/// As many names as a note shows.
+/// The number of names that a note shows.
 const MAX_UNMATCHED: usize = 10;
 
 impl StructColumn {
@@ -307,7 +307,8 @@ impl StructColumn {
         })
     }
 
-    /// The value of each field: by name (exact, else in any case; the last of equals), or by position.
+    /// Returns the value of each field, matched by position or by name. An exact name is preferred to a case-insensitive match,
+    /// and the last duplicate wins.
     fn values<'a>(&mut self, raw: &'a [u8]) -> Result<Vec<Option<&'a [u8]>>, Reason> {
         let mut found: Vec<Option<&[u8]>> = vec![None; self.fields.len()];
         if raw.first() == Some(&b'[') {
@@ -453,7 +454,7 @@ impl MapColumn {
         }
         let mut entries: Vec<(&[u8], &[u8])> = Vec::new();
         for_each_entry(raw, |key, value| entries.push((key, value))).map_err(broken)?;
-        // Of equal keys the last one counts, at the place of the first.
+        // For duplicate keys, the last value wins and takes the position of the first.
         let mut seen: HashMap<&[u8], usize> = HashMap::with_capacity(entries.len());
         let mut unique: Vec<(&[u8], &[u8])> = Vec::with_capacity(entries.len());
         for (key, value) in entries {
@@ -471,7 +472,7 @@ impl MapColumn {
             self.quoted.extend_from_slice(key);
             self.quoted.push(b'"');
             if let Err(reason) = self.key.push_json(&self.quoted) {
-                // The key was appended as NULL, which a map cannot hold: see `finish`.
+                // The key was appended as NULL, which a map cannot hold. `finish` fixes that.
                 self.value.push_null();
                 return Err(reason);
             }
@@ -509,7 +510,7 @@ impl Builder for MapColumn {
         let offsets = OffsetBuffer::new(ScalarBuffer::from(std::mem::replace(&mut self.offsets, vec![0])));
         let mut keys = self.key.finish(None)?;
         if keys.null_count() > 0 {
-            // Only keys of maps that are NULL themselves are.
+            // NULL keys occur only in maps that are NULL themselves.
             keys = arrow::array::make_array(keys.to_data().into_builder().nulls(None).build()?);
         }
         let values = self.value.finish(None)?;

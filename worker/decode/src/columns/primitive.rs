@@ -1,4 +1,4 @@
-//! Columns of fixed width: numbers, decimals, dates, timestamps, booleans.
+//! Builders for fixed-width columns: numbers, decimals, dates, timestamps and booleans.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::parse::notation::hint;
 use crate::parse::values::ValueText;
 use crate::parse::{Reason, parse_boolean, short};
 
-/// The text of a JSON value as a scalar parser takes it: the content of a string, others as written.
+/// Returns the text of a JSON value for a scalar parser: the content of a string, or any other value as written.
 pub(super) fn scalar_text<'a>(raw: &'a [u8], scratch: &'a mut Vec<u8>) -> Result<&'a [u8], Reason> {
     match raw {
         [b'"', content @ .., b'"'] => {
@@ -71,8 +71,8 @@ impl<P: ValueText> PrimitiveColumn<P> {
     }
 }
 
-/// Rejects the row of a field that its parser refuses. Of delimited files the reason names the option that would
-/// read it, if there is one.
+/// Rejects the row of a field that failed to parse. For delimited files, the reason names an option that would read the field,
+/// if there is one.
 #[cold]
 fn refuse<C: Cells, P: ValueText>(
     parser: &P,

@@ -1,6 +1,6 @@
-//! The fields of one CSV or TSV column: NULLs, empty fields, quotes and escapes resolved.
+//! Reads the fields of one CSV or TSV column, resolving NULLs, empty fields, quotes and escapes.
 //!
-//! Most fields are a slice of the block; only those with quotes or escapes inside are rewritten.
+//! Most fields are slices of the block. Only those that contain quotes or escapes are copied.
 
 use stevedore_types::file_format::{EmptyFieldAs, FileFormat};
 
@@ -9,23 +9,21 @@ use super::tokens::{MISSING, Tokens};
 use crate::Padded;
 use crate::cells::{Cell, Cells, PeekedField};
 
-/// What fields mean, from the options of the format.
+/// How fields are interpreted, according to the format options.
 #[derive(Debug, Clone)]
 pub(crate) struct FieldRules {
     null_display: Vec<u8>,
-    /// NULL_IF.
     null_if: Vec<Vec<u8>>,
-    /// Bit n: one of them has n bytes (63: or more).
+    /// Bit n is set if a NULL_IF string has n bytes. Bit 63 also covers longer strings.
     null_if_lengths: u64,
     allow_quoted_nulls: bool,
     empty: EmptyFieldAs,
     quoted_empty: EmptyFieldAs,
-    /// By byte: whether a text that stands for NULL begins with it.
+    /// For each byte, whether a string that means NULL starts with it.
     begins_null: [bool; 256],
 }
 
 impl FieldRules {
-    /// The rules of a format.
     pub(crate) fn new(format: &FileFormat) -> Self {
         let mut begins_null = [false; 256];
         for first in
@@ -44,13 +42,13 @@ impl FieldRules {
         }
     }
 
-    /// Whether NULL_IF has a text.
+    /// Whether `text` is listed in NULL_IF.
     #[inline]
     fn is_null_if(&self, text: &[u8]) -> bool {
         self.null_if_lengths >> text.len().min(63) & 1 == 1 && self.null_if.iter().any(|null| null == text)
     }
 
-    /// Nothing but an empty field stands for NULL.
+    /// Rules under which only an empty field means NULL.
     pub(crate) fn plain() -> Self {
         Self {
             null_display: Vec::new(),
@@ -122,8 +120,8 @@ impl CsvCells<'_> {
         }
     }
 
-    /// Resolves doubled quotes and escapes up to the closing quote. White space may follow it; text makes the row an
-    /// error.
+    /// Resolves doubled quotes and escapes up to the closing quote. Whitespace may follow that quote; any other text makes the
+    /// row an error.
     fn unquote(&self, mut rest: &[u8], quote: u8, out: &mut Vec<u8>) {
         loop {
             let found = match self.dialect.escape {
@@ -145,7 +143,7 @@ impl CsvCells<'_> {
         }
     }
 
-    /// Resolves the escapes of an unquoted CSV field. A field with a backslash that escapes nothing is unchanged.
+    /// Resolves the escapes of an unquoted CSV field. A field is left unchanged if it has a backslash that escapes nothing.
     #[cold]
     fn unescape_csv<'s>(&self, field: &'s [u8], scratch: &'s mut Vec<u8>) -> &'s [u8] {
         scratch.clear();
@@ -161,7 +159,7 @@ impl CsvCells<'_> {
         scratch
     }
 
-    /// Resolves the escapes of TSV; a backslash before anything else stays.
+    /// Resolves TSV escapes. A backslash before any other character is kept.
     #[cold]
     fn unescape<'s>(&self, mut rest: &[u8], scratch: &'s mut Vec<u8>) -> &'s [u8] {
         scratch.clear();
@@ -224,7 +222,7 @@ impl Cells for CsvCells<'_> {
     fn text<'s>(&'s self, row: usize, scratch: &'s mut Vec<u8>) -> Cell<'s> {
         let (start, end) = self.tokens.field(row, self.position, self.dialect.delimiter.len());
         if end == MISSING {
-            // A record may be shorter than the table where the options allow it.
+            // The options may allow a record to have fewer fields than the table.
             return Cell::Default;
         }
         let mut field = &self.bytes[start..end as usize];

@@ -1,49 +1,49 @@
-//! What the bytes of a CSV or TSV file mean, and the exact walk over one record.
+//! The syntax of CSV and TSV, and an exact parser that walks one record.
 //!
-//! The rules, in one place:
-//! - A record ends at the record delimiter outside of quotes. `\n` also takes a `\r` before it.
-//! - A quote opens a quoted field only where a field begins (after white space too, under TRIM_SPACE);
-//!   elsewhere it is a character like others. Inside, two quotes are one, and ESCAPE makes the next byte
-//!   literal. After the closing quote only white space may stand before the delimiter; it is let go.
-//! - Outside quotes, ESCAPE makes a following delimiter, line end, quote or ESCAPE part of the field. Before any other
-//!   byte it is data, and so is each later one in that field: a Windows path may end with a backslash.
-//! - TSV has no quotes; a backslash makes the next byte part of the field.
-//! - Without a FIELD_DELIMITER a line is one field as it stands: no quotes, no escapes.
-//! - CSV lines that are empty are no records; in TSV an empty line is a record of one empty field.
-//! - A line that begins, where a record could begin, with COMMENT_PREFIX is no record.
-//! - A physical line ends at each last byte of the record delimiter, wherever it stands.
+//! The rules:
+//! - A record ends at a record delimiter outside quotes. The delimiter `\n` includes a preceding `\r`.
+//! - A quote opens a quoted field only at the start of a field, or after leading whitespace with TRIM_SPACE. Elsewhere it is an
+//!   ordinary character. Inside quotes, a doubled quote is one quote, and ESCAPE makes the next byte literal. Only whitespace
+//!   may appear between the closing quote and the delimiter, and it is dropped.
+//! - Outside quotes, ESCAPE makes a following delimiter, line break, quote or ESCAPE part of the field. Before any other byte
+//!   it is data, and so is every later ESCAPE in that field, because a Windows path may end with a backslash.
+//! - TSV has no quotes. A backslash makes the next byte part of the field.
+//! - Without a FIELD_DELIMITER, each line is one literal field, with no quotes or escapes.
+//! - In CSV, empty lines are not records. In TSV, an empty line is a record with one empty field.
+//! - A line that starts with COMMENT_PREFIX, where a record could start, is not a record.
+//! - A physical line ends at every occurrence of the record delimiter's last byte.
 
 use memchr::{memchr, memchr2, memchr3};
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
-/// What a record delimiter has before its last byte.
+/// What precedes the last byte of a record delimiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CarriageReturn {
     /// Nothing: the delimiter is one byte.
     None,
-    /// Perhaps a `\r` (`\n`).
+    /// An optional `\r`, for the delimiter `\n`.
     Optional,
-    /// A `\r` (`\r\n`); without it the byte is data.
+    /// A required `\r`, for the delimiter `\r\n`. Without it, the `\n` is data.
     Required,
 }
 
-/// The bytes with a meaning.
+/// The special bytes of a format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Dialect {
-    /// The record end where lines are one field.
+    /// The field delimiter. If each line is one field, this is the record end.
     pub(crate) delimiter: Vec<u8>,
     pub(crate) record_end: u8,
     pub(crate) carriage_return: CarriageReturn,
-    /// CSV.
+    /// CSV only.
     pub(crate) quote: Option<u8>,
-    /// CSV; always a backslash.
+    /// CSV only. Always a backslash.
     pub(crate) escape: Option<u8>,
     /// Whether a backslash may escape a delimiter outside quotes: TSV, and CSV with ESCAPE.
     pub(crate) backslash: bool,
     pub(crate) trim: bool,
     /// Whether an empty line is a record.
     pub(crate) has_blank_records: bool,
-    /// What comments begin with; empty: there are none.
+    /// The comment prefix, or empty if there are no comments.
     pub(crate) comment: Vec<u8>,
 }
 
@@ -54,35 +54,34 @@ pub(crate) enum Ending {
     Delimiter,
     /// At the end of the bytes.
     Bytes,
-    /// At the end of the bytes, inside quotes; the field began at this offset.
+    /// At the end of the bytes, inside a quoted field that began at this offset.
     Quoted(usize),
 }
 
-/// One record that was walked.
+/// The result of walking one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// Where the next record begins.
+    /// The offset of the next record.
     pub(crate) next: usize,
     pub(crate) ending: Ending,
-    /// Line ends within the record, the one that ends it not counted.
+    /// The number of line breaks inside the record, excluding its terminator.
     pub(crate) inner_lines: u64,
-    /// The first field, from 0, that has text behind its closing quote.
+    /// The 0-based index of the first field that has text after its closing quote.
     pub(crate) text_after_quote: Option<usize>,
 }
 
 impl Record {
-    /// Line ends that it takes.
+    /// The number of line breaks that the record consumes.
     pub(crate) fn lines(&self) -> u64 {
         self.inner_lines + u64::from(self.ending == Ending::Delimiter)
     }
 }
 
 impl Dialect {
-    /// The meaning that a format gives.
     pub(crate) fn new(format: &FileFormat) -> Self {
         let csv = format.kind == FormatKind::Csv;
         let record = format.record_delimiter.as_bytes();
-        // The format was validated: one byte or `\r\n`.
+        // The format was validated, so the delimiter is one byte or `\r\n`.
         let record_end = record.last().copied().unwrap_or(b'\n');
         let ascii = |c: char| u8::try_from(c).ok().filter(u8::is_ascii);
         let has_fields = !format.field_delimiter.is_empty();
@@ -106,7 +105,7 @@ impl Dialect {
         }
     }
 
-    /// NDJSON for the block cutter: a record is a line.
+    /// The dialect that the block splitter uses for NDJSON: each line is a record.
     pub(crate) fn lines() -> Self {
         Self {
             delimiter: b"\n".to_vec(),
@@ -121,14 +120,14 @@ impl Dialect {
         }
     }
 
-    /// White space that TRIM_SPACE takes off, where it is not a delimiter.
+    /// Whether the byte is whitespace that TRIM_SPACE removes and is not a delimiter.
     fn is_space_at(&self, bytes: &[u8], at: usize) -> bool {
         bytes[at].is_ascii_whitespace()
             && bytes[at] != self.record_end
             && !bytes[at..].starts_with(&self.delimiter)
     }
 
-    /// The end of a field that ends the record at a record delimiter's last byte.
+    /// Returns the end of a record's last field. `record_end` is the offset of the record delimiter's last byte.
     #[inline(always)]
     pub(crate) fn field_end(&self, bytes: &[u8], field_start: usize, record_end: usize) -> usize {
         match self.carriage_return {
@@ -140,18 +139,18 @@ impl Dialect {
         }
     }
 
-    /// How many line ends the bytes hold.
+    /// Counts the line breaks in `bytes`.
     pub(crate) fn count_lines(&self, bytes: &[u8]) -> u64 {
         memchr::memchr_iter(self.record_end, bytes).count() as u64
     }
 
-    /// Whether a line that begins here is a comment.
+    /// Whether `line` starts with the comment prefix.
     #[inline(always)]
     pub(crate) fn is_comment(&self, line: &[u8]) -> bool {
         !self.comment.is_empty() && line.starts_with(&self.comment)
     }
 
-    /// CSV, outside quotes: how many bytes at the start of `rest` a preceding ESCAPE makes literal, if any.
+    /// For CSV outside quotes, returns how many bytes at the start of `rest` a preceding ESCAPE makes literal, if any.
     pub(crate) fn escaped_bytes(&self, rest: &[u8]) -> Option<usize> {
         if rest.starts_with(&self.delimiter) {
             return Some(self.delimiter.len());
@@ -161,7 +160,7 @@ impl Dialect {
             .then_some(1)
     }
 
-    /// Whether the field that goes on at `at` has nothing but white space left.
+    /// Whether the rest of the field from `at` is only whitespace.
     fn ends_after_space(&self, bytes: &[u8], mut at: usize) -> bool {
         while at < bytes.len() && self.is_space_at(bytes, at) {
             at += 1;
@@ -175,8 +174,8 @@ impl Dialect {
         }
     }
 
-    /// Whether a field of the record that begins at `start` has a quote after white space, which would open it under
-    /// TRIM_SPACE.
+    /// Whether the record at `start` has a field with a quote after whitespace, which TRIM_SPACE would treat as an opening
+    /// quote.
     pub(crate) fn has_quote_after_space(&self, bytes: &[u8], start: usize) -> bool {
         let Some(quote) = self.quote.filter(|_| !self.trim) else { return false };
         let (mut found, mut field_start) = (false, start);
@@ -188,8 +187,8 @@ impl Dialect {
         found
     }
 
-    /// Walks the record that begins at `start` and calls `field` with the end of each field. The next
-    /// field begins a delimiter's length later. A comment has no fields.
+    /// Walks the record at `start` and calls `field` with the end offset of each field. The next field starts one delimiter
+    /// length later. A comment has no fields.
     pub(crate) fn walk(&self, bytes: &[u8], start: usize, mut field: impl FnMut(usize)) -> Record {
         let (mut inner_lines, mut fields, mut text_after_quote) = (0, 0, None);
         if self.is_comment(&bytes[start..]) {
@@ -278,7 +277,7 @@ impl Dialect {
             if bytes[at] == quote && bytes.get(at + 1) != Some(&quote) {
                 return Some(at + 1);
             }
-            // A doubled quote, or an escape and what it escapes.
+            // Skip a doubled quote, or an escape and the escaped byte.
             at += 2;
         }
     }

@@ -1,9 +1,8 @@
-//! The record that names the columns of a file (PARSE_HEADER), and where the columns wanted are in its records.
+//! Parses the header record (PARSE_HEADER) and locates the requested columns in a file's records.
 //!
-//! Comes in: the record, which the block cutter takes off the top of a file and hands on with each of the file's
-//! blocks. Goes out: `Layout`, the same for all blocks of the file. Names match as in other formats: the exact one,
-//! else one in another case unless the load tells cases apart. A file whose columns do not go with those wanted is an
-//! error that lists the names.
+//! The block splitter removes the header from the top of a file and attaches it to each block. This module turns it into a
+//! `Layout`, which is the same for all blocks of the file. Names match as in other formats: exactly, or else ignoring case
+//! unless the load is case-sensitive. If a file's columns do not match the requested ones, the error lists the names.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -17,25 +16,24 @@ use crate::cells::{Cell, Cells};
 use crate::errors::some_names;
 use crate::spec::{ColumnSource, DecodeSpec, ExpectedColumns, MERGE_HINT};
 
-/// The most fields of a header.
 const MAX_FIELDS: usize = 100_000;
 
-/// The names that a file gives its columns.
+/// The column names of a file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Header {
-    /// As they stand, without quotes and white space around them; some may be empty or equal.
+    /// The names without quotes and surrounding whitespace. Some may be empty or duplicates.
     fields: Vec<String>,
-    /// The physical line that it begins in.
+    /// The physical line on which the header starts.
     pub(crate) line: u64,
-    /// The physical line behind it.
+    /// The physical line after the header.
     next_line: u64,
 }
 
 impl Header {
-    /// Takes the record apart that begins in physical line `line`; the next one begins in `next_line`.
+    /// Parses the record that starts on physical line `line`. The next record starts on `next_line`.
     ///
     /// # Errors
-    /// Bad data for a record that cannot be taken apart.
+    /// Bad data if the record is malformed.
     pub(crate) fn parse(dialect: &Dialect, record: &[u8], line: u64, next_line: u64) -> Result<Self> {
         let mut count = 0;
         dialect.walk(record, 0, |_| count += 1);
@@ -73,26 +71,26 @@ impl Header {
         Ok(Self { fields, line, next_line })
     }
 
-    /// The names as they stand in the file, white space around them gone.
+    /// The names as they appear in the file, without surrounding whitespace.
     pub fn fields(&self) -> &[String] {
         &self.fields
     }
 
-    /// Whether the records from this physical line on are the first of the file.
+    /// Whether the records that start on this physical line are the first in the file.
     pub(crate) fn is_before(&self, line: u64) -> bool {
         self.next_line == line
     }
 
-    /// Whether it ends with a delimiter, as lines of some writers do.
+    /// Whether the header has a trailing delimiter, which some writers add to every line.
     fn has_open_end(&self) -> bool {
         self.fields.len() > 1 && self.fields.last().is_some_and(String::is_empty)
     }
 }
 
-/// The names of so many columns by those that a header gives, all there and all different: `id`, `c2`, `ID_2`.
+/// Returns `columns` non-empty, unique names based on those in a header: `id`, `c2`, `ID_2`.
 pub fn column_names(given: &[String], columns: usize, case_sensitive: bool) -> Vec<String> {
     let key = |name: &str| if case_sensitive { name.to_owned() } else { name.to_lowercase() };
-    // For each name taken, the number that the next of the kind may have.
+    // For each name in use, the next suffix to try for a duplicate.
     let mut taken: HashMap<String, usize> = HashMap::with_capacity(columns);
     let name = |place: usize| {
         let given = given.get(place).filter(|name| !name.is_empty());
@@ -115,21 +113,21 @@ pub fn column_names(given: &[String], columns: usize, case_sensitive: bool) -> V
     (0..columns).map(name).collect()
 }
 
-/// Where the columns wanted are in the records of a file.
+/// The positions of the requested columns in a file's records.
 #[derive(Debug)]
 pub(crate) struct Layout {
-    /// For each of them its field; `None`: the file has no such column.
+    /// The field index of each requested column, or `None` if the file lacks it.
     pub(crate) positions: Vec<Option<usize>>,
-    /// Fields of a record that are looked at: up to the last one wanted.
+    /// The number of fields to read from each record, up to the last requested one.
     pub(crate) width: usize,
-    /// How many a record must have; `None`: any.
+    /// The required field count, or `None` for any.
     pub(crate) expected: Option<FieldCount>,
     /// Columns of the file that the table lacks.
     pub(crate) left_out: Vec<String>,
 }
 
 impl Layout {
-    /// For files without a header, whose columns are known by their places.
+    /// Builds the layout for files without a header, whose columns are matched by position.
     ///
     /// # Errors
     /// Invalid input for columns that have no position.
@@ -146,10 +144,10 @@ impl Layout {
         Ok(Self::new(positions, expected.map(FieldCount::exactly), Vec::new()))
     }
 
-    /// For a file with a header.
+    /// Builds the layout for a file with a header.
     ///
     /// # Errors
-    /// Bad data for a file that lacks a column which must be there, or that has none of the table's.
+    /// Bad data if the file lacks a required column, or has none of the table's columns.
     pub(crate) fn of_header(header: &Header, spec: &DecodeSpec) -> Result<Self> {
         let names = Names::new(header, spec.case_sensitive);
         let mut positions = Vec::with_capacity(spec.columns.len());
@@ -189,7 +187,7 @@ impl Layout {
         if spec.format.error_on_column_count_mismatch {
             let fields = header.fields.len();
             expected = Some(match header.has_open_end() {
-                // A column without a name that somebody wants all the same.
+                // The unnamed last column was requested anyway.
                 true if positions.contains(&Some(fields - 1)) => FieldCount::or_one_less(fields),
                 true => FieldCount::or_open_end(fields - 1),
                 false => FieldCount::or_open_end(fields),
@@ -204,7 +202,7 @@ impl Layout {
     }
 }
 
-/// The columns of the file that the table, or the file whose columns `*` stands for, lacks.
+/// Returns the file's columns that are not in the table, or not in the file that defines the columns of `*`.
 fn left_out(header: &Header, names: &Names<'_>, spec: &DecodeSpec) -> Result<Vec<String>> {
     let (known, of) = match (&spec.table, spec.expected.as_deref()) {
         (Some(table), _) => (table.as_slice(), None),
@@ -237,14 +235,14 @@ fn left_out(header: &Header, names: &Names<'_>, spec: &DecodeSpec) -> Result<Vec
     }
 }
 
-/// The columns of a file by name.
+/// Looks up a file's columns by name.
 struct Names<'h> {
-    /// All different.
+    /// The names after they were made unique.
     all: Vec<String>,
     exact: HashMap<String, usize>,
-    /// Names as they stand, the first of each.
+    /// The index of the first occurrence of each name as written.
     given: HashMap<&'h str, usize>,
-    /// In lower case; empty where cases are told apart.
+    /// By lowercase name. Empty if matching is case-sensitive.
     folded: HashMap<String, usize>,
 }
 
@@ -263,7 +261,7 @@ impl<'h> Names<'h> {
         Self { all, exact, given, folded }
     }
 
-    /// The place of a column; the one behind `last` is looked at first, since most tables have the files' order.
+    /// Returns the index of a column. Tries the one after `last` first, because most tables have the same order as their files.
     fn find(&self, name: &str, last: Option<usize>) -> Option<usize> {
         let next = last.map_or(0, |last| last + 1);
         if self.all.get(next).is_some_and(|next| next == name) {

@@ -1,10 +1,9 @@
-//! CSV and TSV: records of delimited fields.
+//! Decodes CSV and TSV records.
 //!
-//! Comes in: a block of whole records. Goes out: batches. [`dialect`] says what the bytes mean and walks
-//! one record at a time, exactly and slowly; [`tokens`] does the same for many records with bit masks and
-//! falls back to it wherever quoting is unusual; [`cells`] reads the fields of one column from the offsets
-//! that the tokeniser wrote; [`header`] finds columns by the names at the top of a file; [`records`] gives all fields
-//! of a record, for inference. A bad field costs its row only.
+//! Takes a block of whole records and returns batches. [`dialect`] defines the syntax and walks one record at a time, exactly
+//! but slowly. [`tokens`] handles many records with bit masks, and falls back to walking if quoting is unusual. [`cells`] reads
+//! the fields of one column from the tokenizer's offsets. [`header`] finds columns by the names at the top of a file.
+//! `text::raw_records` returns all fields of a record, for inference. An invalid field rejects only its row.
 
 pub(crate) mod cells;
 pub(crate) mod dialect;

@@ -1,24 +1,24 @@
-//! Which of 64 bytes end a field or a record.
+//! Finds the bytes that end a field or record in a 64-byte chunk.
 //!
-//! A prefix xor over the quotes tells what is inside them. That is right as long as every quote that opens stands where a
-//! field begins; the masks end where that is not so.
+//! A prefix XOR over the quote mask shows which bytes are quoted. This is correct as long as every opening quote is at the
+//! start of a field. The masks stop at the first quote that is not.
 
 use super::dialect::{CarriageReturn, Dialect};
 use crate::bits::{chunk_at, escaped, prefix_xor};
 
-/// Bit i is of byte i of a chunk.
+/// In each mask, bit i describes byte i of a chunk.
 pub(super) struct Masks {
     pub(super) delimiters: u64,
-    /// Also those that are quoted or escaped.
+    /// All line breaks, including quoted and escaped ones.
     pub(super) line_ends: u64,
-    /// Which line ends are those of records.
+    /// The line breaks that end records.
     pub(super) ends: u64,
-    /// Unusual quoting follows the last bit: its record has to be walked.
+    /// Whether unusual quoting follows the last bit. That record must be walked.
     pub(super) is_unusual: bool,
 }
 
-/// Goes through the chunks from a record's start on, with what each says about its successor's first byte. The delimiter
-/// has one byte.
+/// Scans chunks from the start of a record, carrying state from each chunk to the first byte of the next. The delimiter must be
+/// one byte.
 #[derive(Default)]
 pub(super) struct Separators<const QUOTES: bool, const BACKSLASH: bool> {
     delimiter: u8,
@@ -42,7 +42,7 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
         }
     }
 
-    /// Of the next chunk, which is at `base`.
+    /// Returns the masks of the next chunk, which starts at `base`.
     #[inline(always)]
     pub(super) fn next(
         &mut self,
@@ -66,7 +66,7 @@ impl<const QUOTES: bool, const BACKSLASH: bool> Separators<QUOTES, BACKSLASH> {
             *some_escapes |= backslashes != 0;
             let escaped = escaped(backslashes, &mut self.after_backslash);
             if QUOTES {
-                // In CSV it depends on the rest of the field whether the backslash escapes.
+                // In CSV, the rest of the field determines whether the backslash is an escape.
                 unusual = escaped & (delimiters | ends);
             } else {
                 delimiters &= !escaped;

@@ -1,31 +1,31 @@
-//! Where the fields of many records end.
+//! Finds the field boundaries of many records at once.
 //!
-//! 64 bytes at a time, by the masks of [`super::separators`]. A record with unusual quoting is walked by [`Dialect::walk`]
-//! instead, as are all records of formats with delimiters of several bytes. Offsets go into one array, a row of it a
-//! record, so that a column is read with a stride.
+//! Works on 64 bytes at a time, using the masks from [`super::separators`]. Falls back to [`Dialect::walk`] for records with
+//! unusual quoting, and for all records if the delimiter has several bytes. Offsets are stored in one array with a row per
+//! record, so a column is read with a stride.
 
 use super::dialect::{Dialect, Ending};
 use super::separators::{Masks, Separators};
 
-/// After a run of records that was not even, so many are not expected to be.
+/// After a run of records that was not even (see [`Tokeniser::even`]), the fast path is skipped for this many runs.
 const UNEVEN_RUNS: u8 = 8;
 
-/// The end of a field that the record does not have.
+/// The end offset of a field that the record lacks.
 pub(crate) const MISSING: u32 = u32::MAX;
 
-/// What is wrong with a record as a whole.
+/// An error that affects a whole record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Problem {
-    /// It has this many fields, which is not what is expected.
+    /// The record has this unexpected number of fields.
     FieldCount(usize),
-    /// A quoted field that began in this line does not end.
+    /// A quoted field that started on this line is not closed.
     UnclosedQuote(u64),
-    /// The closing quote of this field, from 0, has text behind it.
+    /// The field with this 0-based index has text after its closing quote.
     TextAfterQuote(usize),
 }
 
 impl Problem {
-    /// What the error of the row says; of a number of fields that is wrong, without the one expected.
+    /// Returns the row's error message. For a wrong field count, it omits the expected count.
     pub(crate) fn describe(&self) -> String {
         match self {
             Self::FieldCount(found) => format!("found {found} columns"),
@@ -43,60 +43,59 @@ impl Problem {
 /// How many fields a record must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FieldCount {
-    /// What messages say.
+    /// The count shown in messages.
     pub(crate) fields: usize,
-    /// One more is good too, if it is empty: the line ends with a delimiter.
+    /// Whether one extra field is accepted if it is empty, as with a trailing delimiter.
     open_end: bool,
-    /// One less is good too.
+    /// Whether one field fewer is accepted.
     one_less: bool,
 }
 
 impl FieldCount {
-    /// So many and no others.
     pub(crate) fn exactly(fields: usize) -> Self {
         Self { fields, open_end: false, one_less: false }
     }
 
-    /// So many, and perhaps a delimiter at the end.
+    /// Also accepts a trailing delimiter.
     pub(crate) fn or_open_end(fields: usize) -> Self {
         Self { open_end: true, ..Self::exactly(fields) }
     }
 
-    /// So many, or all but the last.
+    /// Also accepts a record without the last field.
     pub(crate) fn or_one_less(fields: usize) -> Self {
         Self { one_less: true, ..Self::exactly(fields) }
     }
 
-    /// Whether another number of fields is good as well.
+    /// Whether a different number of fields is accepted too.
     fn takes(self, fields: usize, last_is_empty: bool) -> bool {
         self.open_end && last_is_empty && fields == self.fields + 1
             || self.one_less && fields + 1 == self.fields
     }
 }
 
-/// The fields of some records.
+/// The field offsets of a run of records.
 #[derive(Debug)]
 pub(crate) struct Tokens {
     /// For each record: its start minus the delimiter's length, then the end of each field.
     offsets: Vec<u32>,
-    /// From record to record. In an even run they overlap: a line end is the start of the next record too.
+    /// The distance between records in `offsets`. In an even run they overlap, because a line end also starts the next record.
     stride: usize,
-    /// In an even run, 1 if a carriage return stands between each last field and its offset.
+    /// In an even run, 1 if there is a carriage return between each last field and its end offset.
     returns: u32,
     width: usize,
     expected: Option<FieldCount>,
     /// The physical line of each record.
     pub(crate) lines: Vec<u64>,
-    /// Records that are wrong as a whole.
+    /// Records with an error that affects the whole record.
     pub(crate) problems: Vec<(usize, Problem)>,
-    /// Whether some field may hold a backslash that escapes.
+    /// Whether any field may contain a backslash escape.
     pub(crate) some_escapes: bool,
-    /// Where the first comment is that has as many fields as a record.
+    /// The range of the first comment that has as many fields as a record.
     pub(crate) comment_like_row: Option<std::ops::Range<usize>>,
 }
 
 impl Tokens {
-    /// Room for `rows` records of which the first `width` fields matter.
+    /// Allocates space for the first `width` fields of `rows` records.
     pub(crate) fn new(width: usize, expected: Option<FieldCount>, rows: usize) -> Self {
         Self {
             offsets: vec![0; (width + 1) * (rows + 1) + 64],
@@ -111,18 +110,17 @@ impl Tokens {
         }
     }
 
-    /// The number of records.
     pub(crate) fn rows(&self) -> usize {
         self.lines.len()
     }
 
-    /// The bounds of a field; its end is [`MISSING`] where there is none.
+    /// Returns the bounds of a field. The end is [`MISSING`] if the record lacks the field.
     #[inline(always)]
     pub(crate) fn field(&self, row: usize, position: usize, delimiter: usize) -> (usize, u32) {
         self.column(position, delimiter)(row)
     }
 
-    /// The same for the fields at a position, by row.
+    /// Returns a function from a row to the bounds of its field at `position`.
     #[inline(always)]
     pub(crate) fn column(&self, position: usize, delimiter: usize) -> impl Fn(usize) -> (usize, u32) {
         let (offsets, stride) = (&self.offsets[position..], self.stride);
@@ -135,8 +133,8 @@ impl Tokens {
         }
     }
 
-    /// Writes where the bits of a chunk at `base` are, from `at` on, and says how many they are. Eight at a time, whether
-    /// there are as many or not: the CPU cannot guess their number, and what follows them is written later.
+    /// Writes the offsets of the set bits of the chunk at `base`, starting at index `at`, and returns their count. Always
+    /// writes eight at a time, because the CPU cannot predict the count. The extra entries are overwritten later.
     #[inline(always)]
     fn write_ends(&mut self, at: usize, base: usize, mut bits: u64) -> usize {
         let count = bits.count_ones() as usize;
@@ -188,35 +186,35 @@ pub(crate) struct Tokeniser<'a> {
     at: usize,
     line: u64,
     has_several_fields: bool,
-    /// Runs until [`Tokeniser::even`] is tried again.
+    /// The number of runs until [`Tokeniser::even`] is tried again.
     uneven_runs: u8,
 }
 
 impl<'a> Tokeniser<'a> {
-    /// Begins at the start of `bytes`, which is a record's start in physical line `line`. Where records have several
-    /// fields, a line of white space is as blank as one without any.
+    /// Starts at the beginning of `bytes`, which must be a record start on physical line `line`. If records have several
+    /// fields, a whitespace-only line counts as blank.
     pub(crate) fn new(dialect: &'a Dialect, bytes: &'a [u8], line: u64, has_several_fields: bool) -> Self {
         Self { dialect, bytes, at: 0, line, has_several_fields, uneven_runs: 0 }
     }
 
-    /// Whether a record of this one field is none.
+    /// Whether a record with only this field is a blank line to skip.
     #[inline(always)]
     fn is_blank(&self, start: usize, end: usize) -> bool {
         let is_white = || self.bytes[start..end].trim_ascii().is_empty();
         !self.dialect.has_blank_records && (start == end || self.has_several_fields && is_white())
     }
 
-    /// How far it is.
+    /// The current offset.
     pub(crate) fn position(&self) -> usize {
         self.at
     }
 
-    /// The physical line there.
+    /// The physical line at the current offset.
     pub(crate) fn line(&self) -> u64 {
         self.line
     }
 
-    /// Replaces `tokens` by the next records, `rows` at most; none at the end of the block.
+    /// Replaces `tokens` with up to `rows` next records. Leaves it empty at the end of the block.
     pub(crate) fn fill(&mut self, tokens: &mut Tokens, rows: usize) {
         tokens.clear();
         if self.fill_even(tokens, rows) {
@@ -227,7 +225,7 @@ impl<'a> Tokeniser<'a> {
                 (1, Some(_)) if self.dialect.backslash => self.many::<true, true>(tokens, rows),
                 (1, Some(_)) => self.many::<true, false>(tokens, rows),
                 (1, None) if self.dialect.backslash => self.many::<false, true>(tokens, rows),
-                // Lines of one field.
+                // Each line is one field.
                 (1, None) => self.many::<false, false>(tokens, rows),
                 _ => true,
             };
@@ -237,7 +235,7 @@ impl<'a> Tokeniser<'a> {
         }
     }
 
-    /// Says whether the next records were an even run, and so taken.
+    /// Returns whether the next records were an even run and were consumed.
     fn fill_even(&mut self, tokens: &mut Tokens, rows: usize) -> bool {
         let dialect = self.dialect;
         let takes_all =
@@ -256,8 +254,9 @@ impl<'a> Tokeniser<'a> {
         is_even
     }
 
-    /// Takes `rows` records, or the rest of the block, if each is one line with exactly the wanted fields and all lines end
-    /// alike; else none. Separators are written down first and checked afterwards, so no branch depends on where lines end.
+    /// The fast path for an even run: each record is one line with exactly the expected fields, and all lines have the same
+    /// ending. Consumes `rows` records or the rest of the block if they are even, and otherwise nothing. Separators are
+    /// recorded first and checked afterwards, so no branch depends on where lines end.
     #[inline(never)]
     fn even<const QUOTES: bool, const BACKSLASH: bool>(&mut self, tokens: &mut Tokens, rows: usize) -> bool {
         let (dialect, bytes, width) = (self.dialect, self.bytes, tokens.width);
@@ -276,7 +275,7 @@ impl<'a> Tokeniser<'a> {
         if lines == 0 || lines != fields / width {
             return false;
         }
-        // If each of these ends a line, no other separator does.
+        // If the last separator of each record is a line end, then no other separator is.
         let mut endings = tokens.offsets[first..first + fields].chunks_exact(width).map(|ends| {
             let (start, end) = (ends[width - 2] as usize + 1, ends[width - 1] as usize);
             (bytes[end] == dialect.record_end).then(|| end - dialect.field_end(bytes, start, end))
@@ -293,8 +292,8 @@ impl<'a> Tokeniser<'a> {
         true
     }
 
-    /// Takes records until there are `rows` (false), the block ends (false), or one needs
-    /// [`Tokeniser::one`] (true).
+    /// Consumes records until there are `rows` or the block ends. Returns true if it stopped at a record that needs
+    /// [`Tokeniser::one`].
     #[inline(always)]
     fn many<const QUOTES: bool, const BACKSLASH: bool>(&mut self, tokens: &mut Tokens, rows: usize) -> bool {
         let dialect = self.dialect;
@@ -317,7 +316,7 @@ impl<'a> Tokeniser<'a> {
             let Masks { mut delimiters, mut line_ends, ends, is_unusual } =
                 separators.next(dialect, bytes, base, &mut tokens.some_escapes);
             while delimiters | line_ends != 0 {
-                // The next line end, and the delimiters before it: all, where there is none.
+                // Find the next line end and the delimiters before it, or all delimiters if there is no line end.
                 let bit = line_ends & line_ends.wrapping_neg();
                 let before = delimiters & bit.wrapping_sub(1);
                 let first = slot + fields.min(width);
@@ -366,15 +365,15 @@ impl<'a> Tokeniser<'a> {
         }
         self.at = record_start;
         self.line = record_line;
-        // The last record has no delimiter; inside quotes it has no end either, which `one` describes.
+        // The last record has no terminator. If it also has an unclosed quote, `one` reports that.
         record_start < bytes.len()
     }
 
-    /// Takes one record by walking it.
+    /// Consumes one record by walking it.
     fn one(&mut self, tokens: &mut Tokens) {
         let start = self.at;
         let slot = tokens.begin(start, self.dialect.delimiter.len());
-        // The last field: where it begins and ends, and where the next one would begin.
+        // Track the start and end of the last field, and where the next one would start.
         let (mut fields, mut last, mut next) = (0, (start, start), start);
         let record = self.dialect.walk(self.bytes, start, |end| {
             if fields < tokens.width {
@@ -455,7 +454,7 @@ mod tests {
             assert!(tokens.rows() == rows || tokeniser.at == bytes.len());
             problems.extend(tokens.problems.iter().map(|(row, problem)| (row + all.len(), *problem)));
             for row in 0..tokens.rows() {
-                // The start of a field after a missing one means nothing.
+                // The start of a field after a missing one is meaningless.
                 let mut fields: Vec<_> =
                     (0..width).map(|f| tokens.field(row, f, dialect.delimiter.len())).collect();
                 fields.iter_mut().filter(|f| f.1 == MISSING).for_each(|f| f.0 = 0);

@@ -1,4 +1,4 @@
-//! One step of each codec: some input in, some output out, and whether the member ended.
+//! Runs one step of a codec: consumes some input, produces some output, and reports whether the member ended.
 
 use brotli::enc::StandardAlloc;
 use brotli::{BrotliDecompressStream, BrotliResult, BrotliState};
@@ -9,14 +9,14 @@ use zstd::stream::raw::{Decoder as ZstdDecoder, InBuffer, Operation, OutBuffer};
 
 use super::Step;
 
-/// Memory that an xz stream may ask for.
+/// The maximum memory that an xz stream may request.
 const XZ_MEMORY: u64 = 128 << 20;
-/// Window that a zstd stream may ask for, as a power of two.
+/// The base-2 logarithm of the largest window that a zstd stream may request.
 const ZSTD_WINDOW_LOG: u32 = 27;
 
 type Brotli = BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>;
 
-/// A codec in some state.
+/// A codec and its state.
 pub(super) enum Codec {
     Flate {
         decoder: Box<flate2::Decompress>,
@@ -26,7 +26,7 @@ pub(super) enum Codec {
     Brotli(Box<Brotli>),
     Zstd(Box<ZstdDecoder<'static>>),
     Xz(Box<Stream>),
-    /// Bytes as they are, this many.
+    /// This many uncompressed bytes.
     Stored(u64),
 }
 
@@ -82,7 +82,7 @@ impl Codec {
         })
     }
 
-    /// The content of a zip member: deflate, or stored bytes.
+    /// Creates the codec for a zip member, which is deflated or stored.
     pub(super) fn zip_member(stored_bytes: Option<u64>) -> Self {
         match stored_bytes {
             Some(bytes) => Self::Stored(bytes),
@@ -90,7 +90,7 @@ impl Codec {
         }
     }
 
-    /// Whether another member may follow one.
+    /// Whether the format allows concatenated members.
     pub(super) fn has_members(&self) -> bool {
         match self {
             Self::Flate { kind, .. } => *kind == Flate::Gzip,
@@ -99,7 +99,7 @@ impl Codec {
         }
     }
 
-    /// Makes ready for the next member.
+    /// Prepares for the next member.
     pub(super) fn reset(&mut self) -> Result<(), String> {
         match self {
             Self::Flate { decoder, kind } => *decoder = kind.decoder(),
@@ -137,7 +137,7 @@ impl Codec {
                 let (read, written) = (stream.total_in(), stream.total_out());
                 let status = match stream.process(input, output, Action::Run) {
                     Ok(status) => Some(status),
-                    // It asks for more input, or for the output to be taken.
+                    // The decoder needs more input, or its output must be drained.
                     Err(liblzma::stream::Error::NoCheck) => None,
                     Err(e) if input.is_empty() && stream.total_in() == read => {
                         let _ = e;

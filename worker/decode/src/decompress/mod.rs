@@ -1,10 +1,9 @@
-//! Decompression as a stream, for text files.
+//! Streaming decompression for text files.
 //!
-//! Comes in: compressed bytes in pieces of any size, and a resolved codec. Goes out: the bytes they stand
-//! for, in pieces of at most [`PIECE`] bytes that are handed to a callback, so that a bomb never stands in
-//! memory; the callback may wait. Concatenated members are read through (gzip, zstd, bz2, xz), a zip
-//! archive holds one file. It fails on damaged and truncated streams, naming the codec and the offset, and
-//! on the limits of [`DecompressLimits`].
+//! Takes a resolved codec and compressed bytes in pieces of any size. Passes the output to a callback in pieces of at most
+//! [`PIECE`] bytes, so a decompression bomb is never held in memory. The callback may block. Concatenated members are supported
+//! for gzip, zstd, bz2 and xz. A zip archive must contain one file. Fails on damaged or truncated streams, naming the codec and
+//! the offset, and when a limit in [`DecompressLimits`] is exceeded.
 
 mod codecs;
 pub(crate) mod sniff;
@@ -18,15 +17,15 @@ use zip::ZipEnvelope;
 
 use crate::limits::DecompressLimits;
 
-/// The largest piece that is handed out.
+/// The maximum size of an output piece.
 pub const PIECE: usize = 256 << 10;
 
-/// What a codec did with some input.
+/// The result of one codec step.
 #[derive(Debug, Clone, Copy)]
 struct Step {
     read: usize,
     written: usize,
-    /// The member has ended.
+    /// Whether the member has ended.
     ended: bool,
 }
 
@@ -47,7 +46,7 @@ enum State {
     /// Before the first byte of a member.
     Between,
     Within,
-    /// After the last member of a codec that has one only, or in the padding after members.
+    /// After the only member of a single-member codec, or in the padding after members.
     Done,
 }
 
@@ -62,10 +61,10 @@ impl std::fmt::Debug for Decompressor {
 }
 
 impl Decompressor {
-    /// For a codec other than AUTO and NONE.
+    /// Creates a decompressor for a codec other than AUTO and NONE.
     ///
     /// # Errors
-    /// Internal for these two, and where the codec cannot be set up.
+    /// Internal for AUTO and NONE, and if the codec cannot be initialized.
     pub fn new(codec: Compression, limits: DecompressLimits) -> Result<Self> {
         Ok(Self {
             name: codec,
@@ -79,17 +78,17 @@ impl Decompressor {
         })
     }
 
-    /// Takes compressed bytes and hands out what they stand for.
+    /// Consumes compressed bytes and emits the decompressed output.
     ///
     /// # Errors
-    /// Bad data for a damaged stream, resource exhausted for a limit, and the errors of `each`.
+    /// Bad data for a damaged stream, resource exhausted if a limit is exceeded, and errors from `each`.
     pub fn push(&mut self, mut input: &[u8], each: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         self.output.resize(PIECE, 0);
         loop {
             if let Some(zip) = &mut self.zip
                 && self.state != State::Within
             {
-                // Headers before the file, the directory after it.
+                // Consume the headers before the file, or the central directory after it.
                 let taken = zip.push(input)?;
                 self.read += taken as u64;
                 input = &input[taken..];
@@ -135,7 +134,7 @@ impl Decompressor {
                 }
                 return Err(self.damaged("no progress"));
             } else if input.is_empty() && step.written < self.output.len() {
-                // An output that is full may have more behind it.
+                // If the output buffer was full, more output may be pending.
                 return Ok(());
             }
         }
@@ -144,13 +143,13 @@ impl Decompressor {
     /// Ends the stream.
     ///
     /// # Errors
-    /// Bad data where it is truncated.
+    /// Bad data if the stream is truncated.
     pub fn finish(&mut self, each: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         self.push(&[], each)?;
         if let Some(zip) = &self.zip {
             return zip.finish(self.read, self.written);
         }
-        // No bytes at all are an empty file.
+        // Input of zero bytes counts as an empty file.
         if self.state == State::Within && self.read > 0 {
             return Err(Error::bad_data(format!(
                 "{} stream is truncated after {} bytes",
@@ -161,7 +160,7 @@ impl Decompressor {
         Ok(())
     }
 
-    /// Whether what follows a member is padding rather than another member: zeros, as tape and xz have.
+    /// Whether a member is followed by zero padding, as in tape and xz files, instead of another member.
     fn written_members_end_here(&self, input: &[u8]) -> bool {
         self.read > 0 && input[0] == 0
     }

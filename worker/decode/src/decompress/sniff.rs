@@ -1,4 +1,4 @@
-//! The codec of a file by its first bytes, and the start of what they decompress to.
+//! Detects a file's codec from its first bytes, and decompresses the start of the file.
 
 use stevedore_types::file_format::Compression;
 use stevedore_types::{Error, Result};

@@ -1,4 +1,4 @@
-//! Refuses tar archives. They hold their files unchanged, so a text decoder would load the headers and padding as data.
+//! Rejects tar archives. They store files uncompressed, so a text decoder would load the headers and padding as data.
 
 use std::ops::Range;
 
@@ -6,12 +6,12 @@ use stevedore_types::{Error, Result};
 
 use super::sniff;
 
-/// The size of a header; that of an archive is a multiple of it.
+/// The size of a header. The size of an archive is a multiple of it.
 pub const BLOCK_BYTES: usize = 512;
-/// The header's checksum, in octal digits. It is computed with spaces in its place.
+/// The header's checksum field, in octal digits. The checksum is computed with this field set to spaces.
 const CHECKSUM: Range<usize> = 148..156;
 
-/// Goes by the checksum, since the oldest archives have no magic bytes.
+/// Uses the checksum, because the oldest archives have no magic bytes.
 fn is_header(head: &[u8]) -> bool {
     let Some(header) = head.get(..BLOCK_BYTES) else { return false };
     let digits = std::str::from_utf8(&header[CHECKSUM]).unwrap_or_default().trim_matches([' ', '\0']);
@@ -23,7 +23,7 @@ fn is_header(head: &[u8]) -> bool {
 /// Checks the first bytes of a file.
 ///
 /// # Errors
-/// Bad data for a tar archive, also a compressed one whose extension (`.tgz`) selects no codec.
+/// Bad data for a tar archive, including a compressed one whose extension (`.tgz`) selects no codec.
 pub fn refuse(head: &[u8]) -> Result<()> {
     let unpacked = sniff::codec(head).and_then(|codec| sniff::decompress_head(codec, head, BLOCK_BYTES).ok());
     if is_header(head) || unpacked.is_some_and(|(head, _)| is_header(&head)) {
@@ -34,7 +34,8 @@ pub fn refuse(head: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// [`refuse`] for a stream that arrives in pieces. A header has no line end, so no record is complete before it is.
+/// Applies [`refuse`] to a stream that arrives in pieces. A tar header has no line break, so no record can complete before the
+/// check.
 #[derive(Debug, Default)]
 pub(crate) struct TarCheck {
     head: Vec<u8>,
@@ -42,7 +43,7 @@ pub(crate) struct TarCheck {
 }
 
 impl TarCheck {
-    /// Takes the next bytes of the stream.
+    /// Consumes the next bytes of the stream.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<()> {
         if self.is_done {
             return Ok(());

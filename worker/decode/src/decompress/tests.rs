@@ -58,7 +58,7 @@ fn zip_of(files: &[(&str, &[u8])], method: ::zip::CompressionMethod) -> Vec<u8> 
     writer.finish().unwrap().into_inner()
 }
 
-/// The entry of the folder `d/`.
+/// Builds the entry for the directory `d/`.
 fn zip_folder(packed: &[u8], descriptor: bool) -> Vec<u8> {
     let size = (packed.len() as u32).to_le_bytes();
     let sizes = [&[0; 4][..], &size, &[0; 4]].concat();
@@ -177,7 +177,7 @@ fn a_zip_holds_one_file_stored_or_deflated() {
     let two = zip_of(&[("a", b"1"), ("b", b"2")], ::zip::CompressionMethod::Deflated);
     let error = decompress(Compression::Zip, &two, 100, DecompressLimits::default()).unwrap_err();
     assert!(error.to_string().contains("more than one file"), "{error}");
-    // As archivers write folders: plain, packed, with a descriptor behind them; before the file and after it.
+    // Directory entries as archivers write them: stored, deflated or with a data descriptor, both before and after the file.
     for packed in [&b""[..], b"\x03\0"] {
         for descriptor in [false, true] {
             let folder = zip_folder(packed, descriptor);

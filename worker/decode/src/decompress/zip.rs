@@ -1,16 +1,17 @@
-//! What is around the one file of a zip archive, read as a stream.
+//! Streaming parser for the structures around the single file of a zip archive.
 //!
-//! Before the file: its local header, after those of folders. After it: perhaps a data descriptor and more
-//! folders, then the central directory, which is kept (it is small) and checked at the end: one file, its size, its CRC.
+//! The file is preceded by directory entries, if any, and its local header. It is followed by an optional data descriptor, more
+//! directory entries and the central directory. The central directory is small, so it is buffered and checked at the end: it
+//! must list one file with the right size and CRC.
 
 use stevedore_types::{Error, Result};
 
 const LOCAL_HEADER: [u8; 4] = *b"PK\x03\x04";
 const DIRECTORY_ENTRY: [u8; 4] = *b"PK\x01\x02";
 const DIRECTORY_END: [u8; 4] = *b"PK\x05\x06";
-/// The flag of an entry whose sizes stand behind its content.
+/// The flag of an entry whose sizes follow its content.
 const HAS_DESCRIPTOR: u16 = 8;
-/// More than a directory of one file with a few folders needs.
+/// More than enough for the central directory of one file and a few directories.
 const MAX_TAIL: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -21,14 +22,14 @@ enum ZipState {
     After,
 }
 
-/// The envelope of the file.
+/// Parses everything in the archive except the file's content.
 #[derive(Debug, Default)]
 pub(super) struct ZipEnvelope {
     place: ZipState,
     header: Vec<u8>,
-    /// Something, empty once unpacked, stands behind the header of a folder: the next header is looked for.
+    /// Whether we are searching for the next header, because a directory entry has data that decompresses to nothing.
     seeking: bool,
-    /// The file's size, where it is stored rather than deflated.
+    /// The file's size, if it is stored instead of deflated.
     stored: Option<u64>,
     crc: flate2::Crc,
     tail: Vec<u8>,
@@ -42,7 +43,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..)?.first_chunk().map(|b| u32::from_le_bytes(*b))
 }
 
-/// Whether a local header is that of a folder.
+/// Whether a local header belongs to a directory.
 fn is_folder(header: &[u8]) -> bool {
     let name = u16_at(header, 26).and_then(|length| header.get(30..30 + usize::from(length)));
     name.is_some_and(|name| name.ends_with(b"/"))
@@ -53,7 +54,7 @@ fn bad(what: &str) -> Error {
 }
 
 impl ZipEnvelope {
-    /// Takes bytes outside of the file; answers how many. It stops where the file begins.
+    /// Consumes bytes outside the file's content and returns their count. Stops where the content begins.
     pub(super) fn push(&mut self, input: &[u8]) -> Result<usize> {
         if self.place == ZipState::After {
             if self.tail.len() + input.len() > MAX_TAIL {
@@ -128,27 +129,27 @@ impl ZipEnvelope {
         }
     }
 
-    /// Whether the file has begun and not ended.
+    /// Whether the current position is inside the file's content.
     pub(super) fn in_file(&self) -> bool {
         self.place == ZipState::File
     }
 
-    /// The file's size, where it is stored.
+    /// The file's size, if it is stored instead of deflated.
     pub(super) fn stored_bytes(&self) -> Option<u64> {
         self.stored
     }
 
-    /// Takes some of the file's content.
+    /// Adds part of the file's content to the checksum.
     pub(super) fn checksum(&mut self, content: &[u8]) {
         self.crc.update(content);
     }
 
-    /// The file's content ends here.
+    /// Marks the end of the file's content.
     pub(super) fn file_ends(&mut self) {
         self.place = ZipState::After;
     }
 
-    /// Checks what is around the file, of `written` bytes, once all is read.
+    /// Validates the archive after all input is read. `written` is the size of the decompressed file.
     pub(super) fn finish(&self, read: u64, written: u64) -> Result<()> {
         let truncated = || Error::bad_data(format!("zip stream is truncated after {read} bytes"));
         match self.place {

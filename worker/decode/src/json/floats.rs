@@ -1,7 +1,7 @@
-//! `NaN`, `Infinity` and `-Infinity` without quotes.
+//! Handles unquoted `NaN`, `Infinity` and `-Infinity`.
 //!
-//! JSON has no such values, but Python and others write them. Records with them are read, and the values are those
-//! of FLOAT and DOUBLE. Elsewhere they reject their row: a VARIANT is JSON.
+//! They are not valid JSON, but Python and other tools write them. Records that contain them are accepted, and the values load
+//! into FLOAT and DOUBLE. Any other type rejects the row, including VARIANT, which must be valid JSON.
 
 use crate::parse::Reason;
 
@@ -9,21 +9,21 @@ use crate::parse::Reason;
 pub(crate) const FLOATS_ONLY: Reason =
     "NaN and Infinity are valid only for FLOAT and DOUBLE; use NULL_IF = ('NaN') to read it as NULL";
 
-/// The length of the word that a text begins with, if it is one.
+/// Returns the length of the NaN or Infinity literal at the start of `text`, if there is one.
 #[cold]
 pub(crate) fn float_word(text: &[u8]) -> Option<usize> {
     let words: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
     words.iter().find(|word| text.starts_with(word)).map(|word| word.len())
 }
 
-/// Whether a value of a record that was walked is such a word.
+/// Whether a value of a scanned record is a NaN or Infinity literal.
 #[inline(always)]
 pub(crate) fn is_float_word(value: &[u8]) -> bool {
     matches!(value, [b'N' | b'I', ..] | [b'-', b'I', ..])
 }
 
-/// The record with a number that has a fraction in place of each such word, for those who only want to know the types
-/// of its fields; `None` where there is none.
+/// Replaces each NaN or Infinity literal with a fractional number, for callers that only need the field types. Returns `None`
+/// if the record has no such literal.
 pub fn with_numbers_for_floats(record: &str) -> Option<String> {
     let mut changed = String::with_capacity(record.len());
     let mut rest = record;

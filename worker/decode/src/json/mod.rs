@@ -1,8 +1,7 @@
-//! JSON by hand: the scanner that validates and skips values, and the
-//! unescaping of strings.
+//! A custom JSON scanner that validates and skips values, and string unescaping.
 //!
-//! Comes in: bytes. Goes out: where a value ends, or what is wrong and where. Nothing is built for a value
-//! that nobody asked for, nothing recurses, and nesting is limited.
+//! Takes bytes and returns the end of a value, or an error with its position. Builds nothing for values that were not
+//! requested, never recurses, and limits nesting.
 
 pub mod floats;
 pub(crate) mod scan;

@@ -1,21 +1,21 @@
-//! Where a JSON value ends, with its grammar checked (RFC 8259).
+//! Finds the end of a JSON value and validates its grammar (RFC 8259).
 //!
-//! The bytes may go on after the value. UTF-8 is not checked here. Nesting is kept in a bit stack, so
-//! depth costs no recursion.
+//! The input may continue after the value. UTF-8 is not validated here. Nesting is tracked in a bit stack, so there is no
+//! recursion.
 
 use super::floats::float_word;
 use crate::bits::json_string_stop;
 use crate::parse::Reason;
 use crate::parse::short::leading_digits;
 
-/// What is wrong, and at which byte.
+/// A syntax error and its byte offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct JsonError {
     pub(crate) at: usize,
     pub(crate) reason: Reason,
 }
 
-/// Nesting beyond this is refused whatever the settings say.
+/// A hard limit on nesting, regardless of the settings.
 const DEEPEST: usize = 1024;
 const UNEXPECTED_END: Reason = "unexpected end of JSON";
 
@@ -24,7 +24,7 @@ fn error<T>(at: usize, reason: Reason) -> Result<T, JsonError> {
     Err(JsonError { at, reason })
 }
 
-/// The first byte that is not JSON white space.
+/// Returns the offset of the first byte that is not JSON whitespace.
 #[inline(always)]
 pub(crate) fn skip_space(bytes: &[u8], mut at: usize) -> usize {
     while at < bytes.len() && matches!(bytes[at], b' ' | b'\t' | b'\n' | b'\r') {
@@ -33,14 +33,13 @@ pub(crate) fn skip_space(bytes: &[u8], mut at: usize) -> usize {
     at
 }
 
-/// The end of the value that begins at `at` (no white space before it), and whether it is a string that
-/// holds an escape.
+/// Returns the end of the value that starts exactly at `at`, and whether it is a string with escapes.
 #[inline(always)]
 pub(crate) fn skip_value(bytes: &[u8], at: usize, max_nesting: usize) -> Result<(usize, bool), JsonError> {
     skip_value_of::<false>(bytes, at, max_nesting)
 }
 
-/// As [`skip_value`]; with `FLOATS` also over NaN and Infinity without quotes, see [`super::floats`].
+/// Like [`skip_value`]. With `FLOATS`, it also accepts unquoted NaN and Infinity (see [`super::floats`]).
 #[inline(always)]
 pub(crate) fn skip_value_of<const FLOATS: bool>(
     bytes: &[u8],
@@ -55,7 +54,7 @@ pub(crate) fn skip_value_of<const FLOATS: bool>(
     }
 }
 
-/// The end (after the closing quote) of a string whose content begins at `at`, and whether it has escapes.
+/// Returns the offset after the closing quote of a string whose content starts at `at`, and whether it has escapes.
 #[inline(always)]
 pub(crate) fn skip_string(bytes: &[u8], at: usize) -> Result<(usize, bool), JsonError> {
     let stop = json_string_stop(bytes, at);
@@ -135,7 +134,7 @@ fn skip_number<const FLOATS: bool>(bytes: &[u8], at: usize) -> Result<usize, Jso
 #[inline(always)]
 fn skip_word<const FLOATS: bool>(bytes: &[u8], at: usize) -> Result<usize, JsonError> {
     let rest = bytes.get(at..).unwrap_or_default();
-    // One branch for `true` and `false`: the CPU cannot guess which comes.
+    // `true` and `false` share one branch, because the CPU cannot predict which comes next.
     let is_false = usize::from(rest.first() == Some(&b'f'));
     if rest[is_false..].starts_with([b"true", b"alse"][is_false]) {
         Ok(at + 4 + is_false)
@@ -227,14 +226,14 @@ fn skip_nested<const FLOATS: bool>(
     }
 }
 
-/// Checks that the text is one JSON value, white space around it allowed.
+/// Checks that the text is one JSON value, with optional surrounding whitespace.
 pub(crate) fn validate(text: &[u8], max_nesting: usize) -> Result<(), JsonError> {
     let (end, _) = skip_value(text, skip_space(text, 0), max_nesting)?;
     let end = skip_space(text, end);
     if end == text.len() { Ok(()) } else { error(end, "unexpected text after the JSON value") }
 }
 
-/// Walks an array that was validated: calls `element` with each element's text.
+/// Calls `element` with the text of each element of a validated array.
 pub(crate) fn for_each_element<'a, E>(
     raw: &'a [u8],
     mut element: impl FnMut(&'a [u8]) -> Result<(), E>,
@@ -256,8 +255,7 @@ pub(crate) fn for_each_element<'a, E>(
     }
 }
 
-/// Walks an object that was validated: calls `entry` with each key (content of its quotes, still escaped)
-/// and value.
+/// Calls `entry` with each key and value of a validated object. Keys are unquoted but still escaped.
 pub(crate) fn for_each_entry<'a>(
     raw: &'a [u8],
     mut entry: impl FnMut(&'a [u8], &'a [u8]),
@@ -355,7 +353,7 @@ mod tests {
         #[test]
         fn it_agrees_with_serde_json(text in r#"([\[\]{},:" \\u0aeE.+-]|"a"|true|null|1|\{"k":){0,12}"#) {
             let theirs = serde_json::from_str::<serde_json::Value>(&text).is_ok();
-            // Numbers beyond f64 are errors there, and lone surrogates; neither can occur here but 1e999.
+            // serde_json also rejects lone surrogates and numbers beyond f64, such as 1e999.
             if theirs || !text.contains(['e', 'E', 'u']) {
                 prop_assert_eq!(validate(text.as_bytes(), 128).is_ok(), theirs, "{}", text);
             }

@@ -1,11 +1,11 @@
-//! The content of a JSON string without its escapes.
+//! Unescapes JSON strings.
 
 use crate::parse::Reason;
 
-/// Appends the content (without quotes, validated by the scanner) with its escapes resolved.
+/// Appends the unescaped content of a string. `content` has no quotes and was validated by the scanner.
 ///
 /// # Errors
-/// Where a `\u` escape is half of a surrogate pair: such a string has no UTF-8 form.
+/// A `\u` escape is an unpaired surrogate, which has no UTF-8 form.
 pub(crate) fn unescape(content: &[u8], out: &mut Vec<u8>) -> Result<(), Reason> {
     let mut rest = content;
     while let Some(at) = memchr::memchr(b'\\', rest) {

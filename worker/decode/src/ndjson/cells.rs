@@ -11,7 +11,7 @@ use crate::json::scan::validate;
 use crate::json::unescape::unescape;
 use crate::parse::Reason;
 
-/// What a sample of the records showed a field to hold.
+/// The kind of values that a field had in the sampled records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sampled {
     WholeNumbers,
@@ -20,7 +20,7 @@ pub(crate) enum Sampled {
 }
 
 impl Sampled {
-    /// What a type says that a sample gave; `None`: any value goes with it.
+    /// Returns the kind implied by a type that was inferred from a sample, or `None` if the type accepts any value.
     pub(crate) fn of_type(ty: &SqlType) -> Option<Self> {
         match ty {
             SqlType::Int64 | SqlType::Decimal(_, 0) => Some(Self::WholeNumbers),
@@ -30,7 +30,7 @@ impl Sampled {
         }
     }
 
-    /// Whether the value, as written, is of the kind. Numbers are valid JSON by now.
+    /// Whether the value as written is of this kind. Numbers were already validated as JSON.
     fn holds(self, value: &[u8]) -> bool {
         let is_number = matches!(value.first(), Some(b'-' | b'0'..=b'9'));
         match self {
@@ -73,12 +73,12 @@ fn is_whole(number: &[u8]) -> bool {
 pub(crate) struct JsonCells<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) records: &'a Records<'a>,
-    /// `None`: the whole row.
+    /// `None` for the whole row.
     pub(crate) slot: Option<usize>,
     pub(crate) null_if: &'a [String],
     pub(crate) missing_is_default: bool,
     pub(crate) null_is_default: bool,
-    /// What the values must be besides being of the column's type.
+    /// An extra constraint on the values, besides the column's type.
     pub(crate) sampled: Option<Sampled>,
 }
 
@@ -97,13 +97,14 @@ impl JsonCells<'_> {
         self.null_if.iter().any(|null| null.as_bytes() == text)
     }
 
-    /// Whether NULL_IF names a NaN or Infinity without quotes.
+    /// Whether the value is an unquoted NaN or Infinity that is listed in NULL_IF.
     #[inline(always)]
     fn is_null_float(&self, value: &[u8]) -> bool {
         !self.null_if.is_empty() && is_float_word(value) && self.is_null(value)
     }
 
-    /// The value of a row where it is NaN or Infinity, or, to be `json`, holds one. Of records that have such.
+    /// Returns the row's value if it is NaN or Infinity or, with `json`, contains one. Only for records known to have such
+    /// literals.
     pub(crate) fn misplaced_float(&self, row: usize, json: bool) -> Option<&[u8]> {
         let span = self.records.value(row, self.slot?)?;
         let value = &self.bytes[span.start..span.end];

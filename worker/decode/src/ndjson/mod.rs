@@ -1,9 +1,9 @@
-//! NDJSON and JSON: one object a line, or an element.
+//! Decodes NDJSON and JSON, with one object per line or element.
 //!
-//! Comes in: a block of whole lines, or of elements and where they are. Goes out: batches. [`records`] walks
-//! them once, checks their grammar and notes where the value of each wanted field begins and ends; [`cells`]
-//! then reads one column at a time from these spans, straight into the builders. A bad line or element costs
-//! its row only, and the next one starts afresh.
+//! Takes a block of whole lines, or of elements with their bounds, and returns batches. [`records`] scans the records once,
+//! validates their grammar, and records the span of each requested field's value. [`cells`] then reads one column at a time
+//! from these spans, directly into the builders. An invalid line or element rejects only its row and does not affect the next
+//! one.
 
 pub(crate) mod cells;
 pub(crate) mod records;

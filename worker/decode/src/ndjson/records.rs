@@ -1,10 +1,9 @@
-//! Where the values of the wanted fields are, record by record.
+//! Locates the values of the requested fields in each record.
 //!
-//! Fields mostly come in the same order from record to record, so each name is first compared with the
-//! one that followed the last time (and the few after it, for fields that are left out); only then is it
-//! looked up. A name matches exactly, or, where no field of the record does, in any case. Of equal names
-//! the last one counts. A table has no two columns that differ only in case, so one with `id` and `Id_2` takes
-//! the field `Id` in the latter. Values of unknown fields are checked and skipped.
+//! Fields usually have the same order in every record. So each name is first compared with the one that came next last time,
+//! and with a few after it in case fields are omitted. Only then is it looked up. A name matches exactly or, if no field of the
+//! record does, ignoring case. The last duplicate wins. A table cannot have two columns that differ only in case, so a table
+//! with `id` and `Id_2` loads the field `Id` into `Id_2`. Values of unknown fields are validated and skipped.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -19,25 +18,25 @@ use crate::json::unescape::unescape;
 use crate::names::UNNAMED_FIELD;
 use crate::parse::Reason;
 
-/// The names of the wanted fields.
+/// The names of the requested fields.
 #[derive(Debug)]
 pub(crate) struct Names {
     names: Vec<String>,
     exact: HashMap<Vec<u8>, usize>,
-    /// By lower-case name; empty if the case matters.
+    /// By lowercase name. Empty if matching is case-sensitive.
     any_case: HashMap<Vec<u8>, Vec<usize>>,
-    /// The slots of names like `Id_2` by their fields, `Id`.
+    /// Maps a field name such as `Id` to the slot of a numbered column such as `Id_2`.
     numbered: HashMap<Vec<u8>, usize>,
 }
 
-/// What a name in a file stands for.
+/// The slots that a field name in a file maps to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum FieldTarget {
     Unknown,
     Exact(usize),
-    /// Wanted names that differ from it in case only.
+    /// The requested names that differ from it only in case.
     AnyCase(Vec<usize>),
-    /// The name that it has with a number, unless the record has that field too; then as `AnyCase`.
+    /// The slot of this name with a numeric suffix. If the record also has a field of that name, this acts like `AnyCase`.
     Numbered(usize, Vec<usize>),
 }
 
@@ -53,7 +52,7 @@ impl Names {
         Self { names, exact, any_case, numbered: HashMap::new() }
     }
 
-    /// The same for the columns of a table.
+    /// Treats the names as table columns, which enables matching of numbered names.
     pub(crate) fn of_table(self) -> Self {
         let fields =
             self.names.iter().enumerate().filter_map(|(slot, name)| Some((unnumbered(name)?.into(), slot)));
@@ -69,12 +68,12 @@ impl Names {
     }
 
     fn target(&self, name: &[u8]) -> FieldTarget {
-        // Wanted names that differ in case only are each served by their own.
+        // Requested names that differ only in case each take their exact match.
         if let Some(slot) = self.exact.get(name) {
             return FieldTarget::Exact(*slot);
         }
         if name.is_empty() {
-            // The last of its names is one that it got because another field has the first.
+            // Prefer the last candidate name: it is only assigned if another field has the first.
             let slot = UNNAMED_FIELD.iter().rev().find_map(|name| self.exact.get(name.as_bytes()));
             return slot.map_or(FieldTarget::Unknown, |slot| FieldTarget::AnyCase(vec![*slot]));
         }
@@ -89,25 +88,24 @@ impl Names {
     }
 }
 
-/// What is wrong with a line as a whole.
+/// An error that affects a whole record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Problem {
-    /// The grammar; the byte counts from 1, in the line or in the element.
+    /// A syntax error. `column` is the 1-based byte position in the line or element.
     Invalid { column: usize, reason: Reason },
-    /// Some other JSON value.
     NotAnObject,
-    /// A wanted field is not there.
+    /// A required field is missing.
     Missing(usize),
 }
 
-/// The end of the span of a field that is not there.
+/// The span end of a missing field.
 const MISSING: u32 = u32::MAX;
-/// In the end of a span: the value is a string with escapes.
+/// A flag in a span's end: the value is a string with escapes.
 const ESCAPES: u32 = 1 << 31;
-/// In the start of a span: the name matched in another case.
+/// A flag in a span's start: the name matched only when ignoring case.
 const OTHER_CASE: u32 = 1 << 31;
 
-/// A value in the block.
+/// The location of a value in the block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) start: usize,
@@ -115,12 +113,12 @@ pub(crate) struct Span {
     pub(crate) escapes: bool,
 }
 
-/// A name as it stands in the file, with quotes and colon.
+/// A field name as it appears in the file, with quotes and colon.
 #[derive(Debug)]
 struct Known {
     text: Vec<u8>,
     target: FieldTarget,
-    /// Whether its value went to no column in some record.
+    /// Whether its value matched no column in some record.
     is_unmatched: bool,
 }
 
@@ -130,11 +128,11 @@ impl Known {
     }
 }
 
-/// Names that are remembered in the order of the file.
+/// The maximum number of names that are cached in file order.
 const REMEMBERED: usize = 4096;
-/// Lines of another shape in a row, after which no more of the same run of records are tried.
+/// After this many consecutive lines of a different shape, the fast path is disabled for the rest of the run.
 const OTHER_SHAPES: usize = 4;
-/// How many fields left out are bridged without a look-up.
+/// The number of omitted fields that can be skipped without a lookup.
 const AHEAD: usize = 4;
 
 /// Walks the records of a block.
@@ -142,27 +140,27 @@ const AHEAD: usize = 4;
 pub(crate) struct Records<'a> {
     names: &'a Names,
     bytes: &'a [u8],
-    /// JSON: where the records are that were not walked yet. NDJSON: they are the lines.
+    /// For JSON, the bounds of the records not yet scanned. `None` for NDJSON, whose records are lines.
     elements: Option<&'a [(u32, u32)]>,
     at: usize,
     /// The line at `at`.
     line: u64,
     max_nesting: usize,
-    /// For each slot whether its field must be there.
+    /// For each slot, whether its field is required.
     required: &'a [bool],
     any_required: bool,
-    /// Whether the records with fields that no column takes are listed.
+    /// Whether to list the records that have fields which match no column.
     pub(crate) tell_unknown: bool,
-    /// Those fields, each with its record.
+    /// The unmatched fields, each with its record.
     unknown: Vec<(usize, String)>,
-    /// The first such field whose name is not remembered.
+    /// The first unmatched field whose name is not cached.
     unremembered: Option<String>,
-    /// The fields of the current record that match no name exactly: place in `order`, start and end of the value.
+    /// The current record's fields that match no name exactly: index in `order`, and start and end of the value.
     inexact: Vec<(usize, u32, u32)>,
     order: Vec<Known>,
     by_name: HashMap<Vec<u8>, usize>,
     scratch: Vec<u8>,
-    /// For each record start and end of each slot's value, then those of the record itself.
+    /// For each record, the start and end of each slot's value, followed by those of the record itself.
     spans: Vec<(u32, u32)>,
     lines: Vec<u64>,
     problems: Vec<(usize, Problem)>,
@@ -211,38 +209,38 @@ impl<'a> Records<'a> {
         &self.problems
     }
 
-    /// The records that hold NaN or Infinity without quotes, which is no JSON.
+    /// The records that contain unquoted NaN or Infinity, which is not valid JSON.
     pub(crate) fn with_floats(&self) -> &[usize] {
         &self.with_floats
     }
 
-    /// Under `tell_unknown`: the fields that no column takes, each with its record.
+    /// If `tell_unknown` is set, the fields that match no column, each with its record.
     pub(crate) fn unknown(&self) -> &[(usize, String)] {
         &self.unknown
     }
 
-    /// The names of the fields that no column took, in all records so far.
+    /// The names of the fields that matched no column, across all records so far.
     pub(crate) fn unmatched(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let remembered = self.order.iter().filter(|known| known.is_unmatched).map(Known::name);
         remembered.chain(self.unremembered.as_deref().map(Cow::Borrowed))
     }
 
-    /// How far it is.
+    /// The current offset.
     pub(crate) fn position(&self) -> usize {
         self.at
     }
 
-    /// The physical line there.
+    /// The physical line at the current offset.
     pub(crate) fn line(&self) -> u64 {
         self.line
     }
 
-    /// JSON: the elements behind it.
+    /// For JSON, the elements after the current offset.
     pub(crate) fn elements_left(&self) -> Option<&'a [(u32, u32)]> {
         self.elements
     }
 
-    /// The value of a slot in a record, if it is there.
+    /// The value of a slot in a record, if present.
     #[inline(always)]
     pub(crate) fn value(&self, row: usize, slot: usize) -> Option<Span> {
         let (start, end) = self.spans[row * (self.names.len() + 1) + slot];
@@ -253,12 +251,12 @@ impl<'a> Records<'a> {
         })
     }
 
-    /// The record itself; `None` if it is not valid.
+    /// The span of the whole record, or `None` if it is invalid.
     pub(crate) fn record(&self, row: usize) -> Option<Span> {
         self.value(row, self.names.len())
     }
 
-    /// Replaces what is held by the next records, `rows` at most; none at the end of the block.
+    /// Replaces the current records with up to `rows` next ones. Leaves none at the end of the block.
     pub(crate) fn fill(&mut self, rows: usize) {
         self.lines.clear();
         self.problems.clear();
@@ -300,7 +298,7 @@ impl<'a> Records<'a> {
                 }
                 Err(error) if error.reason == NOT_AN_OBJECT => Some(Problem::NotAnObject),
                 Err(error) => {
-                    // What is no JSON has no fields.
+                    // Invalid JSON has no fields to report.
                     self.unknown.retain(|(record, _)| *record != self.lines.len());
                     self.spans[row..row + slots].fill((0, MISSING));
                     Some(Problem::Invalid { column: error.at.min(end) - start + 1, reason: error.reason })
@@ -327,7 +325,7 @@ impl<'a> Records<'a> {
         self.at = self.at.min(self.bytes.len());
     }
 
-    /// The shape of the first line that is held, which is good.
+    /// Returns the shape of the run's first line, which must be valid.
     fn shape_of_first(&self, start: usize, end: usize) -> Option<Shape<'a>> {
         let place = |slot| Some((self.value(0, slot)?.start - start, slot));
         let mut slots: Vec<(usize, usize)> = (0..self.names.len()).filter_map(place).collect();
@@ -335,7 +333,7 @@ impl<'a> Records<'a> {
         Shape::of(self.bytes.get(start..=end)?, &slots, self.max_nesting)
     }
 
-    /// Takes lines while they have a shape, until there are `rows`.
+    /// Consumes lines while they match `shape`, up to `rows` records.
     #[inline(never)]
     fn fill_alike(&mut self, shape: &Shape<'_>, rows: usize) {
         let slots = self.names.len();
@@ -353,7 +351,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Where the next record begins and ends, and its line.
+    /// Returns the start, end and line of the next record.
     #[inline(always)]
     fn next_record(&mut self) -> Option<(usize, usize, u64)> {
         if let Some(elements) = self.elements {
@@ -381,7 +379,7 @@ impl<'a> Records<'a> {
         Some((start, end, self.line))
     }
 
-    /// As [`Records::record_at`], for a record that turned out to hold NaN or Infinity.
+    /// Like [`Records::record_at`], for a record that was found to contain NaN or Infinity.
     #[cold]
     #[inline(never)]
     fn record_with_floats(&mut self, at: usize, line_end: usize, row: usize) -> Result<usize, JsonError> {
@@ -391,7 +389,7 @@ impl<'a> Records<'a> {
         self.record_at::<true>(at, line_end, row)
     }
 
-    /// Walks the object that begins at `at` and writes spans; answers how many slots have no value.
+    /// Scans the object at `at` and writes its spans. Returns the number of slots without a value.
     #[inline(always)]
     fn record_at<const FLOATS: bool>(
         &mut self,
@@ -440,7 +438,7 @@ impl<'a> Records<'a> {
                             FieldTarget::Numbered(..) => self.inexact.push((index, start as u32, end)),
                         }
                     }
-                    // Too many names to remember: `name_at` left it in `scratch`.
+                    // The name cache is full, so `name_at` left the name in `scratch`.
                     None => match self.names.target(&self.scratch) {
                         FieldTarget::Exact(slot) => {
                             let span = &mut self.spans[row + slot];
@@ -484,8 +482,8 @@ impl<'a> Records<'a> {
         if at == line_end { Ok(missing) } else { Err(trailing(at)) }
     }
 
-    /// Places the fields of numbered columns, and finds those that lost their column to a field in another case.
-    /// Returns how many slots got their first value.
+    /// Assigns fields to numbered columns, and finds the fields that lost their column to one that differs in case. Returns the
+    /// number of slots that got their first value.
     fn settle_inexact(&mut self, row: usize) -> usize {
         let mut filled = 0;
         for (index, start, end) in &self.inexact {
@@ -505,7 +503,7 @@ impl<'a> Records<'a> {
                 FieldTarget::Numbered(own, others) => has_it(own) || others.iter().any(has_it),
                 FieldTarget::Exact(_) | FieldTarget::Unknown => true,
             };
-            // Of equal names the last one counts.
+            // The last duplicate wins.
             if !is_taken && self.inexact[field + 1..].iter().all(|(later, ..)| *later != index) {
                 self.order[index].is_unmatched = true;
                 if self.tell_unknown {
@@ -521,7 +519,7 @@ impl<'a> Records<'a> {
         self.unknown.push((self.lines.len(), self.order[index].name().into_owned()));
     }
 
-    /// The name that begins at `at`: where its value begins, after the colon, and which known name it is.
+    /// Reads the name at `at`. Returns the offset of its value, after the colon, and its index among the cached names.
     #[inline(always)]
     fn name_at(&mut self, bytes: &[u8], at: usize, next: usize) -> Result<(usize, Option<usize>), JsonError> {
         if let Some(known) = self.order.get(next)
@@ -564,7 +562,7 @@ impl<'a> Records<'a> {
         if self.order.len() == REMEMBERED {
             return Ok((colon + 1, None));
         }
-        // A name with escapes is remembered by what it means; its text will not match, its look-up will.
+        // A name with escapes is cached in unescaped form. The text comparison will miss it, but the lookup will find it.
         let mut text = vec![b'"'];
         text.extend_from_slice(&self.scratch);
         text.extend_from_slice(b"\":");
@@ -585,8 +583,8 @@ fn trailing(at: usize) -> JsonError {
     JsonError { at, reason: "unexpected text after the value" }
 }
 
-/// Writes a value whose name matches in another case only, unless the exact name is there; answers
-/// whether the slot had none.
+/// Stores a value whose name matches only when ignoring case, unless there is an exact match. Returns whether the slot was
+/// empty.
 fn other_case(span: &mut (u32, u32), start: usize, end: u32) -> usize {
     let first = span.1 == MISSING;
     if first || span.0 & OTHER_CASE != 0 {

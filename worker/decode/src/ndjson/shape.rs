@@ -1,15 +1,15 @@
-//! What the lines of a file have in common: all text between their values.
+//! A fast path for lines of the same shape, that is, with the same text between their values.
 //!
-//! A program that writes NDJSON mostly writes the same names in the same order and spacing. A line of a known shape takes
-//! one comparison for each field, and no search for its end. Any other line is left to [`super::records`], errors too.
+//! Programs that write NDJSON usually repeat the same names, order and spacing. A line of a known shape needs one comparison
+//! per field and no search for its end. All other lines, including invalid ones, are left to [`super::records`].
 
 use crate::json::scan::{skip_space, skip_string, skip_value};
 
-/// The text between two values: comma or brace, name, colon and white space.
+/// The text between two values: comma or brace, name, colon and whitespace.
 #[derive(Debug)]
 struct Gap<'a> {
     text: &'a [u8],
-    /// Its first 16 bytes, and which of them it has.
+    /// The first 16 bytes, and a mask of those that exist.
     head: u128,
     mask: u128,
 }
@@ -21,7 +21,7 @@ impl<'a> Gap<'a> {
         Self { text, head: u128::from_le_bytes(head), mask: u128::MAX >> (8 * (16 - len)) }
     }
 
-    /// Where it ends, if it stands at `at`.
+    /// Returns the end of this text if it appears at `at`.
     #[inline(always)]
     fn skip(&self, bytes: &[u8], at: usize) -> Option<usize> {
         let rest = bytes.get(at..)?;
@@ -33,21 +33,21 @@ impl<'a> Gap<'a> {
 
 #[derive(Debug)]
 pub(super) struct Shape<'a> {
-    /// What stands before each value, and the slot that it goes to, if any.
+    /// The text before each value, and the value's slot, if any.
     fields: Vec<(Gap<'a>, Option<usize>)>,
-    /// From the last value to the line end, with that.
+    /// The text after the last value, including the line break.
     end: Gap<'a>,
 }
 
 impl<'a> Shape<'a> {
-    /// Of a valid object with its line end. `slots` are those that have a value, each with where that begins in the line,
-    /// in the order of the line.
+    /// Builds the shape of a valid object, including its line break. `slots` lists the slots that have a value, in line order,
+    /// each with the value's offset in the line.
     pub(super) fn of(line: &'a [u8], slots: &[(usize, usize)], max_nesting: usize) -> Option<Self> {
         let (mut fields, mut at, mut slots) = (Vec::new(), 0, slots.iter().peekable());
         loop {
             let name = skip_space(line, skip_space(line, at) + 1);
             if line.get(name) != Some(&b'"') {
-                // A slot is left where one value goes to several.
+                // A slot is left over if one value maps to several slots.
                 return slots.peek().is_none().then(|| Self { fields, end: Gap::new(&line[at..]) });
             }
             let colon = skip_space(line, skip_string(line, name + 1).ok()?.0);
@@ -58,8 +58,8 @@ impl<'a> Shape<'a> {
         }
     }
 
-    /// Walks the line that begins at `at`, and answers where the next one does. `found` is told slot, start and end of each
-    /// wanted value, and whether it is a string with escapes; also of a line that then turns out to have another shape.
+    /// Scans the line at `at` and returns the start of the next one. Calls `found` with the slot, start and end of each
+    /// requested value, and whether it is a string with escapes. `found` may be called even if the line later fails to match.
     #[inline(always)]
     pub(super) fn walk(
         &self,
@@ -71,7 +71,7 @@ impl<'a> Shape<'a> {
         let mut line_end = None;
         for (gap, slot) in &self.fields {
             let start = gap.skip(bytes, at)?;
-            // Only an object or an array could go on beyond its line.
+            // Only an object or array could continue past the end of its line.
             let within = match bytes.get(start)? {
                 b'{' | b'[' => {
                     line_end = line_end.or_else(|| Some(start + memchr::memchr(b'\n', &bytes[start..])?));

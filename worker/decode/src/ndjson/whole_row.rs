@@ -1,7 +1,7 @@
-//! A whole record as a VARIANT: keys sorted at every level, of equal keys the last, no white space.
+//! Converts a whole record to a VARIANT. Keys are sorted at every level, the last duplicate wins, and whitespace is removed.
 //!
-//! Strings and numbers stay as written, but for fields that NULL_IF makes NULL. Recursion is as deep as the record is
-//! nested, which the scanner has limited before.
+//! Strings and numbers are kept as written, except for fields that NULL_IF turns into NULL. The recursion depth equals the
+//! record's nesting, which the scanner has already limited.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,10 @@ use crate::json::scan::{for_each_element, for_each_entry};
 use crate::json::unescape::unescape;
 use crate::parse::Reason;
 
-/// Appends the record with its keys sorted, and NULL for its own fields whose text `is_null`, as if they were
-/// columns. The text was validated.
+/// Appends a validated record with sorted keys. Top-level fields whose text `is_null` become NULL, as if they were columns.
 ///
 /// # Errors
-/// A key that is half of a surrogate pair, and NaN or Infinity without quotes.
+/// A key has an unpaired surrogate, or a value is an unquoted NaN or Infinity.
 pub(super) fn write_record(
     raw: &[u8],
     is_null: impl Fn(&[u8]) -> bool,
@@ -37,7 +36,7 @@ pub(super) fn write_record(
     write_object(raw, write, out)
 }
 
-/// Appends an object with its keys sorted and its values as `write` has them.
+/// Appends an object with sorted keys, using `write` for its values.
 fn write_object(
     raw: &[u8],
     mut write: impl FnMut(&[u8], &mut Vec<u8>) -> Result<(), Reason>,

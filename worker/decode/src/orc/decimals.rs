@@ -1,22 +1,22 @@
-//! Decimals of Hive 0.11 and 0.12, each of which has a scale of its own.
+//! Validates Hive 0.11 and 0.12 decimals, in which each value has its own scale.
 //!
-//! The library brings all of them to one scale, and would cut digits off or let a number overflow in silence. So the
-//! values are looked at before: each has to fit.
+//! The library converts them all to one scale, and would silently truncate digits or overflow. So we first check that each
+//! value fits.
 
 use std::io::{BufRead, BufReader, Read};
 
 use super::footer::{OLD_PRECISION, OLD_SCALE};
 use super::integers::each_signed;
 
-/// Checks the values of a column: a stream of numbers without a limit, and one of their scales.
+/// Checks a column, given its stream of unbounded integers and its stream of scales.
 ///
 /// # Errors
-/// Names the value that does not fit.
+/// A value does not fit. The error names it.
 pub(super) fn check(values: impl Read, scales: &[u8], version_2: bool) -> Result<(), String> {
     let mut values = BufReader::new(values);
     let mut wrong = None;
     each_signed(scales, version_2, &mut |scale| {
-        // What is missing or damaged is for the library to tell.
+        // Leave missing or damaged data for the library to report.
         let value = number(&mut values)?;
         if value.is_none_or(|value| !fits(value, scale)) {
             let shown = value.map_or_else(
@@ -34,7 +34,7 @@ pub(super) fn check(values: impl Read, scales: &[u8], version_2: bool) -> Result
     wrong.map_or(Ok(()), Err)
 }
 
-/// Whether a value is the same as a decimal of the scale that all are brought to.
+/// Whether a value can be converted to the common scale exactly.
 fn fits(value: i128, scale: i64) -> bool {
     let places = i64::from(OLD_SCALE).saturating_sub(scale);
     let Some(factor) =
@@ -49,7 +49,7 @@ fn fits(value: i128, scale: i64) -> bool {
     value.checked_mul(factor).is_some_and(|value| value.unsigned_abs() < most)
 }
 
-/// The next number; `None`: there is none, `Some(None)`: it is too large.
+/// Reads the next number. Returns `None` if there is none, and `Some(None)` if it is too large.
 fn number(values: &mut impl BufRead) -> Option<Option<i128>> {
     let (mut value, mut place, mut fits) = (0u128, 0, true);
     loop {
@@ -83,7 +83,7 @@ mod tests {
         bytes
     }
 
-    /// Three values with these scales, in runs of version 1.
+    /// Checks three values with these scales, encoded as version 1 runs.
     fn told(values: [i128; 3], scales: [u8; 3]) -> Result<(), String> {
         let scales = [&[0xfd][..], &scales.map(|scale| scale * 2)].concat();
         check(&values.map(written).concat()[..], &scales, false)

@@ -1,4 +1,4 @@
-//! A file and what is wanted of it: columns matched to fields, stripes chosen, ranges to fetch.
+//! Plans the reading of an ORC file: matches columns, selects stripes, and computes the ranges to fetch.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -23,40 +23,39 @@ use crate::columnar::{
 use crate::names::are_of_old_hive;
 use crate::spec::{ColumnSource, DecodeSpec, OutputColumn};
 
-/// Stripes up to this size are fetched whole: a second request costs more.
+/// Stripes up to this size are fetched whole, because a second request would cost more.
 const SMALL_STRIPE: u64 = 512 * 1024;
-/// Gaps up to this size are fetched along with their neighbours.
+/// Ranges with gaps up to this size are merged into one request.
 const JOIN_GAP: u64 = 64 * 1024;
 
-/// A file that is about to be decoded. Cheap to share: everything in it is immutable.
+/// A file that is ready for decoding. It is immutable, so it is cheap to share.
 pub struct OrcFile {
     pub(super) metadata: OrcMetadata,
     pub(super) columns: ColumnPlan,
     /// The columns that are read.
     pub(super) root: RootDataType,
-    /// The types that the library is to decode them to.
+    /// The types that the library should decode them to.
     pub(super) raw: SchemaRef,
 }
 
 /// One stripe to decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StripeTask {
-    /// Its number within the file, from 0.
+    /// The 0-based index within the file.
     pub stripe: usize,
-    /// How many rows it has.
     pub rows: u64,
-    /// The number of its first row within the file, from 0.
+    /// The 0-based number of its first row within the file.
     pub first_row: u64,
-    /// The bytes to fetch first; none where no column is read.
+    /// The range to fetch first, or `None` if no column is read.
     pub first_range: Option<Range<u64>>,
-    /// What the stripe takes in the file.
+    /// The size of the stripe in the file.
     pub input_bytes: u64,
 }
 
-/// The columns of a file, their types and whether they may be NULL.
+/// Returns the name, type and nullability of each column of a file.
 ///
 /// # Errors
-/// Names the column that the dialect has no type for; bad data for a damaged schema.
+/// A column has no SQL type; the error names it. Bad data if the schema is damaged.
 pub fn file_schema(metadata: &OrcMetadata) -> Result<Vec<(String, SqlType, bool)>> {
     columns_in_sql(&columns(metadata)?)
 }
@@ -65,8 +64,8 @@ impl OrcFile {
     /// Matches the columns of a spec to a file.
     ///
     /// # Errors
-    /// A wanted column is missing (MISSING_FIELD_AS = ERROR), ambiguous, of a type that the dialect
-    /// does not know, or never casts to the type wanted; a damaged schema.
+    /// The schema is damaged, or a requested column is missing (MISSING_FIELD_AS = ERROR), is ambiguous, has no SQL type, or
+    /// cannot be cast to the requested type.
     pub fn open(metadata: OrcMetadata, spec: &DecodeSpec) -> Result<Self> {
         let whole = metadata.file.root_data_type();
         let mut columns = columns(&metadata)?;
@@ -74,7 +73,7 @@ impl OrcFile {
             && are_of_old_hive(columns.iter().map(|column| column.name.as_str()))
             && !shares_any(&columns, spec)
         {
-            // Hive says the columns of partitions in the path alone.
+            // Hive stores partition columns only in the path.
             let lacks_some = columns.len() < spec.columns.len();
             let in_path = |wanted: &OutputColumn| lacks_some && spec.said_elsewhere.contains(&wanted.name);
             let wanted = spec.columns.iter().filter(|wanted| !in_path(wanted));
@@ -95,23 +94,22 @@ impl OrcFile {
         Ok(Self { metadata, columns, root, raw })
     }
 
-    /// The schema of the batches.
+    /// The schema of the output batches.
     pub fn schema(&self) -> &SchemaRef {
         &self.columns.schema
     }
 
-    /// The columns of the file.
     pub fn columns(&self) -> &[FileColumn] {
         &self.columns.columns
     }
 
-    /// How much larger than its bytes as stored a stripe may be expected to be.
+    /// The expected ratio of a stripe's decoded size to its stored size.
     pub fn growth(&self) -> u64 {
         if self.metadata.file.compression().is_some() { 8 } else { 4 }
     }
 
-    /// The stripes to decode: all of them, or those whose first byte lies in `range`, so that ranges
-    /// which cover a file cover each stripe once.
+    /// Returns the stripes to decode: all of them, or those whose first byte is in `range`. Ranges that cover a file therefore
+    /// cover each stripe exactly once.
     pub fn plan(&self, range: Option<Range<u64>>) -> Vec<StripeTask> {
         let mut tasks = Vec::new();
         let mut first_row = 0;
@@ -131,11 +129,11 @@ impl OrcFile {
         tasks
     }
 
-    /// What else to fetch of a stripe, `first` being the bytes of [`StripeTask::first_range`]: in file
-    /// order, neighbours joined, often nothing.
+    /// Returns the remaining ranges to fetch for a stripe, in file order and with neighbours merged. Often there are none.
+    /// `first` holds the bytes of [`StripeTask::first_range`].
     ///
     /// # Errors
-    /// Where the stripe's footer is damaged.
+    /// The stripe's footer is damaged.
     pub fn streams(&self, task: &StripeTask, first: &Bytes) -> Result<Vec<Range<u64>>> {
         let info = self.info(task)?;
         let footer = footer_range(info);
@@ -161,11 +159,10 @@ impl OrcFile {
         Ok(ranges)
     }
 
-    /// Decodes a stripe whose bytes were fetched: ranges with their bytes, those of
-    /// [`StripeTask::first_range`] and of [`OrcFile::streams`].
+    /// Decodes a stripe from the fetched ranges of [`StripeTask::first_range`] and [`OrcFile::streams`].
     ///
     /// # Errors
-    /// Where a range is missing or short, or the stripe is damaged.
+    /// A range is missing or short, or the stripe is damaged.
     pub fn decode_stripe(
         self: &Arc<Self>,
         task: &StripeTask,
@@ -189,7 +186,7 @@ impl OrcFile {
         StripeDecoder::new(self.clone(), task.clone(), reader)
     }
 
-    /// The streams of a stripe, as the library holds them.
+    /// Loads the streams of a stripe into the library's representation.
     pub(super) fn stripe<R: ChunkReader>(&self, task: &StripeTask, reader: &R) -> Result<Stripe> {
         let info = self.info(task)?;
         let file = &self.metadata.file;
@@ -221,7 +218,7 @@ pub(super) fn damaged(task: &StripeTask, error: &dyn std::fmt::Display) -> Error
     Error::bad_data(format!("{} is damaged: {error}", part(task)))
 }
 
-/// A stripe without its index.
+/// The byte range of a stripe, excluding its index.
 fn data_range(info: &StripeMetadata) -> Range<u64> {
     info.offset() + info.index_length()..info.footer_offset() + info.footer_length()
 }
@@ -246,8 +243,8 @@ fn columns(metadata: &OrcMetadata) -> Result<Vec<FileColumn>> {
     )
 }
 
-/// What the library is to decode a field to: timestamps as decimals of nanoseconds, since it fails on
-/// what is not a whole number of microseconds, or is too far away to be counted in nanoseconds.
+/// Returns the field that the library should decode to. Timestamps become decimal nanoseconds, because the library fails on
+/// values that are not whole microseconds or that overflow 64-bit nanoseconds.
 fn decoded_field(field: &Field) -> Field {
     let walk = |field: &FieldRef| Arc::new(decoded_field(field));
     let data_type = match field.data_type() {

@@ -1,8 +1,8 @@
-//! The footer, checked and mended before the library reads it.
+//! Validates and repairs the footer before the library reads it.
 //!
-//! Comes in: a footer as it was written, decompressed. Goes out: one with the same stripes, types and rows, in the words
-//! that the library knows. Decimals of Hive 0.11 and 0.12 have neither precision nor scale: they get those that Hive
-//! reads them with. Statistics are left out: nobody asks for them, and those of some writers cannot be read.
+//! Takes the decompressed footer and returns one with the same stripes, types and rows in a form that the library understands.
+//! Hive 0.11 and 0.12 decimals have no precision or scale, so they get the ones that Hive reads them with. Statistics are
+//! dropped, because they are unused and some writers produce unreadable ones.
 
 use super::message::{field, write_bytes, write_number};
 use super::types::{self, KIND, TYPES};
@@ -11,32 +11,32 @@ const STRIPES: u64 = 3;
 const ROWS: u64 = 6;
 const WRITER: u64 = 9;
 const CALENDAR: u64 = 11;
-/// A type's fields.
+/// Field numbers in a type message.
 const PRECISION: u64 = 5;
 const SCALE: u64 = 6;
 const DECIMAL: u64 = 14;
-/// What decimals are that do not say it: each value has a scale of its own.
+/// The precision and scale for decimals that declare none. Each of their values has its own scale.
 pub(super) const OLD_PRECISION: u32 = 38;
 pub(super) const OLD_SCALE: u32 = 18;
 
-/// What a footer says.
+/// A parsed footer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Footer {
-    /// For the library.
+    /// The repaired footer for the library.
     pub(super) mended: Vec<u8>,
-    /// It has decimals without precision and scale.
+    /// Whether it has decimals without precision and scale.
     pub(super) has_old_decimals: bool,
-    /// Days and timestamps before 1582-10-15 are of the Julian calendar.
+    /// Whether dates and timestamps before 1582-10-15 use the Julian calendar.
     pub(super) is_hybrid: bool,
-    /// It was written by Java, or by who does not say.
+    /// Whether the writer is Java or unspecified.
     pub(super) is_of_java: bool,
 }
 
 impl Footer {
-    /// Reads a footer.
+    /// Parses a footer.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why it is invalid.
     pub(super) fn read(plain: &[u8]) -> Result<Self, &'static str> {
         types::check(plain)?;
         let mut footer = Self {
@@ -63,14 +63,14 @@ impl Footer {
                 _ => {}
             }
         }
-        // Java's writer is number 0, and says which calendar it uses where it may be the proleptic one.
+        // Writer 0 is Java. Versions that can use the proleptic calendar record which calendar they used.
         footer.is_of_java = writer == 0;
         footer.is_hybrid = calendar == 1 || (calendar == 0 && footer.is_of_java);
         Ok(footer)
     }
 }
 
-/// A type that is a decimal without a precision, with the one that it is read with.
+/// If `ty` is a decimal without a precision, returns it with the precision that it is read with.
 fn old_decimal(ty: &[u8]) -> Option<Vec<u8>> {
     let (mut kind, mut precision) = (0, 0);
     let mut kept = Vec::with_capacity(ty.len() + 4);
@@ -99,7 +99,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// A struct of one type.
+    /// Builds a footer for a struct with one field.
     fn footer(ty: &[u8], more: &[(u64, u64)]) -> Vec<u8> {
         let mut footer = Vec::new();
         write_bytes(TYPES, &[8, 12, 18, 1, 1, 26, 1, b'a'], &mut footer);

@@ -1,8 +1,8 @@
-//! Signed integers in runs, one by one.
+//! Decodes run-length encoded signed integers one at a time.
 
 use super::lengths::{Bytes, closest_width, width_of};
 
-/// Gives the values of a stream, up to what is damaged or where the callback stops.
+/// Calls `each` with the values of a stream, until the data is damaged or the callback stops.
 pub(super) fn each_signed(stream: &[u8], version_2: bool, each: &mut dyn FnMut(i64) -> Option<()>) {
     let mut bytes = Bytes(stream);
     let run = if version_2 { run_v2 } else { run_v1 };
@@ -103,7 +103,7 @@ mod tests {
         values
     }
 
-    /// After the examples of the specification, with signs.
+    /// Based on the examples in the specification, with signed values.
     #[test]
     fn every_kind_of_run_is_read() {
         assert_eq!(read(&[0x61, 0xff, 0xc8, 0x01], false), (1..=100).rev().collect::<Vec<i64>>());
@@ -127,7 +127,7 @@ mod tests {
             })
             .collect();
         assert_eq!(read(&patched, true), values);
-        // What is cut off ends the values.
+        // A truncated run ends the values.
         assert_eq!(read(&[0x0a, 0x27, 0x10, 0x5e], true), [5000; 5]);
     }
 }

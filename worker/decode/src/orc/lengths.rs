@@ -1,11 +1,10 @@
-//! How long the lists, maps and texts of a stripe claim to be.
+//! Sums the declared lengths of a stripe's lists, maps and strings.
 //!
-//! The library takes memory for the items of a batch before it looks for them, as many as the lengths say;
-//! where damaged lengths say more than there is memory, the process would end. So lengths are added up
-//! before, and how many rows a batch may have is told from them. Whatever cannot be read here is left to the library
-//! to judge.
+//! The library allocates memory for a batch's items from the declared lengths, before it reads them. Damaged lengths that
+//! exceed the available memory would abort the process. So the lengths are summed first, and they determine the number of rows
+//! per batch. Anything that cannot be parsed here is left for the library to report.
 
-/// Adds up the values of a stream of lengths; `None` where it exceeds `most`.
+/// Sums a stream of lengths. Returns `None` if the sum exceeds `most`.
 pub(super) fn sum_within(stream: &[u8], version_2: bool, most: u128) -> Option<u128> {
     let mut sum = 0u128;
     for run in Runs::new(stream, version_2) {
@@ -17,20 +16,20 @@ pub(super) fn sum_within(stream: &[u8], version_2: bool, most: u128) -> Option<u
     Some(sum)
 }
 
-/// What lengths that follow each other add up to.
+/// Statistics of a sequence of lengths.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Lengths {
     pub(super) sum: u128,
     pub(super) largest: u128,
-    /// For each of the numbers of values that were asked for, what so many of them take at the most, about.
+    /// For each requested count, an approximate upper bound on the total length of that many consecutive values.
     pub(super) of_values: Vec<u128>,
 }
 
 impl Lengths {
-    /// Looks at the lengths in parts of so many values each.
+    /// Reads the lengths, summing them in windows of each size in `counts`.
     pub(super) fn read(stream: &[u8], version_2: bool, counts: &[usize]) -> Self {
         let mut all = Self { sum: 0, largest: 0, of_values: vec![0; counts.len()] };
-        // The part that each run begins in, and what that takes so far.
+        // For each count, the window in which the current run starts, and that window's sum so far.
         let mut parts: Vec<(u64, u128)> = vec![(0, 0); counts.len()];
         let mut first = 0u64;
         for run in Runs::new(stream, version_2) {
@@ -42,7 +41,7 @@ impl Lengths {
                     *part = (first / count, 0);
                 }
                 part.1 = part.1.saturating_add(run.sum.min(run.largest.saturating_mul(u128::from(count))));
-                // Values anywhere stand in two of the parts, and in a run that began before them.
+                // Any `count` consecutive values span at most two windows, plus a run that started before them.
                 *most = (*most).max(part.1.saturating_mul(3));
             }
             first = first.saturating_add(run.count);
@@ -70,7 +69,7 @@ impl Run {
     }
 }
 
-/// The runs of a stream, up to what is damaged.
+/// Iterates over the runs of a stream, and stops at damaged data.
 struct Runs<'a> {
     bytes: Bytes<'a>,
     version_2: bool,
@@ -102,7 +101,7 @@ impl Bytes<'_> {
         Some(*byte)
     }
 
-    /// A number of so many bytes, the first the highest.
+    /// Reads a big-endian number of `bytes` bytes.
     pub(super) fn big_endian(&mut self, bytes: u32) -> Option<u64> {
         (0..bytes).try_fold(0u64, |value, _| Some(value << 8 | u64::from(self.byte()?)))
     }
@@ -119,7 +118,7 @@ impl Bytes<'_> {
         None
     }
 
-    /// Numbers of so many bits, packed; the last byte is filled up.
+    /// Reads `count` bit-packed numbers of `width` bits. The last byte is padded.
     pub(super) fn packed(&mut self, width: u32, count: usize, each: &mut dyn FnMut(u64)) -> Option<()> {
         let (mut held, mut bits) = (0u128, 0);
         for _ in 0..count {
@@ -135,7 +134,7 @@ impl Bytes<'_> {
     }
 }
 
-/// Runs of up to 130 values in steps, or up to 128 values as they are.
+/// Reads a version 1 run: up to 130 values with a fixed delta, or up to 128 literals.
 fn run_v1(bytes: &mut Bytes<'_>) -> Option<Run> {
     let control = bytes.byte()? as i8;
     if control < 0 {
@@ -151,7 +150,7 @@ fn run_v1(bytes: &mut Bytes<'_>) -> Option<Run> {
     in_steps(base, step, count)
 }
 
-/// Values of which each is so much more than the one before.
+/// Summarizes an arithmetic sequence.
 fn in_steps(first: i128, step: i128, count: i128) -> Option<Run> {
     let sum = first * count + step * (count * (count - 1) / 2);
     let largest = first.max(first + step * (count - 1));
@@ -188,7 +187,7 @@ fn run_v2(bytes: &mut Bytes<'_>) -> Option<Run> {
                 sum = sum.saturating_add(more);
                 largest = more.max(largest);
             })?;
-            // Which value is patched does not matter.
+            // It does not matter which value is patched.
             run.sum = run.sum.saturating_add(sum);
             run.largest = run.largest.saturating_add(largest);
         }
@@ -218,7 +217,7 @@ fn run_v2(bytes: &mut Bytes<'_>) -> Option<Run> {
     Some(run)
 }
 
-/// The bits that a code of five bits stands for.
+/// Decodes a five-bit code to a bit width.
 pub(super) fn width_of(code: u8) -> u32 {
     match u32::from(code) {
         code @ 0..=23 => code + 1,
@@ -227,7 +226,7 @@ pub(super) fn width_of(code: u8) -> u32 {
     }
 }
 
-/// The width that values of so many bits are packed in.
+/// The packing width used for values of `bits` bits.
 pub(super) fn closest_width(bits: u32) -> u32 {
     match bits {
         ..=24 => bits.max(1),
@@ -249,11 +248,11 @@ mod tests {
         let stream = [&[0x61, 0x00, 0x07][..], &[0xfb, 2, 3, 0xe8, 0x07, 7, 1], &[0x61, 0x00, 0x07]].concat();
         let lengths = Lengths::read(&stream, false, &[1000, 10, 1]);
         assert_eq!((lengths.sum, lengths.largest), (2413, 1000));
-        // No less than it is, and no more than four times that.
+        // The estimate is at least the true value, and at most four times that.
         for (told, is) in lengths.of_values.iter().zip([2413, 1013 + 35, 1000]) {
             assert!((is..=4 * is).contains(told), "{told} of {is}");
         }
-        // 512 times 9,000 in a run of version 2.
+        // 512 times 9,000 in a version 2 run.
         let equal = Lengths::read(&[0xc1, 0xff, 0xa8, 0x46, 0], true, &[8192, 100, 1]);
         assert_eq!((equal.sum, equal.largest), (512 * 9000, 9000));
         assert_eq!(equal.of_values, [512 * 9000, 3 * 900_000, 3 * 9000]);
@@ -286,7 +285,7 @@ mod tests {
         });
         assert_eq!(sum(&patched, true), values.sum());
         assert_eq!(sum(&[[0x0a, 0x27, 0x10], [0x0a, 0x27, 0x10]].concat(), true), 100_000);
-        // What is too much, also where it would not fit into 64 bits; what is cut off.
+        // Sums over the limit, including ones that overflow 64 bits, and truncated input.
         assert_eq!(sum_within(&[0x0a, 0x27, 0x10], true, 49_999), None);
         assert_eq!(sum_within(&[0x3f, 255, 255, 255, 255, 255, 255, 255, 255], true, 1 << 64), None);
         assert_eq!(sum_within(&patched[..20], true, 10), Some(0));

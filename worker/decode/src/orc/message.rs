@@ -1,11 +1,10 @@
-//! The fields of a message in protocol buffers, as far as tails and stripe footers are looked at before the library
-//! reads them.
+//! A minimal protocol buffers reader and writer, for inspecting tails and stripe footers before the library reads them.
 
-/// What a field holds.
+/// The value of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Value<'a> {
     Number(u64),
-    /// A text, a message, or numbers that are packed; also numbers of a fixed width.
+    /// A string, a message, packed numbers, or a fixed-width number.
     Bytes(&'a [u8]),
 }
 
@@ -14,23 +13,23 @@ pub(super) enum Value<'a> {
 pub(super) struct Field<'a> {
     pub(super) number: u64,
     pub(super) value: Value<'a>,
-    /// As it is written, with its number.
+    /// The encoded field, including its tag.
     pub(super) written: &'a [u8],
 }
 
 impl<'a> Field<'a> {
-    /// The number that it is; 0 where it is none.
+    /// The numeric value, or 0 if the field is not a number.
     pub(super) fn number_value(&self) -> u64 {
         if let Value::Number(value) = self.value { value } else { 0 }
     }
 
-    /// The bytes that it has; none where it is a number.
+    /// The bytes of the value, which are empty if the field is a number.
     pub(super) fn bytes(&self) -> &'a [u8] {
         if let Value::Bytes(bytes) = self.value { bytes } else { &[] }
     }
 }
 
-/// Takes the next field off a message; `None` where there is none that can be read.
+/// Consumes the next field of a message. Returns `None` if there is no valid field.
 pub(super) fn field<'a>(bytes: &mut &'a [u8]) -> Option<Field<'a>> {
     let start = *bytes;
     let key = varint(bytes)?;
@@ -65,7 +64,6 @@ pub(super) fn varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Writes a number.
 pub(super) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -74,13 +72,13 @@ pub(super) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
     out.push(value as u8);
 }
 
-/// Writes a field that is a number.
+/// Writes a varint field.
 pub(super) fn write_number(number: u64, value: u64, out: &mut Vec<u8>) {
     write_varint(number << 3, out);
     write_varint(value, out);
 }
 
-/// Writes a field that has bytes.
+/// Writes a length-delimited field.
 pub(super) fn write_bytes(number: u64, value: &[u8], out: &mut Vec<u8>) {
     write_varint(number << 3 | 2, out);
     write_varint(value.len() as u64, out);

@@ -1,10 +1,9 @@
-//! ORC files: from the tail to stripes, from their bytes to batches.
+//! Decodes ORC files.
 //!
-//! Comes in: the last bytes of a file, then the byte ranges that a stripe's columns fill; the caller
-//! fetches them, as it likes and as many at once as it likes. Goes out: [`DecodedBatch`]es whose columns
-//! are cast to the types wanted, with a reject per row whose value does not fit. One stripe is one piece
-//! of CPU work; stripes are independent of each other. Nothing here does I/O. A damaged file is an error
-//! that says what is damaged, also where the library panics on it.
+//! Takes the last bytes of a file, and then the byte ranges of a stripe's columns. The caller fetches them in any way and with
+//! any concurrency. Returns [`DecodedBatch`]es whose columns are cast to the requested types, with a reject for each row whose
+//! value does not fit. Stripes are independent, and each is one unit of CPU work. There is no I/O here. A damaged file produces
+//! an error that names the damaged part, even if the library panics on it.
 //!
 //! ```text
 //! tail ──read_tail──▶ OrcMetadata ──OrcFile::open──▶ OrcFile ──plan──▶ StripeTasks

@@ -1,4 +1,4 @@
-//! The postscript, and what it says about sections: their codec, and how they are written for the library.
+//! Parses the postscript, decompresses sections with its codec, and re-encodes them for the library.
 
 use std::io::Read;
 
@@ -14,27 +14,27 @@ use crate::columnar::guarded;
 const FOOTER_LENGTH: u64 = 1;
 const COMPRESSION: u64 = 2;
 const COMPRESSION_BLOCK: u64 = 3;
-/// How long the statistics of stripes are.
+/// The field number of the length of the stripe statistics.
 const METADATA_LENGTH: u64 = 5;
 const MAGIC_TEXT: u64 = 8000;
-/// The longest block that is stored as it is: its length has 23 bits.
+/// The maximum size of an uncompressed block, whose length has 23 bits.
 const MAX_BLOCK: usize = (1 << 23) - 1;
-/// A footer of one type, a struct without fields, in a file of no rows.
+/// The footer of a file with no rows, whose only type is an empty struct.
 const EMPTY_FOOTER: &[u8] = &[34, 2, 8, 12, 48, 0];
 
-/// What matters of a postscript.
+/// The postscript fields that we use.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Postscript {
     pub(super) footer_length: u64,
     pub(super) metadata_length: u64,
     pub(super) compression_block: Option<u64>,
-    /// It ends with the mark of the format, as all but the first writers have it.
+    /// Whether it ends with the ORC magic, which all but the earliest writers add.
     pub(super) has_magic: bool,
     compression: u64,
 }
 
 impl Postscript {
-    /// Reads the message; `None` where it is none.
+    /// Parses the message. Returns `None` if it is invalid.
     pub(super) fn parse(mut bytes: &[u8]) -> Option<Self> {
         let mut postscript = Self::default();
         while !bytes.is_empty() {
@@ -51,13 +51,12 @@ impl Postscript {
         Some(postscript)
     }
 
-    /// The number of the file's codec; 0: none.
+    /// The number of the file's codec, or 0 for none.
     pub(super) fn codec_number(&self) -> u64 {
         self.compression
     }
 
-    /// The end of a file for the library, with this footer and without the statistics of stripes. They may be of any
-    /// size, and nobody asks for them.
+    /// Builds a file tail for the library, with this footer and without stripe statistics, which are unused and can be any size.
     pub(super) fn file_with(&self, footer: &[u8]) -> Fetched {
         let mut file = stored(footer, self.compression != 0);
         let footer_length = file.len();
@@ -67,12 +66,12 @@ impl Postscript {
             write_number(COMPRESSION_BLOCK, block, &mut file);
         }
         write_number(METADATA_LENGTH, 0, &mut file);
-        // Four numbers have 44 bytes at the most.
+        // Four varint fields take at most 44 bytes.
         file.push((file.len() - footer_length) as u8);
         Fetched::new(file.len() as u64, vec![(0, file.into())], 0..0)
     }
 
-    /// The codec of the file, as the library understands it: it is asked to read a file without anything in it.
+    /// Returns the library's value for the file's codec, obtained by making it read an empty file.
     pub(super) fn codec(&self) -> Option<Option<Compression>> {
         let mut file = self.file_with(EMPTY_FOOTER);
         let read = || read_metadata(&mut file).map_err(|error| Error::bad_data(error.to_string()));
@@ -80,7 +79,7 @@ impl Postscript {
     }
 }
 
-/// A section in blocks that are not compressed, where the file's are compressed.
+/// Encodes a section without compression. If the file is compressed, the section is wrapped in uncompressed blocks.
 pub(super) fn stored(section: &[u8], in_blocks: bool) -> Vec<u8> {
     if !in_blocks {
         return section.to_vec();
@@ -94,10 +93,10 @@ pub(super) fn stored(section: &[u8], in_blocks: bool) -> Vec<u8> {
     stored
 }
 
-/// A section of the file, decompressed.
+/// Decompresses a section of the file.
 ///
 /// # Errors
-/// What is wrong with it; that it has more than `most` bytes.
+/// The section is invalid or has more than `most` bytes.
 pub(super) fn plain(section: &Bytes, codec: Option<Compression>, most: u64) -> Result<Vec<u8>, String> {
     let read = || {
         let mut plain = Vec::new();

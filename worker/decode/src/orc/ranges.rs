@@ -1,5 +1,5 @@
-//! Byte ranges of a file in memory, as a reader for the library; and a reader that only notes what the
-//! library asks for.
+//! Readers for the library: one serves fetched byte ranges from memory, and one only records the ranges that the library
+//! requests.
 
 use std::io::{Error, ErrorKind, Result};
 use std::ops::Range;
@@ -8,18 +8,18 @@ use bytes::buf::Reader;
 use bytes::{Buf, Bytes};
 use orc_rust::reader::ChunkReader;
 
-/// Ranges of a file that were fetched. Reading anything else is an error, except what is `unread`.
+/// The fetched ranges of a file. Reading anything else is an error, except within `unread`.
 #[derive(Debug, Clone)]
 pub(super) struct Fetched {
     file_size: u64,
-    /// In order, not overlapping.
+    /// Sorted and non-overlapping.
     chunks: Vec<(u64, Bytes)>,
-    /// A part that the library asks for and never looks at: it is given nothing.
+    /// A range that the library requests but never uses. Reads in it return no bytes.
     unread: Range<u64>,
 }
 
 impl Fetched {
-    /// Takes the ranges as fetched, whatever their order.
+    /// Accepts the fetched ranges in any order.
     pub(super) fn new(file_size: u64, fetched: Vec<(u64, Bytes)>, unread: Range<u64>) -> Self {
         let mut chunks = fetched;
         chunks.sort_by_key(|(start, _)| *start);
@@ -54,7 +54,7 @@ impl ChunkReader for Fetched {
     }
 
     fn get_bytes(&self, start: u64, length: u64) -> Result<Bytes> {
-        // Ranges of the index may have any length; nothing is read of it.
+        // Index ranges may have any length, because the index is never read.
         if length == 0 || self.unread.contains(&start) {
             return Ok(Bytes::new());
         }
@@ -62,7 +62,7 @@ impl ChunkReader for Fetched {
     }
 }
 
-/// A reader with other bytes in the place of a footer.
+/// A reader that substitutes other bytes for a footer.
 #[derive(Debug)]
 pub(super) struct WithFooter<'a, R> {
     pub(super) reader: &'a R,
@@ -82,7 +82,7 @@ impl<R: ChunkReader> ChunkReader for WithFooter<'_, R> {
     }
 
     fn get_bytes(&self, start: u64, length: u64) -> Result<Bytes> {
-        // A stream without bytes may begin there.
+        // An empty stream may start at the same offset.
         if start == self.start && length > 0 {
             Ok(self.footer.clone())
         } else {
@@ -91,7 +91,7 @@ impl<R: ChunkReader> ChunkReader for WithFooter<'_, R> {
     }
 }
 
-/// Has the footer of a stripe, and notes the streams that are asked for.
+/// Serves a stripe's footer and records the streams that are requested.
 #[derive(Debug)]
 pub(super) struct Noted {
     footer: Fetched,

@@ -1,4 +1,4 @@
-//! Decodes the stripes: batches from the library, columns cast, rows rejected.
+//! Decodes stripes: reads batches from the library, casts columns, and rejects rows.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -21,27 +21,27 @@ use super::timezone::JavaZone;
 use crate::columnar::{PartRows, change_leaves, guarded};
 use crate::spec::{DecodeSpec, DecodedBatch};
 
-/// Entries of a dictionary that a stripe may claim: memory is taken for them before they are read.
+/// The maximum dictionary entries that a stripe may declare. Memory is allocated for them before they are read.
 const MAX_DICTIONARY: usize = 1 << 26;
-/// Items of lists that a stripe may claim, for the same reason.
+/// The maximum list items that a stripe may declare, for the same reason.
 const MAX_ITEMS: u128 = 1 << 27;
-/// What the nanoseconds of all rows of a stripe, as they are encoded, stay below; one below 0 is above it.
+/// An upper bound on the sum of a stripe's encoded nanoseconds. A single negative value exceeds it.
 const MAX_NANOSECONDS: u128 = (1 << 31) * 8_000_000_008;
-/// Bytes of lengths that are looked at.
+/// The maximum number of bytes of lengths that are examined.
 const MAX_LENGTHS: u64 = 64 << 20;
 const BATCH_BYTES: u128 = DecodeSpec::BATCH_BYTES as u128;
-/// What a value takes besides the bytes that it points to.
+/// The overhead of each value in addition to the bytes that it points to.
 const ENTRY_BYTES: u128 = 16;
-/// By how much batches that would take more become shorter.
+/// The factor by which the row count shrinks when a batch would be too large.
 const SHORTER: usize = 8;
 
-/// The batches of one stripe, in order. After an error it yields nothing more.
+/// Yields the batches of one stripe, in order. Stops after an error.
 pub struct StripeDecoder {
     file: Arc<OrcFile>,
     task: StripeTask,
-    /// `None` where no column is read: rows are only counted.
+    /// `None` if no column is read and rows are only counted.
     reader: Option<NaiveStripeDecoder>,
-    /// The writer's time zone, where its early local times are others than the library's.
+    /// The writer's time zone, if its early local times differ from the library's.
     zone: Option<JavaZone>,
     rows: PartRows,
     failed: bool,
@@ -101,11 +101,11 @@ impl StripeDecoder {
         }
     }
 
-    /// A batch with the local times that Java meant.
+    /// Corrects a batch to the local times that the Java writer meant.
     fn in_zone(&self, batch: &RecordBatch, zone: JavaZone) -> Result<RecordBatch> {
         let change = |array: &ArrayRef, leaf: &DataType| {
             let times = array.as_primitive_opt::<Decimal128Type>()?;
-            // Timestamps with a zone are instants, whoever wrote them.
+            // Timestamps with a time zone are instants, regardless of the writer.
             let is_local = matches!(leaf, DataType::Timestamp(_, None));
             if !is_local || !times.values().iter().fold(false, |any, time| any | zone.may_differ(*time)) {
                 return None;
@@ -149,10 +149,10 @@ impl Iterator for StripeDecoder {
     }
 }
 
-/// How many rows a batch may have: as many as it should, or fewer where they would take more than [`BATCH_BYTES`].
+/// Returns the number of rows per batch: the configured number, or fewer if they would exceed [`BATCH_BYTES`].
 ///
 /// # Errors
-/// Sizes that no stripe has, and that memory would be taken for before anything is read; values that are too large.
+/// The stripe declares implausible sizes, which would be allocated before anything is read, or a value is too large.
 fn rows_of_batch(
     stripe: &Stripe,
     rows: u64,
@@ -164,7 +164,7 @@ fn rows_of_batch(
     })
     .collect();
     let mut weight = SizeEstimate { counts: &counts, bytes: vec![0; counts.len()], largest: 0 };
-    // Each with how many values it has in a row, in the mean.
+    // Each column with its average number of values per row.
     let mut columns: Vec<_> = stripe.columns().iter().map(|column| (column.clone(), 1)).collect();
     while let Some((column, in_row)) = columns.pop() {
         let stream = |kind| {
@@ -197,13 +197,13 @@ fn rows_of_batch(
     Ok(fits.map_or(1, |(rows, _)| *rows))
 }
 
-/// What batches take.
+/// Estimates the size of batches.
 struct SizeEstimate<'a> {
-    /// Rows of a batch.
+    /// The candidate row counts per batch.
     counts: &'a [usize],
-    /// For each of these what a batch takes.
+    /// The estimated batch size for each candidate.
     bytes: Vec<u128>,
-    /// The largest values of all columns.
+    /// The sum of the largest value of each column.
     largest: u128,
 }
 
@@ -215,20 +215,20 @@ impl SizeEstimate<'_> {
     }
 }
 
-/// What a stripe claims of a column.
+/// The sizes that a stripe declares for a column.
 struct Claims<'a> {
     name: &'a str,
     data_type: &'a OrcType,
     encoding: Encoding,
-    /// Of its dictionary.
+    /// The number of dictionary entries.
     entries: usize,
-    /// How many values a row has, in the mean.
+    /// The average number of values per row.
     in_row: u64,
     stream: &'a dyn Fn(StreamKind) -> Result<Vec<u8>, String>,
 }
 
 impl Claims<'_> {
-    /// Adds what the values take; answers how many values of its children a row has, in the mean.
+    /// Adds the size of the values to the estimate. Returns the average number of child values per row.
     fn weigh(&self, rows: u64, largest: usize, weight: &mut SizeEstimate<'_>) -> Result<u64, String> {
         let Self { name, encoding, entries, in_row, stream, .. } = *self;
         if entries > MAX_DICTIONARY {
@@ -244,8 +244,8 @@ impl Claims<'_> {
                 };
                 return Ok(u64::try_from(items.div_ceil(all)).unwrap_or(u64::MAX).max(1));
             }
-            // Arrow C++ (pyarrow) writes them for fractions of a second before 1970. The library takes them
-            // for other instants, silently.
+            // Arrow C++ (pyarrow) writes negative nanoseconds for fractional seconds before 1970. The library silently reads
+            // them as different instants.
             OrcType::Timestamp { .. } | OrcType::TimestampWithLocalTimezone { .. }
                 if sum_within(&stream(StreamKind::Secondary)?, version_2, MAX_NANOSECONDS).is_none() =>
             {
@@ -274,7 +274,7 @@ impl Claims<'_> {
                 weight.add(|n, rows| match is_dictionary {
                     true => rows.saturating_mul(in_row).saturating_mul(lengths.largest),
                     false if in_row == 1 => lengths.of_values.get(n).copied().unwrap_or_default(),
-                    // As many as all rows have in the mean.
+                    // Use the average over all rows.
                     false => lengths.sum.saturating_mul(rows.min(all)) / all,
                 });
             }

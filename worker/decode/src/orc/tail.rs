@@ -1,7 +1,7 @@
-//! The tail: from the last bytes of a file to its metadata.
+//! Reads a file's metadata from its tail.
 //!
-//! The postscript is read here before the library sees it: sizes in it decide how much memory is asked
-//! for, and a file of another format should be told as such.
+//! The postscript is parsed here before the library sees it, because its sizes determine how much memory is allocated, and so
+//! that a file of another format gets a clear error.
 
 use std::sync::Arc;
 
@@ -15,50 +15,46 @@ use super::postscript::{Postscript, plain};
 use super::types::NO_RECORDS;
 use crate::columnar::guarded;
 
-/// How many bytes of the end to fetch at first: enough for the tails of most files.
+/// The number of trailing bytes to fetch first. This covers the tail of most files.
 pub const TAIL_BYTES: u64 = 64 * 1024;
-/// What every file begins with; the first writers did not repeat it at the end.
+/// The magic bytes at the start of every file. The earliest writers did not repeat them at the end.
 pub const MAGIC: &[u8; 3] = b"ORC";
-/// The largest tail accepted; larger ones would not fit beside the data anyway.
+/// The maximum tail size. A larger one would not fit in memory alongside the data anyway.
 const MAX_TAIL_BYTES: u64 = 64 << 20;
-/// What a footer may become when it is decompressed.
+/// The maximum decompressed size of a footer.
 const MAX_FOOTER: u64 = 64 << 20;
-/// The most rows of a stripe: where no column is read, they are only counted, and lies cost time.
+/// The maximum row count of a stripe. If no column is read, rows are only counted, so a false count would waste time.
 const MAX_ROWS: u64 = 1 << 32;
-/// The largest compression block: its length has to fit into 23 bits.
+/// The maximum size of a compression block, whose length must fit in 23 bits.
 const MAX_COMPRESSION_BLOCK: u64 = 1 << 23;
 
-/// A file's metadata.
 #[derive(Debug, Clone)]
 pub struct OrcMetadata {
     pub(super) file: Arc<FileMetadata>,
     pub(super) file_size: u64,
-    /// Some of its decimals have a scale of their own each.
+    /// Whether some decimals have a separate scale for each value.
     pub(super) has_old_decimals: bool,
-    /// Its days and timestamps before 1582-10-15 are of the Julian calendar.
+    /// Whether dates and timestamps before 1582-10-15 use the Julian calendar.
     pub(super) is_hybrid: bool,
-    /// Its time zones are those of Java.
+    /// Whether the file uses Java's time zones.
     pub(super) is_of_java: bool,
 }
 
-/// What the end of a file tells.
+/// The result of reading the end of a file.
 #[derive(Debug, Clone)]
 pub enum Tail {
-    /// The metadata.
     Ready(OrcMetadata),
-    /// The tail is larger: call again with this many bytes from the end.
+    /// The tail is larger. Call again with this many trailing bytes.
     Need(u64),
-    /// The end does not say that the file is an ORC file: call again with as many bytes of its beginning as
-    /// [`MAGIC`] has.
+    /// The tail does not identify the file as ORC. Call again with as many leading bytes as [`MAGIC`] has.
     NeedHead,
 }
 
-/// Reads the tail from the last bytes of a file of `file_size` bytes ([`TAIL_BYTES`] of them, or the
-/// whole file where it is smaller). `head` is the beginning of the file, where it was asked for.
+/// Reads the tail from the last [`TAIL_BYTES`] of a file of `file_size` bytes, or from the whole file if it is smaller. `head`
+/// is the start of the file, if it was requested.
 ///
 /// # Errors
-/// Bad data that says why this is not an ORC file; not supported for what is compressed in an unknown way, or has
-/// no columns.
+/// Bad data, with the reason, if this is not an ORC file. Unsupported if the codec is unknown or the file has no columns.
 pub fn read_tail(file_size: u64, head: Option<&[u8]>, tail: &Bytes) -> Result<Tail> {
     let not_orc = |why: &str| Error::bad_data(format!("not an ORC file: {why}"));
     let other = || not_orc("it does not end with an ORC postscript; it is truncated or has another format");
@@ -98,7 +94,7 @@ pub fn read_tail(file_size: u64, head: Option<&[u8]>, tail: &Bytes) -> Result<Ta
     if (tail.len() as u64) < needed {
         return Ok(Tail::Need(needed));
     }
-    // All of it is there: the sizes were added up above.
+    // The whole footer is present, because the sizes were checked above.
     let section = start.saturating_sub(postscript.footer_length as usize)..start;
     let codec = codec(&postscript)?;
     let damaged = |what: &str| not_orc(&format!("the footer is damaged ({what})"));
@@ -118,15 +114,15 @@ pub fn read_tail(file_size: u64, head: Option<&[u8]>, tail: &Bytes) -> Result<Ta
     Ok(Tail::Ready(OrcMetadata { file, file_size, has_old_decimals, is_hybrid, is_of_java }))
 }
 
-/// The codec of the file.
+/// Returns the file's codec.
 ///
 /// # Errors
-/// Not supported for one that the library does not know.
+/// Unsupported if the library does not know it.
 fn codec(postscript: &Postscript) -> Result<Option<Compression>> {
     let codec =
         postscript.codec().ok_or_else(|| Error::bad_data("not an ORC file: the postscript is damaged"))?;
     match postscript.codec_number() {
-        // The format's list goes on where the library's ends.
+        // The format defines more codecs than the library knows.
         number if number != 0 && codec.is_none() => {
             let name = if number == 6 { "Brotli".to_owned() } else { format!("codec {number}") };
             Err(Error::not_supported(format!("ORC files compressed with {name}"))
@@ -136,7 +132,7 @@ fn codec(postscript: &Postscript) -> Result<Option<Compression>> {
     }
 }
 
-/// Places that later steps rely on.
+/// Validates the offsets that later steps rely on.
 fn check(file: &FileMetadata, file_size: u64) -> Result<()> {
     let mut rows = 0u64;
     for (number, stripe) in file.stripe_metadatas().iter().enumerate() {

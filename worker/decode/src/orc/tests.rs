@@ -35,7 +35,7 @@ fn spec(columns: Vec<OutputColumn>) -> DecodeSpec {
 
 mod old_writers;
 
-/// Files that another implementation wrote: see `testdata/write.py`.
+/// Files written by another implementation. See `testdata/write.py`.
 macro_rules! testdata {
     ($name:literal) => {
         Bytes::from_static(include_bytes!(concat!("testdata/", $name)))
@@ -77,7 +77,7 @@ fn metadata(file: &Bytes) -> Result<OrcMetadata> {
     }
 }
 
-/// Decodes a stripe, and says how many bytes of the file were fetched.
+/// Decodes a stripe, and also returns the number of bytes fetched.
 fn decode_stripe(file: &Bytes, orc: &Arc<OrcFile>, task: &StripeTask) -> Result<(Vec<DecodedBatch>, u64)> {
     let fetch = |range: &std::ops::Range<u64>| file.slice(range.start as usize..range.end as usize);
     let mut fetched = Vec::new();
@@ -100,7 +100,7 @@ fn decode(file: &Bytes, spec: &DecodeSpec) -> Result<Vec<DecodedBatch>> {
     Ok(batches)
 }
 
-/// The good rows as text, and the errors as `line: message`.
+/// Returns the valid rows as strings, and the errors as `line: message`.
 fn shown(batches: &[DecodedBatch]) -> (Vec<Vec<String>>, Vec<String>) {
     let mut rows = Vec::new();
     let mut errors = Vec::new();
@@ -319,7 +319,7 @@ fn files_that_are_none_are_told() {
             assert!(decode(&whole.slice(..length), &spec(vec![whole_row()])).is_err(), "{length}");
         }
     }
-    // A beginning that is cut off moves the stripes out of the file.
+    // Removing the start of the file moves the stripes out of bounds.
     let late = testdata!("types.orc").slice(200..);
     let error = decode(&late, &spec(vec![whole_row()])).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::BadData);
@@ -329,15 +329,14 @@ fn files_that_are_none_are_told() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
-    /// Bytes changed in the tail or in what is compressed: rows or an error, never a panic that leaves
-    /// the decoder.
+    /// Corrupting the tail or compressed data yields rows or an error. No panic escapes the decoder.
     #[test]
     fn damage_never_panics(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6), which in 0..4) {
         let whole = match which {
             0 => testdata!("people_zlib.orc"),
             1 => testdata!("types.orc"),
             2 => hive(),
-            // Not compressed, so that damage reaches the numbers.
+            // Uncompressed, so that the corruption reaches the encoded numbers.
             _ => testdata!("lists.orc"),
         };
         let mut bytes = whole.to_vec();
@@ -362,7 +361,7 @@ fn long_texts_come_in_short_batches_and_larger_ones_than_are_read_are_refused() 
     let mut next = 0;
     for batch in &batches {
         let taken = batch.memory_bytes();
-        // A builder may have twice the room that it needs.
+        // A builder may allocate twice the space that it needs.
         assert!(taken < 70 * MIB, "a batch of {taken} bytes");
         for id in batch.batch.column(0).as_primitive::<arrow::datatypes::Int64Type>().values() {
             assert_eq!(*id, next);

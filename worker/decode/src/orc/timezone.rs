@@ -1,9 +1,8 @@
-//! The time zones that writers name in the footers of stripes.
+//! Handles the writer time zones in stripe footers.
 //!
-//! Timestamps without a zone are stored as instants of the writer's zone, and the library makes local times of them
-//! again. Java knows zones by names that the library does not, and has no local mean time: before 1900 its zones have
-//! the offset that they have today. So the names are changed before the library sees them, and its local times before
-//! 1900 after it made them.
+//! Timestamps without a zone are stored as instants in the writer's zone, and the library converts them back to local times.
+//! Java accepts zone names that the library does not know. Java also has no local mean time: before 1900, its zones use today's
+//! offset. So names are translated before the library sees them, and local times before 1900 are corrected afterwards.
 
 use bytes::Bytes;
 use chrono::{Offset, TimeDelta, TimeZone};
@@ -13,26 +12,26 @@ use orc_rust::compression::Compression;
 use super::message::{field, write_bytes};
 use super::postscript::{plain, stored};
 
-/// The stripe footer's field that is the writer's time zone.
+/// The field number of the writer's time zone in a stripe footer.
 const TIMEZONE: u64 = 3;
-/// What the footer of a stripe may become when it is decompressed.
+/// The maximum decompressed size of a stripe footer.
 const MAX_FOOTER: u64 = 64 << 20;
 const NANOSECONDS: i128 = 1_000_000_000;
-/// 1900-01-01 in seconds: Java has the offsets of zones from then on.
+/// 1900-01-01 in seconds. Java's zone data starts here.
 const JAVA_BEGINS: i64 = -2_208_988_800;
-/// A day in 2025 without daylight saving time on one half of the earth, and one on the other.
+/// Two days in 2025, one outside daylight saving time in each hemisphere.
 const TODAY: [i64; 2] = [1_736_899_200, 1_752_537_600];
 
-/// A stripe's footer whose time zone has a name that the library knows; `None`: it has.
+/// Rewrites a stripe footer to use a zone name that the library knows. Returns `None` if it already does.
 ///
 /// # Errors
-/// What is wrong with the footer, or with the time zone.
+/// The footer or the time zone is invalid.
 pub(super) fn repaired(footer: &Bytes, codec: Option<Compression>) -> Result<Option<Bytes>, String> {
     let plain = plain(footer, codec, MAX_FOOTER)?;
     let mut known = None;
     let mut rest = &plain[..];
     while !rest.is_empty() {
-        // What cannot be read is for the library to tell.
+        // Leave invalid data for the library to report.
         let Some(field) = field(&mut rest) else { return Ok(None) };
         if field.number == TIMEZONE {
             let name = String::from_utf8_lossy(field.bytes());
@@ -57,10 +56,10 @@ pub(super) fn repaired(footer: &Bytes, codec: Option<Compression>) -> Result<Opt
     Ok(Some(stored(&mended, codec.is_some()).into()))
 }
 
-/// The name that the library has for a zone of Java's.
+/// Returns the library's name for a Java time zone.
 fn known_name(name: &str) -> Option<&'static str> {
     Some(match name {
-        // Local times are what matters, and a zone that never changes its offset has those of UTC.
+        // Only local times matter, and a fixed-offset zone gives the same ones as UTC.
         "" | "Z" | "UT" => "UTC",
         _ if is_offset(name) => "UTC",
         "ACT" => "Australia/Darwin",
@@ -100,16 +99,16 @@ fn is_offset(name: &str) -> bool {
     })
 }
 
-/// A zone as Java has it before 1900.
+/// A time zone as Java sees it before 1900.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct JavaZone {
     zone: Tz,
-    /// The offset without daylight saving time that it has today, in seconds.
+    /// Today's standard-time offset, in seconds.
     offset: i64,
 }
 
 impl JavaZone {
-    /// `None` where it is no other than the library's.
+    /// Returns `None` if Java and the library agree on this zone.
     pub(super) fn of(zone: Tz) -> Option<Self> {
         let offset = |seconds: &i64| zone.timestamp_opt(*seconds, 0).single();
         let standard = TODAY.iter().filter_map(offset).map(|time| time.offset().base_utc_offset());
@@ -120,13 +119,13 @@ impl JavaZone {
         (i64::from(before) != offset || i64::from(first) != offset).then_some(Self { zone, offset })
     }
 
-    /// Whether a local time may be another one for Java.
+    /// Whether Java may interpret this local time differently.
     pub(super) fn may_differ(self, local: i128) -> bool {
         // No offset is larger than a day.
         local < i128::from(JAVA_BEGINS + 86_400) * NANOSECONDS
     }
 
-    /// The local time in nanoseconds that Java meant, for the one that the library made.
+    /// Converts the library's local time to the one that Java meant, in nanoseconds.
     pub(super) fn local(self, local: i128) -> i128 {
         if !self.may_differ(local) {
             return local;

@@ -1,15 +1,15 @@
-//! Whether the types of a file are a tree, before the library walks them.
+//! Checks that a footer's types form a tree, before the library traverses them.
 //!
-//! Comes in: a footer. Goes out: nothing, or what is wrong. The library descends from each type to
-//! those that it names; where a type names itself, or one that is above it, it would descend until the process
-//! ends, and where many name the same, for ever. So the types are checked here: each one stands after the type
-//! that names it, once, and not too deep. What cannot be read here is refused: the library might read it.
+//! The library recurses from each type into the types that it references. A reference to the type itself or an ancestor would
+//! crash the process, and many references to the same type would take forever. So each type must be referenced exactly once,
+//! come after its parent, and not be nested too deeply. Anything that cannot be parsed here is rejected, because the library
+//! might parse it.
 
 use super::message::{Value, field, varint};
 
-/// Types within types.
+/// The maximum nesting of types.
 const MAX_DEPTH: usize = 100;
-/// The footer's field that is its types; a type's fields that are its kind and the types within it.
+/// Field numbers: the footer's types, and a type's kind and subtypes.
 pub(super) const TYPES: u64 = 4;
 pub(super) const KIND: u64 = 1;
 const SUBTYPES: u64 = 2;
@@ -21,9 +21,9 @@ pub(super) const NO_RECORDS: &str = "its values are not structs, so they have no
 /// Checks the types of a footer.
 ///
 /// # Errors
-/// What is wrong with them.
+/// The reason why they are invalid.
 pub(super) fn check(mut footer: &[u8]) -> Result<(), &'static str> {
-    // The depth of each type that was named so far; 0 for one that was not.
+    // The depth of each type referenced so far, or 0 if it has not been referenced.
     let mut depths: Vec<usize> = vec![1];
     let mut place = 0;
     while !footer.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn check(mut footer: &[u8]) -> Result<(), &'static str> {
             let mut children = Vec::new();
             match inner.value {
                 Value::Number(child) => children.push(child),
-                // Some writers give types without any within them an empty list.
+                // Some writers give leaf types an empty list of subtypes.
                 Value::Bytes(mut packed) => {
                     while !packed.is_empty() {
                         children.push(varint(&mut packed).ok_or(UNREADABLE)?);
@@ -56,7 +56,7 @@ pub(super) fn check(mut footer: &[u8]) -> Result<(), &'static str> {
                 if child <= place {
                     return Err("a type refers to itself or to an earlier type");
                 }
-                // Each type takes two bytes at least.
+                // Each type takes at least two bytes.
                 if child > footer.len() + outer.bytes().len() + place {
                     return Err("a type refers to a type that does not exist");
                 }
@@ -84,7 +84,7 @@ pub(super) fn check(mut footer: &[u8]) -> Result<(), &'static str> {
 mod tests {
     use super::*;
 
-    /// A footer of structs that contain the types of these places.
+    /// Builds a footer of structs that reference the types at these indexes.
     fn footer(types: &[&[u8]]) -> Vec<u8> {
         let mut footer = Vec::new();
         for children in types {
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(check(&footer(&[&[1], &[2], &[1]])), Err("a type contains itself, or one before it"));
         assert_eq!(check(&footer(&[&[1, 2], &[3], &[3], &[]])), Err("a type is contained twice"));
         assert_eq!(check(&footer(&[&[100]])), Err("a type contains one that is not there"));
-        // A group, which is passed over by others, before a type that contains itself.
+        // A protobuf group, which other parsers skip, followed by a self-referencing type.
         let grouped = [&[0x3b, 0x3c][..], &footer(&[&[0]])].concat();
         assert_eq!(check(&grouped), Err(UNREADABLE));
     }
@@ -124,9 +124,9 @@ mod tests {
 
     #[test]
     fn a_type_may_say_that_it_contains_none() {
-        // A struct of an integer that has an empty list of types.
+        // A struct with an integer field that has an empty list of subtypes.
         assert_eq!(check(&[34, 5, 8, 12, 18, 1, 1, 34, 4, 8, 4, 18, 0]), Ok(()));
-        // An integer alone.
+        // A top-level integer.
         assert_eq!(check(&[34, 2, 8, 4]), Err(NO_RECORDS));
     }
 }

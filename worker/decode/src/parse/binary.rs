@@ -1,4 +1,4 @@
-//! BINARY from hexadecimal digits or base64.
+//! Parses BINARY from hexadecimal digits or base64.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
@@ -6,10 +6,10 @@ use stevedore_types::file_format::BinaryFormat;
 
 use super::Reason;
 
-/// Appends the bytes that the text stands for. Nothing is appended on an error.
+/// Appends the decoded bytes. Appends nothing on an error.
 ///
 /// # Errors
-/// Says what is wrong with the text.
+/// The reason why the text is invalid.
 pub fn parse_binary(text: &[u8], format: BinaryFormat, out: &mut Vec<u8>) -> Result<(), Reason> {
     let start = out.len();
     let done = match format {

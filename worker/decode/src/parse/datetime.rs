@@ -1,9 +1,9 @@
-//! DATE and TIMESTAMP from text and integers.
+//! Parses DATE and TIMESTAMP from strings and integers.
 //!
-//! A date is `YYYY-MM-DD`; a timestamp is a date, or a date, `T` or a space, `HH:MM[:SS[.fraction]]` and
-//! perhaps a zone (`Z`, `UTC`, `±HH`, `±HH:MM`, `±HHMM`). Fractions finer than a microsecond are cut. Text
-//! without a zone is read in the session's. What numbers are is said in [`super::epoch`]. No value lies outside of
-//! the years 1 to 9999, which is what other programs can read.
+//! A date is `YYYY-MM-DD`. A timestamp is a date, optionally followed by `T` or a space, `HH:MM[:SS[.fraction]]` and an
+//! optional zone (`Z`, `UTC`, `±HH`, `±HH:MM`, `±HHMM`). Fractions are truncated to microseconds. A time without a zone uses
+//! the session's. [`super::epoch`] defines how numbers are interpreted. All values are within the years 1 to 9999, the range
+//! that other programs can read.
 
 use std::ops::Range;
 
@@ -18,37 +18,34 @@ use super::short::{eight_digits, three_pairs};
 use super::{Reason, trim};
 pub use crate::compat::in_parse_datetime::*;
 
-/// The reason for text that is no date.
 pub const INVALID_DATE: Reason = "invalid date, expected YYYY-MM-DD";
-/// The reason for text that is no timestamp.
 pub const INVALID_TIMESTAMP: Reason = "invalid timestamp, expected YYYY-MM-DD HH:MM:SS";
 
-/// The reason for a time or day that the calendar of SQL does not have.
+/// The reason for a date or time outside the range of SQL.
 pub const OUT_OF_YEARS: Reason = "out of range: the year must be between 1 and 9999 in UTC";
 
 pub(crate) const MICROS_PER_SECOND: i64 = 1_000_000;
 pub(crate) const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
 /// The days of the years 1 to 9999.
 pub(crate) const DAYS: Range<i32> = -719_162..2_932_897;
-/// The times of these years.
+/// The instants of the years 1 to 9999.
 pub(crate) const INSTANTS: Range<i64> = DAYS.start as i64 * MICROS_PER_DAY..DAYS.end as i64 * MICROS_PER_DAY;
 
-/// The zone that text without one is read in.
+/// The time zone for values that specify none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Zone {
-    /// No offset, ever.
     Utc,
     /// An offset in seconds east of UTC.
     Fixed(i32),
-    /// A zone with a history.
+    /// A zone whose offset changes over time.
     Named(chrono_tz::Tz),
 }
 
 impl Zone {
-    /// Finds a zone by its IANA name, or reads an offset (`+08:00`).
+    /// Looks up a zone by its IANA name, or parses an offset (`+08:00`).
     ///
     /// # Errors
-    /// Invalid input that names the setting.
+    /// Invalid input. The error names the setting.
     pub fn parse(name: &str) -> AnyResult<Self> {
         if name.eq_ignore_ascii_case("UTC") || name.eq_ignore_ascii_case("Z") {
             return Ok(Self::Utc);
@@ -66,8 +63,8 @@ impl Zone {
             })
     }
 
-    /// The instant of a local time, in microseconds. A time that the clocks skip is read with the offset
-    /// before the change, one that they repeat is the first of the two.
+    /// Converts a local time to an instant, in microseconds. A skipped time uses the offset before the transition. A repeated
+    /// time resolves to its first occurrence.
     #[inline]
     pub fn to_utc(self, local: i64) -> i64 {
         match self {
@@ -77,7 +74,7 @@ impl Zone {
         }
     }
 
-    /// Whether the clocks ever show a local time, in microseconds.
+    /// Whether a local time, in microseconds, exists in this zone.
     #[inline]
     pub(crate) fn has_local_time(self, local: i64) -> bool {
         let Self::Named(zone) = self else { return true };
@@ -87,7 +84,7 @@ impl Zone {
 }
 
 fn named_offset(zone: chrono_tz::Tz, local: i64) -> i32 {
-    // No clock ever skipped more than a day.
+    // No transition has ever skipped more than a day.
     for back in [0, 3 * 3600, 25 * 3600] {
         let at = local - back * MICROS_PER_SECOND;
         if let Some(at) = chrono::DateTime::from_timestamp_micros(at)
@@ -99,7 +96,7 @@ fn named_offset(zone: chrono_tz::Tz, local: i64) -> i32 {
     0
 }
 
-/// Days since 1970-01-01 of a date of the Gregorian calendar; `None` where there is no such day.
+/// Returns the days since 1970-01-01 for a Gregorian date, or `None` if the date is invalid.
 #[inline(always)]
 pub fn days_from_date(year: u32, month: u32, day: u32) -> Option<i32> {
     const LENGTHS: [u8; 13] = [0, 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
@@ -129,10 +126,10 @@ fn fixed_date(text: &[u8; 10]) -> Option<i32> {
     days_from_date(two(century[0], century[1])? * 100 + year, month, day)
 }
 
-/// Reads a date, as days since 1970-01-01. The time of a timestamp is cut off.
+/// Parses a date as days since 1970-01-01. The time part of a timestamp is dropped.
 ///
 /// # Errors
-/// Says what is expected.
+/// The reason names the expected format.
 #[inline(always)]
 pub fn parse_date(text: &[u8]) -> Result<i32, Reason> {
     if let Ok(text) = <&[u8; 10]>::try_from(text)
@@ -152,7 +149,7 @@ fn date_slowly(text: &[u8]) -> Result<i32, Reason> {
     if rest.is_empty() || time_of_day(rest).is_some() { Ok(days) } else { Err(INVALID_DATE) }
 }
 
-/// YYYYMMDD, also as a number with a fraction of zeros.
+/// Parses YYYYMMDD, optionally with an all-zero fraction.
 fn compact_date(text: &[u8]) -> Option<i32> {
     let (day, rest) = text.split_first_chunk::<8>()?;
     let is_whole = match rest {
@@ -163,13 +160,13 @@ fn compact_date(text: &[u8]) -> Option<i32> {
     if is_whole { calendar_day(i64::try_from(eight_digits(day)?).ok()?) } else { None }
 }
 
-/// Whether a text that is a date has a time of day behind it which a DATE does not hold.
+/// Whether a valid date string includes a time of day that a DATE would lose.
 pub(crate) fn has_time(text: &[u8]) -> bool {
     let time = loose_date(trim(text)).and_then(|(_, rest)| time_of_day(rest));
     time.is_some_and(|(micros, _)| micros != 0 || has_nanoseconds(text))
 }
 
-/// `Y-M-D` or `Y/M/D` with one or two digits for month and day, and what follows it.
+/// Parses `Y-M-D` or `Y/M/D`, with one or two digits for month and day. Also returns the remaining text.
 pub(super) fn loose_date(text: &[u8]) -> Option<(i32, &[u8])> {
     let (year, rest) = digits(text, 4, 4)?;
     let (separator, rest) = rest.split_first().filter(|(separator, _)| matches!(separator, b'-' | b'/'))?;
@@ -186,7 +183,7 @@ pub(super) fn digits(text: &[u8], least: usize, most: usize) -> Option<(u32, &[u
     Some((text[..n].iter().fold(0, |value, b| value * 10 + u32::from(b - b'0')), &text[n..]))
 }
 
-/// Microseconds of the day and the offset of what follows a date.
+/// Parses the text after a date into microseconds of the day and a zone offset.
 pub(super) fn time_of_day(text: &[u8]) -> Option<(i64, Option<i32>)> {
     let text = match text {
         [b'T' | b't' | b' ', rest @ ..] => rest,
@@ -206,7 +203,7 @@ pub(super) fn time_of_day(text: &[u8]) -> Option<(i64, Option<i32>)> {
     Some((micros_of(hour, minute, second, micros)?, zone_suffix(rest)?))
 }
 
-/// The hour of a day of 24 where AM or PM follows the time.
+/// Converts the hour to 24-hour form if AM or PM follows the time.
 fn half_of_day(hour: u32, text: &[u8]) -> Option<(u32, &[u8])> {
     let word = text.trim_ascii_start();
     let (afternoon, rest) = match word {
@@ -225,7 +222,7 @@ fn micros_of(hour: u32, minute: u32, second: u32, micros: u32) -> Option<i64> {
     Some(i64::from(hour * 3600 + minute * 60 + second) * MICROS_PER_SECOND + i64::from(micros))
 }
 
-/// One digit or more, cut at microseconds.
+/// Parses one or more digits, truncated to microseconds.
 #[inline(always)]
 fn fraction(text: &[u8]) -> Option<(u32, &[u8])> {
     if let Some(([a, b, c, d, e, f], rest)) = text.split_first_chunk()
@@ -251,7 +248,7 @@ fn fraction(text: &[u8]) -> Option<(u32, &[u8])> {
     Some((micros, &text[n..]))
 }
 
-/// The outer `None`: not a zone. The inner one: no zone given.
+/// Returns `None` if the zone is invalid, and `Some(None)` if no zone is given.
 #[inline(always)]
 fn zone_suffix(text: &[u8]) -> Option<Option<i32>> {
     match text {
@@ -270,7 +267,7 @@ fn zone_suffix(text: &[u8]) -> Option<Option<i32>> {
     }
 }
 
-/// `±HH`, `±HH:MM` or `±HHMM` in seconds.
+/// Parses `±HH`, `±HH:MM` or `±HHMM` into seconds.
 fn offset(text: &[u8]) -> Option<i32> {
     let (sign, rest) = match text {
         [b'+', rest @ ..] => (1, rest),
@@ -288,16 +285,16 @@ fn offset(text: &[u8]) -> Option<i32> {
     Some(sign * (hours * 3600 + minutes * 60) as i32)
 }
 
-/// Reads a timestamp, as microseconds since 1970-01-01 00:00:00 UTC.
+/// Parses a timestamp as microseconds since 1970-01-01 00:00:00 UTC.
 ///
 /// # Errors
-/// Says what is expected.
+/// The reason names the expected format.
 #[inline]
 pub fn parse_timestamp(text: &[u8], zone: Zone) -> Result<i64, Reason> {
     parse_timestamp_with(text, zone, &Epochs::ByMagnitude)
 }
 
-/// As [`parse_timestamp`], with a rule for numbers.
+/// Like [`parse_timestamp`], with a rule for interpreting numbers.
 #[inline]
 pub(crate) fn parse_timestamp_with(text: &[u8], zone: Zone, epochs: &Epochs) -> Result<i64, Reason> {
     if let Some((local, offset)) = fixed_timestamp(text) {
@@ -306,10 +303,10 @@ pub(crate) fn parse_timestamp_with(text: &[u8], zone: Zone, epochs: &Epochs) -> 
     timestamp_slowly(text, zone, epochs)
 }
 
-/// Whether the seconds of a time have digits other than 0 beyond microseconds.
+/// Whether a time has non-zero digits beyond microseconds.
 #[inline]
 pub(crate) fn has_nanoseconds(text: &[u8]) -> bool {
-    // No date with such a time is shorter than `1/1/24 0:00:00.0000001`.
+    // The shortest such timestamp is `1/1/24 0:00:00.0000001`.
     if text.len() < 22 {
         return false;
     }
@@ -321,7 +318,7 @@ pub(crate) fn has_nanoseconds(text: &[u8]) -> bool {
     }
 }
 
-/// Whether a day and what [`time_of_day`] read after it are a local time that the clocks of a zone skip.
+/// Whether a date and the result of [`time_of_day`] form a local time that does not exist in the zone.
 pub(super) fn is_skipped(days: i32, time: Option<(i64, Option<i32>)>, zone: Zone) -> bool {
     matches!(time, Some((micros, None)) if !zone.has_local_time(i64::from(days) * MICROS_PER_DAY + micros))
 }

@@ -1,4 +1,4 @@
-//! DECIMAL from text: every digit counts, rounding is half away from zero.
+//! Parses DECIMAL from strings. Every digit is considered, and rounding is half away from zero.
 
 use super::short::Fraction;
 use super::{INVALID_DIGIT, OUT_OF_RANGE, Reason, trim};
@@ -17,7 +17,7 @@ pub fn power_of_ten(n: u32) -> i128 {
     POWERS[n.min(38) as usize]
 }
 
-/// A number times 10^scale, where that takes no rounding and the precision holds it.
+/// Returns the number times 10^scale, if that needs no rounding and fits the precision.
 #[inline(always)]
 pub(super) fn scaled_fraction(number: Fraction, precision: u8, scale: u8) -> Option<i128> {
     let zeros = u32::from(scale).checked_sub(number.places as u32).filter(|zeros| *zeros <= 18)?;
@@ -35,7 +35,7 @@ pub(crate) struct Digits<'a> {
 }
 
 impl<'a> Digits<'a> {
-    /// Reads `[+-]digits[.digits][e[+-]digits]` with a digit before or after the point.
+    /// Parses `[+-]digits[.digits][e[+-]digits]`, with at least one digit before or after the point.
     #[inline]
     pub(crate) fn parse(text: &'a [u8]) -> Result<Self, Reason> {
         let (negative, rest) = match text {
@@ -61,7 +61,7 @@ impl<'a> Digits<'a> {
                     _ => (false, rest),
                 };
                 super::number::digits_only(digits)?;
-                // Past a million every answer is the same: zero or out of range.
+                // Any exponent beyond a million gives the same result: zero or out of range.
                 let size = digits.iter().fold(0i64, |n, d| (n * 10 + i64::from(d - b'0')).min(1_000_000));
                 if below { -size } else { size }
             }
@@ -70,14 +70,14 @@ impl<'a> Digits<'a> {
         Ok(Self { negative, whole, fraction, exponent })
     }
 
-    /// Whether the value has so many digits behind the point at most; zeros do not count.
+    /// Whether the value has at most `scale` fractional digits, ignoring trailing zeros.
     pub(crate) fn fits_scale(&self, scale: u32) -> bool {
         let kept = self.whole.len() as i64 + self.exponent + i64::from(scale);
         let kept = usize::try_from(kept).unwrap_or(0);
         self.digits().skip(kept).all(|digit| digit == b'0')
     }
 
-    /// Whether both are the same number. Zeros are, whatever their sign.
+    /// Whether both are the same number. Zeros are equal regardless of sign.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let (ours, theirs) = (self.leading(), other.leading());
         if ours.is_none() || theirs.is_none() {
@@ -86,19 +86,19 @@ impl<'a> Digits<'a> {
         self.negative == other.negative && ours == theirs && self.significant().eq(other.significant())
     }
 
-    /// The digits from the first to the last that is not 0.
+    /// The digits from the first non-zero one to the last.
     fn significant(&self) -> impl Iterator<Item = u8> {
         self.digits().skip_while(|digit| *digit == b'0').take(self.precision())
     }
 
-    /// How many digits there are from the first to the last that is not 0.
+    /// The number of significant digits.
     pub(crate) fn precision(&self) -> usize {
         let Some(first) = self.digits().position(|digit| digit != b'0') else { return 0 };
         let trailing = self.digits().rev().take_while(|digit| *digit == b'0').count();
         self.whole.len() + self.fraction.len() - first - trailing
     }
 
-    /// How many digits the value needs before the point and after it.
+    /// The number of digits that the value needs before and after the point.
     pub(crate) fn width(&self) -> (u32, u32) {
         let leading = self.leading().unwrap_or_default();
         let count = |digits: i64| u32::try_from(digits.max(0)).unwrap_or(u32::MAX);
@@ -109,7 +109,7 @@ impl<'a> Digits<'a> {
         self.whole.iter().chain(self.fraction).copied()
     }
 
-    /// The power of ten above the first digit that counts; `None` for zero.
+    /// The power of ten above the first significant digit, or `None` for zero.
     fn leading(&self) -> Option<i64> {
         let zeros = self.digits().position(|digit| digit != b'0')?;
         Some(self.whole.len() as i64 + self.exponent - zeros as i64)
@@ -117,7 +117,7 @@ impl<'a> Digits<'a> {
 
     /// The value times 10^scale as an integer, rounded half away from zero or truncated.
     pub(crate) fn scaled(&self, scale: u32, truncate: bool) -> Result<i128, Reason> {
-        // How many digits, from the first, stand before the point of the result.
+        // The number of leading digits that end up before the point in the result.
         let kept = self.whole.len() as i64 + self.exponent + i64::from(scale);
         let mut value: i128 = 0;
         let mut digits = self.whole.iter().chain(self.fraction).map(|d| d - b'0');
@@ -141,10 +141,10 @@ impl<'a> Digits<'a> {
     }
 }
 
-/// Reads a DECIMAL(precision, scale) as the integer that is its value times 10^scale.
+/// Parses a DECIMAL(precision, scale) and returns its value times 10^scale.
 ///
 /// # Errors
-/// `invalid digit`, or `out of range` where the precision cannot hold it.
+/// `invalid digit`, or `out of range` if the value exceeds the precision.
 #[inline]
 pub fn parse_decimal(text: &[u8], precision: u8, scale: u8) -> Result<i128, Reason> {
     let scale = u32::from(scale);
@@ -159,7 +159,7 @@ pub fn parse_decimal(text: &[u8], precision: u8, scale: u8) -> Result<i128, Reas
     }
 }
 
-/// The common case: up to 18 digits and no more of them after the point than the scale has.
+/// The fast path: at most 18 digits, of which at most `scale` follow the point.
 #[inline(always)]
 fn short(text: &[u8], scale: u32) -> Option<i128> {
     let (negative, digits) = match text {

@@ -1,40 +1,40 @@
-//! What a number is in a DATE or TIMESTAMP.
+//! Interprets numbers as DATE or TIMESTAMP values.
 //!
 //! | number | as DATE | as TIMESTAMP |
 //! |---|---|---|
-//! | 19000101 to 21991231, eight digits of a day (`20240501`) | that day | its midnight in the session's time zone |
+//! | 19000101 to 21991231, a valid YYYYMMDD (`20240501`) | that date | its midnight in the session's time zone |
 //! | other numbers from 19000000 to 21999999 (`20241301`) | error | error |
 //! | -25,567 to 84,005 | days since 1970 | seconds |
 //! | up to 7,258,118,399, down to -2,208,988,800 | error | seconds since 1970 |
 //! | from ±31,536,000,000, as milliseconds | error | milliseconds |
 //! | from ±31,536,000,000,000, as microseconds | error | microseconds |
 //! | from ±31,536,000,000,000,000, as nanoseconds | error | nanoseconds |
-//! | 14 digits of a day and a time (`20240501235900`) | error | that time in the session's time zone |
+//! | a valid YYYYMMDDHHMMSS (`20240501235900`) | error | that time in the session's time zone |
 //! | all others | error | error |
 //!
-//! Days and times since 1970 are taken in the years 1900 to 2199 only. Beyond them a number is more likely to be in
-//! another unit, and the bounds are such that no number has two meanings. What that costs: seconds from 1970-08-08 to
-//! 1970-09-12 are days of the calendar, and milliseconds of 1969 and 1970 are seconds or an error, as are the finer
-//! units. Numbers may have fractions, as of a second, where they are not written as a day. Loads read all numbers of a
-//! column in one unit: see [`super::epoch_unit`].
+//! Counts since 1970 are accepted only within the years 1900 to 2199. Outside that range a number is more likely to be in
+//! another unit, and these bounds make every number unambiguous. The cost is that seconds from 1970-08-08 to 1970-09-12 are
+//! treated as YYYYMMDD, and milliseconds or finer units in 1969 and 1970 are read as seconds or rejected. A number may have a
+//! fraction, such as fractional seconds, unless it is written as a date. Loads read all numbers of a column in one unit; see
+//! [`super::epoch_unit`].
 
 use super::Reason;
 use super::datetime::{MICROS_PER_DAY, MICROS_PER_SECOND, Zone, days_from_date};
 
-/// The reason for a number that is no day.
+/// The reason for a number that is not a valid date.
 pub const NO_DAY: Reason = "neither YYYYMMDD nor a number of days since 1970 within the years 1900 to 2199; load it into a \
      TIMESTAMP if it is a time, otherwise into a BIGINT";
-/// The reason for a number that is no time.
+/// The reason for a number that is not a valid timestamp.
 pub const NO_TIME: Reason = "neither YYYYMMDD nor seconds, milliseconds, microseconds or nanoseconds since 1970 within the years \
      1900 to 2199; load it into a BIGINT and then convert it";
 
 /// From 1900-01-01 to the end of 2199.
 const DAYS: std::ops::Range<i64> = -25_567..84_006;
 const SECONDS_PER_DAY: i64 = 86_400;
-/// Seconds of a year: times are in the finest unit in which they are a year or more from 1970.
+/// Seconds per year. A number is read in the finest unit that puts it at least a year away from 1970.
 const YEAR: u64 = 365 * 86_400;
 
-/// The day that a whole number is.
+/// Converts an integer to a date.
 ///
 /// # Errors
 /// [`NO_DAY`].
@@ -46,7 +46,7 @@ pub fn date_from_integer(value: i64) -> Result<i32, Reason> {
     calendar_day(value).ok_or(NO_DAY)
 }
 
-/// The day of a number that is YYYYMMDD.
+/// Converts a YYYYMMDD number to a date.
 #[inline]
 pub(crate) fn calendar_day(value: i64) -> Option<i32> {
     if !(19_000_101..=21_991_231).contains(&value) {
@@ -56,7 +56,7 @@ pub(crate) fn calendar_day(value: i64) -> Option<i32> {
     days_from_date(value / 10_000, value / 100 % 100, value % 100)
 }
 
-/// The time that a whole number is.
+/// Converts an integer to a timestamp.
 ///
 /// # Errors
 /// [`NO_TIME`].
@@ -72,7 +72,7 @@ pub fn timestamp_from_integer(value: i64, zone: Zone) -> Result<i64, Reason> {
     }
 }
 
-/// The time that a number with a fraction is, given in millionths.
+/// Converts a fractional number, given in millionths, to a timestamp.
 ///
 /// # Errors
 /// [`NO_TIME`].
@@ -87,12 +87,12 @@ pub(crate) fn timestamp_from_millionths(value: i128, zone: Zone) -> Result<i64, 
     }
 }
 
-/// What a whole number is in a TIMESTAMP.
+/// The interpretation of an integer as a TIMESTAMP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Moment {
-    /// A time of the calendar, in microseconds as if it were UTC.
+    /// A calendar time, in microseconds as if it were UTC.
     Local(i64),
-    /// So many of a unit, of which a second has `per_second`.
+    /// A count since 1970, with `per_second` units per second.
     Since1970 { per_second: i64 },
 }
 
@@ -114,7 +114,7 @@ pub(super) fn moment(value: i64) -> Option<Moment> {
     calendar_time(value).map(Moment::Local)
 }
 
-/// The time of a number that is YYYYMMDDHHMMSS.
+/// Converts a YYYYMMDDHHMMSS number to a time.
 #[cold]
 fn calendar_time(value: i64) -> Option<i64> {
     let days = calendar_day(value / 1_000_000)?;

@@ -1,8 +1,8 @@
-//! One unit for all numbers that a load puts into a TIMESTAMP column.
+//! Chooses one unit for all numbers that a load puts into a TIMESTAMP column.
 //!
-//! The magnitude of a single number can mislead: 9999-12-31 in milliseconds looks like 1978 in microseconds. So
-//! EPOCH_UNIT states the unit, or it is inferred for the column, and a number that suggests another unit rejects its row.
-//! The exception is a column that really mixes units, which shows in numbers of different units for about the same time.
+//! The magnitude of a single number can mislead: 9999-12-31 in milliseconds looks like 1978 in microseconds. So the unit comes
+//! from EPOCH_UNIT or is inferred for the column, and a number that suggests another unit rejects its row. The exception is a
+//! column that really mixes units, which is recognized by numbers in different units for about the same time.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::epoch::{Moment, moment, timestamp_from_integer, timestamp_from_millio
 /// 1980-01-01. Dates up to the year 9999 in one unit look like earlier times in the next finer one.
 const FIRST_TYPICAL: i64 = 3_652 * MICROS_PER_DAY;
 
-/// How close to the latest time of a column a number in another unit must come to be accepted.
+/// A number in another unit is accepted if it is this close to the column's latest time.
 const NEARBY: u64 = 366 * MICROS_PER_DAY as u64;
 
 macro_rules! readings {
@@ -30,7 +30,7 @@ macro_rules! readings {
     };
 }
 
-/// The ways to read a number, finest last: the name, and the reason for a number that is read in another way.
+/// The interpretations of a number, finest last. Each has a name and the reason for rejecting numbers that do not match it.
 const READINGS: [(&str, Reason); 5] =
     readings!("YYYYMMDD[HHMMSS]", "seconds", "milliseconds", "microseconds", "nanoseconds");
 const CALENDAR: usize = 0;
@@ -39,12 +39,12 @@ const UNDECIDED: usize = usize::MAX;
 /// How numbers become timestamps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub enum Epochs {
-    /// Each by its own magnitude, as casts in SQL do.
+    /// Each number is read by its own magnitude, as in SQL casts.
     #[default]
     ByMagnitude,
-    /// All in one unit, for the years 1 to 9999.
+    /// All numbers use one unit, for the years 1 to 9999.
     Stated {
-        /// Units in a second.
+        /// Units per second.
         per_second: i64,
     },
     /// By magnitude, which must agree with the rest of the column.
@@ -52,7 +52,7 @@ pub enum Epochs {
 }
 
 impl Epochs {
-    /// For the option EPOCH_UNIT; `None` for AUTO.
+    /// Converts the EPOCH_UNIT option. Returns `None` for AUTO.
     pub fn stated(unit: EpochUnit) -> Option<Self> {
         let per_second = match unit {
             EpochUnit::Auto => return None,
@@ -64,7 +64,7 @@ impl Epochs {
         Some(Self::Stated { per_second })
     }
 
-    /// The timestamp of a whole number, in microseconds.
+    /// Converts an integer to a timestamp in microseconds.
     #[inline]
     pub(crate) fn of_integer(&self, value: i64, zone: Zone) -> Result<i64, Reason> {
         match self {
@@ -77,7 +77,7 @@ impl Epochs {
         }
     }
 
-    /// The timestamp of a number with a fraction, given in millionths.
+    /// Converts a fractional number, given in millionths, to a timestamp.
     pub(crate) fn of_millionths(&self, value: i128, zone: Zone) -> Result<i64, Reason> {
         match self {
             Self::ByMagnitude => timestamp_from_millionths(value, zone),
@@ -91,8 +91,8 @@ impl Epochs {
         }
     }
 
-    /// Whether a number in millionths, which is a valid timestamp, is a whole number of microseconds and, if it is a
-    /// local time, one that exists.
+    /// Whether a valid timestamp, given as a number in millionths, is a whole number of microseconds. A local time must also
+    /// exist in the zone.
     pub(crate) fn is_exact(&self, value: i128, zone: Zone) -> bool {
         let read_as = match self {
             Self::Stated { per_second } => Some(Moment::Since1970 { per_second: *per_second }),
@@ -116,22 +116,22 @@ fn within_years(micros: Option<i64>) -> Result<i64, Reason> {
 /// rows that were decoded while [`InferredUnit::is_pending`].
 #[derive(Debug)]
 pub struct InferredUnit {
-    /// An index of `READINGS`.
+    /// An index into `READINGS`.
     decided: AtomicUsize,
-    /// The latest time in that reading when it was decided.
+    /// The latest time in that reading at the moment of the decision.
     latest: AtomicI64,
     has_numbers: AtomicBool,
     tallies: [Tally; READINGS.len()],
 }
 
-/// The numbers of one reading.
+/// Statistics for the numbers of one reading.
 #[derive(Debug)]
 struct Tally {
-    /// Before the decision: how many are times from 1980 on, and how many are not.
+    /// Counts before the decision: times from 1980 onward, and all others.
     counts: [AtomicU64; 2],
     earliest: AtomicI64,
     latest: AtomicI64,
-    /// Whether some were accepted although another reading was decided.
+    /// Whether some numbers were accepted although another reading was chosen.
     is_mixed_in: AtomicBool,
 }
 
@@ -210,18 +210,19 @@ impl InferredUnit {
         micros >= FIRST_TYPICAL && micros.abs_diff(self.latest.load(SeqCst)) <= NEARBY
     }
 
-    /// Whether numbers were accepted that wait for a decision.
+    /// Whether numbers were accepted that still await a decision.
     pub fn is_pending(&self) -> bool {
         self.has_numbers.load(SeqCst) && self.decided.load(SeqCst) == UNDECIDED
     }
 
-    /// The readings that some number had.
+    /// The readings that at least one number had.
     fn counted(&self) -> impl Iterator<Item = (usize, &Tally)> {
         self.tallies.iter().enumerate().filter(|(_, tally)| tally.counts() != [0, 0])
     }
 
-    /// The reading with the most times from 1980 on, else with the most numbers; and its latest time. Such times weigh
-    /// more in a finer unit: they are beyond the year 9999 in a coarser one, whereas the reverse is a date in 1970.
+    /// Returns the best reading and its latest time. The best has the most times from 1980 onward, or else the most numbers.
+    /// Such times count for more in a finer unit: in a coarser unit they would be beyond the year 9999, whereas the reverse
+    /// mistake gives a date in 1970.
     fn best(&self) -> Option<(usize, i64)> {
         let rank = |(reading, tally): &(usize, &Tally)| match tally.counts() {
             [0, others] => (0, others),
@@ -230,7 +231,7 @@ impl InferredUnit {
         self.counted().max_by_key(rank).map(|(reading, tally)| (reading, tally.latest.load(SeqCst)))
     }
 
-    /// Fixes the unit by the numbers of `sample` or, if that has none, by those accepted so far.
+    /// Chooses the unit from the numbers of `sample` or, if it has none, from those accepted so far.
     ///
     /// Returns whether all numbers accepted so far are still acceptable. If not, their rows must be decoded again.
     pub fn decide(&self, sample: &Self) -> bool {
@@ -245,7 +246,7 @@ impl InferredUnit {
         are_nearby
     }
 
-    /// The units that numbers were read in, once that is decided: `seconds and milliseconds`.
+    /// After the decision, returns the units that numbers were read in, such as `seconds and milliseconds`.
     pub fn names(&self) -> Option<String> {
         let decided = self.decided.load(SeqCst);
         let is_used =

@@ -1,5 +1,5 @@
-//! Which types hold a text unchanged. Inference applies the checks of LOSSLESS, so a load accepts every value that the
-//! type was inferred from.
+//! Determines which types can hold a string's value unchanged. Inference applies the LOSSLESS checks, so a load accepts every
+//! value that the type was inferred from.
 
 use stevedore_types::file_format::DecimalSeparator;
 use stevedore_types::merged_type::MAX_DIGITS;
@@ -13,14 +13,14 @@ use super::notation::{Notation, OrderedTimestamp, day_type, with_point};
 use super::number::{parse_float, plain_integer};
 use super::values::{TimestampText, ValueText};
 
-/// What all numbers of a column have in common.
+/// A summary of all numbers in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Numbers {
-    /// Digits alone: no point, no exponent.
+    /// Whether all values are plain digits, without a point or exponent.
     are_integers: bool,
     fit_bigint: bool,
     fit_double: bool,
-    /// Digits before and after the point; `None` if no DECIMAL holds some value.
+    /// Digits before and after the point, or `None` if some value fits no DECIMAL.
     width: Option<(u32, u32)>,
     /// Some value could be a code, such as `12E3`.
     has_code: bool,
@@ -39,19 +39,19 @@ impl Numbers {
         has_float: true,
     };
 
-    /// Of a field of CSV or TSV; `None` if it is not a number.
+    /// Summarizes a CSV or TSV field. Returns `None` if it is not a number.
     pub fn of_field(text: &[u8], separator: DecimalSeparator) -> Option<Self> {
         let number = match separator {
             DecimalSeparator::Point => Self::of_json(text),
             DecimalSeparator::Comma => with_point(text, Self::of_json)?,
         }?;
-        // `1.840` with a decimal comma is whole, but is written like the amounts beside it.
+        // With a decimal comma, `1.840` is an integer, but it is formatted like the amounts around it.
         let are_integers = number.are_integers && is_integer(text);
         let has_code = is_code(text);
         Some(Self { are_integers, has_code, has_float: !are_integers && !has_code, ..number })
     }
 
-    /// Of a number in JSON, which is never a code; `None` if it is not a number.
+    /// Summarizes a JSON number, which is never a code. Returns `None` if it is not a number.
     pub fn of_json(text: &[u8]) -> Option<Self> {
         let (whole, scale) = Digits::parse(text).ok()?.width();
         let is_decimal = decimal_keeps(text, scale);
@@ -66,7 +66,7 @@ impl Numbers {
         })
     }
 
-    /// Of the numbers of both.
+    /// Combines two summaries.
     #[must_use]
     pub fn merge(self, other: Self) -> Self {
         Self {
@@ -97,7 +97,7 @@ fn is_integer(text: &[u8]) -> bool {
     text.strip_prefix(b"-").unwrap_or(text).iter().all(u8::is_ascii_digit)
 }
 
-/// DATE or TIMESTAMP, if a text is one and the type holds all of it.
+/// Returns DATE or TIMESTAMP if the string is one and the type can hold it exactly.
 pub fn time_type(text: &[u8], notation: Notation) -> Option<SqlType> {
     let ty = day_type(text, notation)?;
     let iso = TimestampText { zone: Zone::Utc, epochs: Epochs::ByMagnitude };

@@ -1,30 +1,30 @@
-//! LOSSLESS: which values a type would change.
+//! The rules of LOSSLESS: which values a type would change.
 //!
-//! | into | is a change | is none |
+//! | target | counts as a change | does not |
 //! |---|---|---|
-//! | integers, DECIMAL | digits that the type has no place for: `2.5` into INT, `10.495` into DECIMAL(10, 2) | `2.0`, `1.50`, `2e1` |
-//! | DOUBLE | digits that it does not give back: 9007199254740993, `1.000000000000000001`; a small number that becomes 0 | `0.1`, and a DOUBLE printed with any number of digits: `0.10000000000000001` |
-//! | FLOAT | the same before the point | the rounding of a fraction, unless the type was inferred |
-//! | numbers, from text | zeros in front (`007`, `-0`), `+`, and `12E3` into integers: the text is a code, not a number. A DOUBLE keeps the sign of `-0` | `0.5`, white space around |
-//! | BOOLEAN, from numbers | any but 0 and 1 | |
+//! | integers, DECIMAL | digits that do not fit: `2.5` into INT, `10.495` into DECIMAL(10, 2) | `2.0`, `1.50`, `2e1` |
+//! | DOUBLE | digits that do not round-trip: 9007199254740993, `1.000000000000000001`; a small number that becomes 0 | `0.1`, and a DOUBLE printed with any number of digits: `0.10000000000000001` |
+//! | FLOAT | the same, for digits before the point | rounding of the fraction, unless the type was inferred |
+//! | numbers, from strings | leading zeros (`007`, `-0`), `+`, and `12E3` into integers: the string is a code, not a number. A DOUBLE keeps the sign of `-0` | `0.5`, surrounding whitespace |
+//! | BOOLEAN, from numbers | anything but 0 and 1 | |
 //! | DATE | a time of day | midnight |
-//! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that they repeat |
+//! | TIMESTAMP | nanoseconds; a local time that the clocks skip | a local time that occurs twice |
 //!
-//! A number that is out of range is an error with and without LOSSLESS. Text is checked by its parser (`values`), arrays
-//! of other types by the casts (`crate::cast`); both ask the functions here.
+//! An out-of-range number is an error with or without LOSSLESS. Strings are checked by their parsers (`values`), and arrays of
+//! other types by the casts (`crate::cast`). Both call the functions here.
 
 use super::decimal::Digits;
 use super::number::Float;
 use super::{Reason, trim};
 
-/// Of an element in a nested value. The messages about fields say what the value would become.
+/// The reason for an element of a nested value. Messages for fields show the changed value instead.
 pub(crate) const CHANGED: Reason = "an element cannot be stored exactly in its type";
 pub(crate) const CUT_NANOSECONDS: Reason =
     "TIMESTAMP holds microseconds, so its nanoseconds would be truncated";
 pub(crate) const SKIPPED_TIME: Reason =
     "this local time does not exist in the session's time zone; set timezone to the zone of the data";
 
-/// `INT would make it 3`; with a remedy if schema evolution `inferred` the type.
+/// Builds `INT would change it to 3`, with a remedy if schema evolution `inferred` the type.
 pub(crate) fn would_change(ty: &stevedore_types::sql_type::SqlType, changed: &str, inferred: bool) -> String {
     let remedy = match inferred {
         true => {
@@ -36,8 +36,7 @@ pub(crate) fn would_change(ty: &stevedore_types::sql_type::SqlType, changed: &st
     format!("{ty} would change it to {changed}{remedy}")
 }
 
-/// Whether a text is more likely a code than scientific notation: `12E3`, `7E2` and `12e3`, but not `1e3`, `1E+3` or
-/// `1.2E3`.
+/// Whether a string is more likely a code than scientific notation: `12E3`, `7E2` and `12e3`, but not `1e3`, `1E+3` or `1.2E3`.
 pub(crate) fn is_code(text: &[u8]) -> bool {
     let (mantissa, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
     match (mantissa, rest) {
@@ -48,14 +47,13 @@ pub(crate) fn is_code(text: &[u8]) -> bool {
     }
 }
 
-/// Whether the text of a number is written as numbers are, and not as a code.
+/// Whether a numeric string is written as an ordinary number and not as a code.
 fn is_plain(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     !text.starts_with(b"+") && !matches!(digits, [b'0', b'0'..=b'9', ..]) && text != b"-0"
 }
 
-/// Whether a DECIMAL with so many digits behind the point, or an integer with none, has all of a number's text.
-/// The text is a number.
+/// Whether a DECIMAL with this scale, or an integer for scale 0, preserves `text`, which must be a valid number.
 #[inline]
 pub(crate) fn decimal_keeps(text: &[u8], scale: u32) -> bool {
     let text = trim(text);
@@ -64,7 +62,7 @@ pub(crate) fn decimal_keeps(text: &[u8], scale: u32) -> bool {
             || Digits::parse(text).is_ok_and(|digits| digits.fits_scale(scale)))
 }
 
-/// Whether an integer type has all of a number's text.
+/// Whether an integer type preserves a numeric string.
 #[inline]
 pub(crate) fn integer_keeps(text: &[u8]) -> bool {
     if text.iter().all(u8::is_ascii_digit) {
@@ -73,15 +71,15 @@ pub(crate) fn integer_keeps(text: &[u8]) -> bool {
     decimal_keeps(text, 0) && !is_code(trim(text))
 }
 
-/// Whether a FLOAT or DOUBLE has all of a number's text; see [`float_is`].
+/// Whether a FLOAT or DOUBLE preserves a numeric string. See [`float_is`].
 #[inline]
 pub(crate) fn float_keeps<T: Float + Into<f64>>(text: &[u8], value: T, inferred: bool) -> bool {
     let text = trim(text);
     (is_plain(text) || text == b"-0") && float_is(value, text, inferred)
 }
 
-/// Whether a FLOAT or DOUBLE gives a number back when it is printed with as many digits. A declared FLOAT asks for
-/// rounded fractions, so these count only if the type was `inferred`.
+/// Whether a FLOAT or DOUBLE reproduces `number` when printed with the same number of digits. Declaring a FLOAT accepts rounded
+/// fractions, so they count as a change only if the type was `inferred`.
 #[inline]
 pub(crate) fn float_is<T: Float + Into<f64>>(value: T, number: &[u8], inferred: bool) -> bool {
     let is_double = size_of::<T>() == size_of::<f64>();
@@ -97,13 +95,13 @@ pub(crate) fn float_is<T: Float + Into<f64>>(value: T, number: &[u8], inferred: 
     {
         return true;
     }
-    // What is no row of digits is NaN or infinite on both sides.
+    // Text that is not digits is NaN or infinity, and so is the value.
     let (text, Ok(number)) = (number, Digits::parse(number)) else { return true };
     let is_number = |text: String| Digits::parse(text.as_bytes()).is_ok_and(|digits| digits.is_same(&number));
     match number.precision() {
         0 => true,
         digits if digits <= safe_digits && is_normal => true,
-        // Zeros at the end of an integer are digits too.
+        // Trailing zeros of an integer count as digits.
         _ if !text.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E')) => {
             is_number(value.exact_digits()) || is_number(value.shortest())
         }
@@ -113,11 +111,11 @@ pub(crate) fn float_is<T: Float + Into<f64>>(value: T, number: &[u8], inferred: 
     }
 }
 
-/// No DOUBLE has more significant decimal digits.
+/// The maximum number of significant decimal digits in a DOUBLE.
 const MAX_DOUBLE_DIGITS: usize = 767;
 
-/// Whether a value, rounded to as many decimal places as a number has, is that number. Spares printing for the common
-/// case; `None` for an exponent, and for sizes that the integers here cannot hold.
+/// Whether `value` equals `number` when rounded to the same decimal places. Avoids formatting in the common case. Returns
+/// `None` if there is an exponent or the integer arithmetic would overflow.
 #[inline]
 fn prints_as(value: f64, number: &[u8]) -> Option<bool> {
     let (mut digits, mut places) = (0u64, None);
@@ -142,7 +140,7 @@ fn prints_as(value: f64, number: &[u8]) -> Option<bool> {
     Some((scaled + (1 << (shift - 1))) >> shift == u128::from(digits))
 }
 
-/// Whether two texts are the same number.
+/// Whether two strings are the same number.
 pub(crate) fn is_same_number(one: &str, other: &str) -> bool {
     match (Digits::parse(one.as_bytes()), Digits::parse(other.as_bytes())) {
         (Ok(one), Ok(other)) => one.is_same(&other),

@@ -1,9 +1,8 @@
-//! From the text of one value to the value: numbers, decimals, times, booleans, binary.
+//! Parses single values: numbers, decimals, times, booleans and binary.
 //!
-//! Comes in: the bytes of a field. Goes out: the native value that an Arrow array of the type holds, or
-//! the reason why there is none, as the short text that ends a row error. No function here panics or
-//! allocates on the hot path; none guesses: a text that is not wholly a value is an error.
-//! `values` has the parsers by type, under the options of a statement.
+//! Takes the bytes of a field. Returns the native value for an Arrow array of the type, or a short reason that ends the row's
+//! error message. No function here panics, allocates on the hot path, or guesses: text that is only partly valid is an error.
+//! `values` has the parser for each type, configured by a statement's options.
 
 pub mod binary;
 pub mod datetime;
@@ -17,30 +16,30 @@ pub mod number;
 pub(crate) mod short;
 pub(crate) mod values;
 
-/// Why a text is not a value of a type.
+/// Why a string is not a valid value of a type.
 pub type Reason = &'static str;
 
-/// Of a VECTOR, whose type says how many elements it wants.
+/// The reason for a VECTOR with the wrong number of elements.
 pub(crate) const WRONG_SIZE: Reason = "the number of elements does not match the dimension of the vector";
 
 /// The reason for a number that its type cannot hold.
 pub const OUT_OF_RANGE: Reason = "out of range";
-/// The reason for text that is no number.
+/// The reason for a string that is not a number.
 pub const INVALID_DIGIT: Reason = "invalid digit";
 
-/// The reason for text that is no number with a fraction.
+/// The reason for a string that is not a floating-point number.
 pub const INVALID_NUMBER: Reason = "invalid number";
 
-/// Cuts ASCII white space off both ends.
+/// Trims ASCII whitespace from both ends.
 #[inline]
 pub fn trim(text: &[u8]) -> &[u8] {
     text.trim_ascii()
 }
 
-/// Reads TRUE, FALSE, T, F, 1 or 0 in any case.
+/// Parses TRUE, FALSE, T, F, 1 or 0, ignoring case.
 ///
 /// # Errors
-/// Says that it is no boolean.
+/// `invalid boolean`.
 pub fn parse_boolean(text: &[u8]) -> Result<bool, Reason> {
     match text {
         b"true" | b"1" | b"t" | b"T" | b"TRUE" | b"True" => Ok(true),
@@ -58,7 +57,7 @@ pub fn parse_boolean(text: &[u8]) -> Result<bool, Reason> {
     }
 }
 
-/// The head of a value as text for an error, long enough for the cut that messages make.
+/// Returns the start of a value as a string for an error message. It is long enough for the message's own truncation.
 pub(crate) fn lossy_head(value: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(&value[..value.len().min(4 * crate::errors::VALUE_CHARS + 4)])
 }

@@ -1,9 +1,9 @@
-//! Numbers and dates as people write them: DECIMAL_SEPARATOR and DATE_ORDER of CSV and TSV.
+//! Parses localized numbers and dates in CSV and TSV, according to DECIMAL_SEPARATOR and DATE_ORDER.
 //!
-//! Comes in: the text of a field. Goes out: the text that the parsers of numbers read, or the day and what follows
-//! it. Only columns under these options come here, by the parsers `CommaNumber`, `OrderedDate` and
-//! `OrderedTimestamp`; ISO dates are read as ever. [`is_number`] and [`is_date`] answer for those who look at a file
-//! before its options are known, `hint` tells those who read a value without them which option it wants.
+//! Takes the text of a field. Returns text that the number parsers accept, or a date and the remaining text. Only columns with
+//! these options use this module, through the parsers `CommaNumber`, `OrderedDate` and `OrderedTimestamp`. ISO dates are always
+//! accepted. [`is_number`] and [`is_date`] serve format detection, which runs before the options are known. `hint` suggests the
+//! option for a value that was read without it.
 
 use std::borrow::Cow;
 
@@ -19,27 +19,24 @@ use super::lossless::SKIPPED_TIME;
 use super::values::{DateText, Native, TimestampText, ValueText};
 use super::{INVALID_DIGIT, Reason, trim};
 
-/// The reason for a number that DECIMAL_SEPARATOR = ',' does not read.
+/// The reason for a number that is invalid with DECIMAL_SEPARATOR = ','.
 const NOT_GROUPED: Reason = "not a valid number with DECIMAL_SEPARATOR = ',': a point must be followed by a group of three digits, \
      as in 1.234,56";
 
 /// How numbers and dates are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Notation {
-    /// DECIMAL_SEPARATOR.
     pub separator: DecimalSeparator,
-    /// DATE_ORDER.
     pub date_order: DateOrder,
 }
 
 impl Notation {
-    /// That of a format.
     pub fn of(format: &FileFormat) -> Self {
         Self { separator: format.decimal_separator, date_order: format.date_order }
     }
 }
 
-/// Whether a text is a number that is written so. Thousands separators are read with a decimal comma only.
+/// Whether a string is a number with this decimal separator. Thousands separators are accepted only with a decimal comma.
 pub fn is_number(text: &[u8], separator: DecimalSeparator) -> bool {
     let is_plain = |text: &[u8]| Digits::parse(trim(text)).is_ok();
     match separator {
@@ -48,15 +45,14 @@ pub fn is_number(text: &[u8], separator: DecimalSeparator) -> bool {
     }
 }
 
-/// Whether a text is a day in an order, and whether a time follows it; `None` where it is no day. ISO dates are in
-/// each order.
+/// Returns `None` if a string is not a date in this order, and otherwise whether a time follows it. ISO dates match every order.
 pub fn is_date(text: &[u8], order: DateOrder) -> Option<bool> {
     let text = trim(text);
     let (_, rest) = ordered_day(text, order).or_else(|| super::datetime::loose_date(text))?;
     if rest.is_empty() { Some(false) } else { ordered_time(rest).map(|_| true) }
 }
 
-/// The type of a number with a fraction, a day or a time that is written so; `None` for others.
+/// Returns the type of a fractional number, date or timestamp in this notation, or `None` for anything else.
 pub fn type_of(text: &[u8], notation: Notation) -> Option<SqlType> {
     if is_number(text, notation.separator) {
         return Some(SqlType::Float64);
@@ -64,13 +60,13 @@ pub fn type_of(text: &[u8], notation: Notation) -> Option<SqlType> {
     day_type(text, notation)
 }
 
-/// The type of a day or a time that is written so; `None` for others.
+/// Returns the type of a date or timestamp in this notation, or `None` for anything else.
 pub fn day_type(text: &[u8], notation: Notation) -> Option<SqlType> {
     is_date(text, notation.date_order)
         .map(|has_time| if has_time { SqlType::Timestamp } else { SqlType::Date })
 }
 
-/// Why a field is none of its type though people read it as one: the option that does.
+/// Suggests an option for a field that failed to parse but looks like a valid value to a person.
 #[cold]
 pub(crate) fn hint(text: &[u8], ty: &SqlType, reason: Reason) -> Option<String> {
     let text = trim(text);
@@ -97,8 +93,8 @@ pub(crate) fn hint(text: &[u8], ty: &SqlType, reason: Reason) -> Option<String> 
     }
 }
 
-/// Calls `read` with a number's text as it is written with a decimal point and without thousands separators; `None`
-/// where its separators are not where they belong. What has none is passed on as it is.
+/// Calls `read` with the number rewritten to use a decimal point and no thousands separators. Returns `None` if a separator is
+/// misplaced. Text without separators is passed on unchanged.
 #[inline]
 pub(super) fn with_point<R>(text: &[u8], read: impl FnOnce(&[u8]) -> R) -> Option<R> {
     let text = trim(text);
@@ -117,11 +113,10 @@ pub(super) fn with_point<R>(text: &[u8], read: impl FnOnce(&[u8]) -> R) -> Optio
     plain.get(..length).map(read)
 }
 
-/// The separators between thousands. Spaces are those of much of Europe; typographers make them narrow or do not
-/// let lines break there.
+/// Thousands separators. Much of Europe uses spaces, which may be narrow or non-breaking.
 const THOUSANDS: [&[u8]; 4] = [b".", b" ", "\u{a0}".as_bytes(), "\u{202f}".as_bytes()];
 
-/// Writes the number, which gets no longer; answers its length.
+/// Writes the rewritten number and returns its length, which never exceeds that of `text`.
 fn write_with_point(text: &[u8], out: &mut [u8]) -> Option<usize> {
     let mut length = 0;
     let mut push = |bytes: &[u8]| -> Option<()> {
@@ -135,7 +130,7 @@ fn write_with_point(text: &[u8], out: &mut [u8]) -> Option<usize> {
     let (first, mut rest) = number.split_at(run(number));
     push(first)?;
     if let Some(separator) = THOUSANDS.iter().find(|separator| rest.starts_with(separator)) {
-        // 0.125 is no number of thousands.
+        // In 0.125, the point cannot be a thousands separator.
         if !(1..=3).contains(&first.len()) || first.starts_with(b"0") {
             return None;
         }
@@ -160,7 +155,7 @@ fn write_with_point(text: &[u8], out: &mut [u8]) -> Option<usize> {
     Some(length)
 }
 
-/// A number type with a decimal comma.
+/// Parses a numeric type with a decimal comma.
 pub(crate) struct CommaNumber<P>(pub(crate) P);
 
 impl<P: ValueText> ValueText for CommaNumber<P> {
@@ -180,7 +175,7 @@ impl<P: ValueText> ValueText for CommaNumber<P> {
     }
 }
 
-/// A day that begins with the day or the month, and what follows it. Years of two digits are those from 1970 to 2069.
+/// Parses a date that starts with the day or month, and also returns the remaining text. Two-digit years map to 1970 to 2069.
 fn ordered_day(text: &[u8], order: DateOrder) -> Option<(i32, &[u8])> {
     if order == DateOrder::Ymd {
         return None;
@@ -206,12 +201,12 @@ fn ordered_day(text: &[u8], order: DateOrder) -> Option<(i32, &[u8])> {
     Some((days_from_date(year, month, day)?, rest))
 }
 
-/// The time of day behind such a day: spreadsheets put a comma between them.
+/// Parses the time after such a date. Spreadsheets may put a comma between them.
 fn ordered_time(text: &[u8]) -> Option<(i64, Option<i32>)> {
     time_of_day(text.strip_prefix(b",").unwrap_or(text))
 }
 
-/// DATE under DATE_ORDER.
+/// Parses DATE with DATE_ORDER.
 pub(crate) struct OrderedDate(pub(crate) DateOrder);
 
 impl ValueText for OrderedDate {
@@ -233,10 +228,10 @@ impl ValueText for OrderedDate {
     }
 }
 
-/// TIMESTAMP under DATE_ORDER.
+/// Parses TIMESTAMP with DATE_ORDER.
 pub(crate) struct OrderedTimestamp {
     pub(crate) order: DateOrder,
-    /// Reads what is not in that order.
+    /// The fallback for values that are not in that order.
     pub(crate) iso: TimestampText,
 }
 

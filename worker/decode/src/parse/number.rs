@@ -1,17 +1,17 @@
-//! Integers and floating-point numbers from text.
+//! Parses integers and floating-point numbers.
 //!
-//! Integers accept a sign, and the forms that floating point has (`1.5`, `2e3`): the fraction is rounded
-//! half away from zero, or cut under `numeric_cast_option = 'truncate'`. Floats are correctly rounded.
+//! Integers accept a sign and floating-point forms (`1.5`, `2e3`). The fraction is rounded half away from zero, or truncated
+//! with `numeric_cast_option = 'truncate'`. Floats are correctly rounded.
 
 use super::decimal::Digits;
 use super::short::eight_digits;
 use super::{INVALID_DIGIT, INVALID_NUMBER, OUT_OF_RANGE, Reason, trim};
 
-/// An integer type that text can become.
+/// An integer type that can be parsed.
 pub trait Integer: Copy + Sized {
-    /// The value, if the type holds it.
+    /// Returns `None` if the value does not fit.
     fn from_i64(value: i64) -> Option<Self>;
-    /// The value, if the type holds it.
+    /// Returns `None` if the value does not fit.
     fn from_i128(value: i128) -> Option<Self>;
 }
 
@@ -27,7 +27,7 @@ macro_rules! integers {
 }
 integers!(i8, i16, i32, i64, u8, u16, u32, u64);
 
-/// The value of 1 to 18 digits; `None` for anything else.
+/// Parses 1 to 18 digits. Returns `None` for anything else.
 #[inline(always)]
 fn short_digits(mut text: &[u8]) -> Option<u64> {
     if text.is_empty() || text.len() > 18 {
@@ -70,22 +70,21 @@ fn integer_slowly(text: &[u8], truncate: bool) -> Result<i128, Reason> {
     Digits::parse(trim(text))?.scaled(0, truncate)
 }
 
-/// A floating-point type that text can become.
+/// A floating-point type that can be parsed.
 pub trait Float: fast_float2::FastFloat {
     /// Mantissas up to this are exact.
     const MANTISSA: u64;
     /// Powers of ten up to this are exact.
     const POWERS: usize;
-    /// An exact mantissa over an exact power of ten, which one division rounds correctly.
+    /// Divides an exact mantissa by an exact power of ten. A single division is correctly rounded.
     fn exact(mantissa: u64, power: usize, negative: bool) -> Self;
-    /// Whether it is infinite.
     fn infinite(self) -> bool;
     const NOT_A_NUMBER: Self;
-    /// Whether all whole numbers near it are exact, and it is not 0, which a small number may have become.
+    /// Whether all nearby integers are exact and the value is not 0, which could be an underflow.
     fn rounds_fractions_only(self) -> bool;
-    /// The fewest digits that tell it from others.
+    /// The shortest digits that identify this value.
     fn shortest(self) -> String;
-    /// All of its digits before the point.
+    /// All digits before the point.
     fn exact_digits(self) -> String;
 }
 
@@ -118,11 +117,10 @@ macro_rules! floats {
 }
 floats!(f64, 53, 22; f32, 24, 10);
 
-/// Reads a floating-point number. `nan` is the text that stands for NaN; `NaN`, `inf` and `infinity` in
-/// any case are read too.
+/// Parses a floating-point number. `nan` is the string for NaN. `NaN`, `inf` and `infinity` are also accepted, ignoring case.
 ///
 /// # Errors
-/// `invalid number`, or `out of range` for digits that the type cannot hold.
+/// `invalid number`, or `out of range` if the type cannot hold the value.
 #[inline]
 pub fn parse_float<T: Float>(text: &[u8], nan: &[u8]) -> Result<T, Reason> {
     let (negative, digits) = match text {
@@ -170,7 +168,7 @@ fn float_slowly<T: Float>(text: &[u8], nan: &[u8]) -> Result<T, Reason> {
     Ok(value)
 }
 
-/// Whether the text is a plain integer, and which.
+/// Returns the value if the text is a plain integer.
 pub(crate) fn plain_integer(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -187,7 +185,7 @@ pub(crate) fn plain_integer(text: &[u8]) -> Option<i64> {
     i64::try_from(if negative { -value } else { value }).ok()
 }
 
-/// For callers that need an error text for what is no digit.
+/// Checks that the text is all digits, for callers that need a reason if it is not.
 pub(crate) fn digits_only(text: &[u8]) -> Result<(), Reason> {
     if !text.is_empty() && text.iter().all(u8::is_ascii_digit) { Ok(()) } else { Err(INVALID_DIGIT) }
 }

@@ -1,19 +1,19 @@
-//! Short numbers and booleans in their usual spelling, read as whole words of eight bytes.
+//! Fast paths that parse short numbers and booleans in their usual form, eight bytes at a time.
 //!
-//! `None` says nothing about a text: the parser of the type has the last word on all that is not read here.
+//! `None` does not mean that the text is invalid. The type's full parser handles everything that is not parsed here.
 
 use crate::Padded;
 
 const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
 const POINT: u8 = b'.' ^ b'0';
 
-/// The highest bit of each byte that is above 9.
+/// Sets the highest bit of each byte that is greater than 9.
 #[inline(always)]
 fn above_nine(digits: u64) -> u64 {
     (((digits & 0x7f7f_7f7f_7f7f_7f7f) + 0x7676_7676_7676_7676) | digits) & 0x8080_8080_8080_8080
 }
 
-/// The value of eight digits from 0 to 9, the first in the lowest byte.
+/// Combines eight digits from 0 to 9 into a number. The first digit is in the lowest byte.
 #[inline(always)]
 fn value_of(digits: u64) -> u64 {
     let pairs = digits.wrapping_mul(1 + (10 << 8)) >> 8 & 0x00ff_00ff_00ff_00ff;
@@ -21,7 +21,7 @@ fn value_of(digits: u64) -> u64 {
     fours.wrapping_mul(1 + (10_000 << 32)) >> 32
 }
 
-/// The value of eight ASCII digits; `None` where one is no digit.
+/// Parses eight ASCII digits. Returns `None` if any byte is not a digit.
 #[inline(always)]
 pub(crate) fn eight_digits(text: &[u8; 8]) -> Option<u64> {
     let digits = u64::from_le_bytes(*text) ^ ZEROS;
@@ -38,14 +38,14 @@ pub(crate) fn three_pairs(text: &[u8; 8], separator: u8) -> Option<[u32; 3]> {
     (wrong == 0).then_some([pairs[0].into(), pairs[3].into(), pairs[6].into()])
 }
 
-/// How many ASCII digits a text begins with.
+/// Counts the leading ASCII digits.
 #[inline(always)]
 pub(crate) fn leading_digits(text: &[u8; 8]) -> usize {
     above_nine(u64::from_le_bytes(*text) ^ ZEROS).trailing_zeros() as usize / 8
 }
 
-/// Whether a field has a minus, and how many bytes follow it, 16 at most. These as digits, with zeros before them: the first
-/// eight where there are more, and the last eight.
+/// Returns whether a field has a minus sign, the number of bytes after it (at most 16), and those bytes as zero-padded digits:
+/// the first eight if there are more than eight, and the last eight.
 #[inline(always)]
 fn words(field: Padded<'_>) -> Option<(bool, usize, Option<u64>, u64)> {
     let (text, len) = field.within::<17>()?;
@@ -73,11 +73,11 @@ pub(crate) struct Fraction {
     pub(crate) negative: bool,
     /// All digits, as one integer.
     pub(crate) mantissa: u64,
-    /// How many of them stand behind the point.
+    /// The number of digits after the point.
     pub(crate) places: usize,
 }
 
-/// The value of digits among which may be one point, and how many follow that.
+/// Returns the value of digits that may contain one point, and the number of digits after the point.
 #[inline(always)]
 fn around_point(digits: u64) -> Option<(u64, Option<usize>)> {
     let others = above_nine(digits);
@@ -105,7 +105,7 @@ pub(crate) fn fraction(field: Padded<'_>) -> Option<Fraction> {
     Some(Fraction { negative, mantissa, places })
 }
 
-/// `true` or `false` in any case.
+/// Parses `true` or `false`, ignoring case.
 #[inline(always)]
 pub(crate) fn boolean(field: Padded<'_>) -> Option<bool> {
     const WORDS: [u64; 2] = [u64::from_le_bytes(*b"\0\0\0\0true"), u64::from_le_bytes(*b"\0\0\0false")];
@@ -125,7 +125,7 @@ mod tests {
     use crate::parse::values::{DecimalText, FloatText, IntegerText, ValueText};
 
     fn is_as_parsed(parser: &impl ValueText, field: Padded<'_>) -> bool {
-        // As text, since the two zeros are equal.
+        // Compare as strings, because 0 and -0 compare equal.
         format!("{:?}", parser.parse_padded(field)) == format!("{:?}", parser.parse(field.bytes()))
     }
 

@@ -1,9 +1,8 @@
-//! From text to the native values of a type's array, each type as a parser that knows the options it needs.
+//! One parser per type, which converts strings to the native values of that type's array and holds the options it needs.
 //!
-//! Fields of files ([`crate::columns`]) and casts of text ([`crate::cast`]) both get theirs from [`with_parser`], so
-//! that they obey the same options and say the same of what they refuse. A parser is a type of its own so that the
-//! loops over values are made for it. An option that few columns need is another one around it, and costs nothing
-//! where it is not asked for.
+//! File fields ([`crate::columns`]) and string casts ([`crate::cast`]) both get their parser from [`with_parser`], so they
+//! follow the same options and report the same errors. Each parser is a distinct type, so that loops over values are
+//! monomorphized. A rarely used option is a wrapper parser, which costs nothing when the option is not set.
 
 use std::borrow::Cow;
 use std::marker::PhantomData;
@@ -30,32 +29,32 @@ use super::number::{Float, Integer, parse_float, parse_integer};
 use super::{Reason, short};
 use crate::Padded;
 
-/// What a parser makes of a text.
+/// The output type of a parser.
 pub(crate) type Native<P> = <<P as ValueText>::Arrow as ArrowPrimitiveType>::Native;
 
-/// Reads one type from text.
+/// Parses one type from strings.
 pub(crate) trait ValueText: Send {
     type Arrow: ArrowPrimitiveType;
 
     /// # Errors
-    /// Why the text is no value of the type.
+    /// The reason why the string is not a valid value of the type.
     fn parse(&self, text: &[u8]) -> Result<Native<Self>, Reason>;
 
-    /// The same, faster for some types.
+    /// Like `parse`, but faster for some types.
     #[inline(always)]
     fn parse_padded(&self, text: Padded<'_>) -> Result<Native<Self>, Reason> {
         self.parse(text.bytes())
     }
 
-    /// Whether the value is all that its text says.
+    /// Whether the value represents the string without loss.
     fn keeps(&self, text: &[u8], value: Native<Self>) -> bool;
 
-    /// What a value does not keep of its text, where showing the value would not explain it.
+    /// Describes what the value loses, if showing the value would not make that clear.
     fn loss(&self, _text: &[u8]) -> Option<Reason> {
         None
     }
 
-    /// The reason for a text that was refused, for the message about it.
+    /// Returns the message text for a rejected string.
     fn in_words(&self, _text: &[u8], reason: Reason) -> Cow<'static, str> {
         reason.into()
     }
@@ -64,29 +63,29 @@ pub(crate) trait ValueText: Send {
 /// The settings that parsers take from a statement.
 #[derive(Debug, Clone)]
 pub(crate) struct TextRules {
-    /// The zone of times without one.
+    /// The time zone for values that specify none.
     pub(crate) zone: Zone,
-    /// Fractions are cut off where an integer is wanted, else they are rounded.
+    /// Whether fractions are truncated instead of rounded for integer types.
     pub(crate) truncate: bool,
-    /// The text of NaN, besides those that everybody knows.
+    /// An additional string for NaN, besides the standard ones.
     pub(crate) nan: Vec<u8>,
     pub(crate) lossless: bool,
     /// How numbers and dates are written.
     pub(crate) notation: Notation,
     /// How numbers become timestamps.
     pub(crate) epochs: Epochs,
-    /// Schema evolution chose the type.
+    /// Whether schema evolution inferred the type.
     pub(crate) inferred: bool,
 }
 
-/// Something that is done with the parser of a type, whichever that is.
+/// An operation that is generic over the parser type.
 pub(crate) trait WithParser {
     type Output;
 
     fn with<P: ValueText + 'static>(self, parser: P) -> Self::Output;
 }
 
-/// Hands out the parser of a type under the rules; `None` for types that are no numbers, dates or times.
+/// Calls `then` with the parser for a type under these rules. Returns `None` unless the type is a number, date or timestamp.
 pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: W) -> Option<W::Output> {
     fn checked<W: WithParser, P: ValueText + 'static>(
         parser: P,
@@ -149,7 +148,7 @@ pub(crate) fn with_parser<W: WithParser>(ty: &SqlType, rules: &TextRules, then: 
     }
 }
 
-/// Integers. `truncate` cuts fractions off, else they are rounded.
+/// Parses integers. Fractions are truncated if `truncate` is set, and otherwise rounded.
 pub(crate) struct IntegerText<T> {
     truncate: bool,
     ty: PhantomData<fn() -> T>,
@@ -179,7 +178,7 @@ impl<T: ArrowPrimitiveType<Native: Integer>> ValueText for IntegerText<T> {
     }
 }
 
-/// FLOAT and DOUBLE. `nan` is the text of NaN, besides those that everybody knows.
+/// Parses FLOAT and DOUBLE. `nan` is an additional string for NaN, besides the standard ones.
 pub(crate) struct FloatText<T> {
     nan: Vec<u8>,
     inferred: bool,
@@ -215,7 +214,6 @@ impl<T: ArrowPrimitiveType<Native: Float + Into<f64>>> ValueText for FloatText<T
     }
 }
 
-/// DECIMAL(precision, scale).
 pub(crate) struct DecimalText {
     pub(crate) precision: u8,
     pub(crate) scale: u8,
@@ -257,7 +255,7 @@ impl ValueText for DateText {
 }
 
 pub(crate) struct TimestampText {
-    /// The zone of text without one.
+    /// The time zone for values that specify none.
     pub(crate) zone: Zone,
     pub(crate) epochs: Epochs,
 }
@@ -289,7 +287,7 @@ impl ValueText for TimestampText {
     }
 }
 
-/// Refuses the values that the type would change.
+/// Rejects the values that the type would change.
 pub(crate) struct Lossless<P> {
     parser: P,
     ty: SqlType,
@@ -327,7 +325,7 @@ impl<P: ValueText> ValueText for Lossless<P> {
     }
 }
 
-/// A value as messages show it.
+/// Formats a value for a message.
 fn shown<T: ArrowPrimitiveType>(value: T::Native, ty: &SqlType) -> String {
     let one = PrimitiveArray::<T>::from_value(value, 1).with_data_type(ty.to_arrow());
     crate::cast::show(&(Arc::new(one) as ArrayRef), 0)

@@ -1,33 +1,32 @@
-//! What a cell looks like to a person who does not know its column.
+//! Classifies a cell by its appearance alone, without knowing its column.
 
-/// The kinds that tell a name from a value.
+/// The classes that distinguish a name from a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
     Empty,
-    /// A word for «no value».
+    /// A missing-value marker.
     Missing,
-    /// A number, date, time, amount, address: digits with signs between them.
+    /// A number, date, time, amount or address: digits with punctuation between them.
     Value,
     /// `true`, `false`.
     Boolean,
     Text,
 }
 
-/// Words that stand for no value in the exports of common tools.
+/// Missing-value markers in the exports of common tools.
 const MISSING: &[&str] = &[
     "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "NAN", "null", "NULL", "Null", "#NULL!", "none",
     "None", "NONE", "nil", "-", "--", "?", ".", "\\N",
 ];
-/// Letters that dates, times and numbers have.
+/// Letters that occur in dates, times and numbers.
 const LETTERS_OF_VALUES: &[&str] =
     &["e", "t", "z", "am", "pm", "utc", "gmt", "kg", "eur", "usd", "gbp", "chf"];
 
-/// Whether the word stands for no value. The case counts: `Na` is sodium.
+/// Whether the word is a missing-value marker. Case matters, because `Na` is sodium.
 fn is_missing(text: &str) -> bool {
     text.len() <= 6 && MISSING.contains(&text)
 }
 
-/// The class of a text.
 pub(super) fn class(text: &str) -> Class {
     let text = text.trim();
     if text.is_empty() {
@@ -56,7 +55,7 @@ fn is_value(text: &str) -> bool {
     {
         return false;
     }
-    // Words between the digits are those of dates and amounts, or there are none.
+    // Any words between the digits must be ones that occur in dates and amounts.
     amount.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty()).all(|word| {
         LETTERS_OF_VALUES.iter().any(|letters| word.eq_ignore_ascii_case(letters)) || is_month(word)
     })
@@ -97,14 +96,13 @@ pub(super) fn is_date_word(word: &str) -> bool {
             .any(|area| word.starts_with(area))
 }
 
-/// Whether a comma stands where the fraction of a number begins. `None`: it is no number with a comma, or one that
-/// may be thousands (`1,234`).
+/// Whether a number's comma is a decimal comma. `None` if the text is not a number with a comma, or is ambiguous (`1,234`).
 pub(super) fn decimal_comma(text: &str) -> Option<bool> {
     let digits = text.trim().trim_start_matches(['-', '+']);
     let (whole, fraction) = digits.rsplit_once(',')?;
     let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if !all_digits(fraction) {
-        // `1,234.5`: thousands.
+        // In `1,234.5`, the comma separates thousands.
         let (thousands, rest) = fraction.split_once('.')?;
         return (thousands.len() == 3 && all_digits(thousands) && all_digits(rest)).then_some(false);
     }
@@ -116,8 +114,7 @@ pub(super) fn decimal_comma(text: &str) -> Option<bool> {
     (fraction.len() != 3 || whole.contains('.') || first == "0").then_some(true)
 }
 
-/// The first two numbers of a date that ends with its year, and what stands between them: `31/12/2024`,
-/// `31.12.24 10:00`.
+/// Returns the first two numbers of a date that ends with its year, and their separator: `31/12/2024`, `31.12.24 10:00`.
 pub(super) fn day_and_month(text: &str) -> Option<(u8, u8, char)> {
     let date = text.trim().split([' ', 'T']).next()?;
     let separator = date.chars().find(|c| matches!(c, '/' | '.' | '-'))?;

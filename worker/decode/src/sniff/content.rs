@@ -1,4 +1,4 @@
-//! What a file is by its bytes, whatever its name says: a format, a codec, an encoding, or no data at all.
+//! Identifies a file by its bytes, regardless of its name: its format, codec and encoding, or that it is not a data file.
 
 use std::borrow::Cow;
 
@@ -10,41 +10,40 @@ use stevedore_types::{Error, Result};
 use crate::charset::{decode_legacy, likely_encoding};
 use crate::decompress::{sniff, tar};
 
-/// Text that is looked at.
+/// The number of bytes of text that are examined.
 pub(super) const TEXT_BYTES: usize = 256 << 10;
 
 /// The beginning of a file's text.
 #[derive(Debug)]
 pub(super) struct Text {
-    /// In UTF-8, without a byte order mark; bytes that are none are U+FFFD.
+    /// The text as UTF-8 without a byte order mark. Invalid bytes are replaced with U+FFFD.
     pub(super) text: String,
-    /// Whether nothing follows.
+    /// Whether this is the whole file.
     pub(super) is_whole: bool,
-    /// How the bytes are packed.
     pub(super) codec: Compression,
-    /// The encoding, where neither UTF-8 nor a byte order mark says it.
+    /// The encoding, unless it is UTF-8 or given by a byte order mark.
     pub(super) encoding: Option<&'static str>,
-    /// The first line with bytes that are no text in that encoding, and the encoding that they look like.
+    /// The first line with bytes that are invalid in that encoding, and their likely encoding.
     pub(super) malformed: Option<(usize, &'static str)>,
 }
 
 impl Text {
-    /// The first `bytes` of the text, or a little less.
+    /// Returns the first `bytes` of the text, or slightly fewer.
     pub(super) fn prefix(&self, bytes: usize) -> Self {
         let text = &self.text[..self.text.floor_char_boundary(bytes)];
         Self { text: text.to_owned(), is_whole: self.is_whole && text.len() == self.text.len(), ..*self }
     }
 }
 
-/// What the first bytes show.
+/// The kind of content that the first bytes indicate.
 #[derive(Debug)]
 pub(super) enum Content {
-    /// A format that says its columns.
+    /// A format with its own schema.
     Columnar(FormatKind),
     Text(Box<Text>),
 }
 
-/// Files that people take for tables of text, and what to do about them.
+/// Signatures of files that users mistake for tabular text, each with a description and a remedy.
 const FOREIGN: &[(&[u8], &str, &str)] = &[
     (b"\xd0\xcf\x11\xe0", "a legacy Excel workbook (.xls)", "save the sheet as CSV and load that file"),
     (b"%PDF", "a PDF document", "export the table as CSV and load that file"),
@@ -59,16 +58,16 @@ fn foreign(what: &str, hint: &str) -> Error {
     Error::bad_data(format!("it is {what}, not tabular data")).hint(hint)
 }
 
-/// The codec that the bytes show, else the one that the name says and that has no mark of its own.
+/// Detects the codec from its magic bytes. Falls back to the file name for codecs that have none.
 fn codec(name: &str, bytes: &[u8]) -> Compression {
     sniff::codec(bytes).unwrap_or_else(|| match Compression::of_path(name) {
         unmarked @ (Compression::Brotli | Compression::Deflate | Compression::RawDeflate) => unmarked,
-        // Its marks are missing: whoever fetched the file has unpacked it.
+        // The magic bytes are missing, so the file was decompressed when it was fetched.
         _ => Compression::None,
     })
 }
 
-/// The first of what the bytes stand for; the flag says whether that is all.
+/// Decompresses the start of a file. The flag is true if the result is the whole content.
 fn unpacked(codec: Compression, bytes: &[u8], is_whole: bool) -> Result<(Cow<'_, [u8]>, bool)> {
     if codec == Compression::None {
         return Ok((
@@ -80,7 +79,7 @@ fn unpacked(codec: Compression, bytes: &[u8], is_whole: bool) -> Result<(Cow<'_,
     Ok((Cow::Owned(text), is_whole && is_complete))
 }
 
-/// A spreadsheet is a zip archive with folders of its own.
+/// A spreadsheet is a zip archive with characteristic directories.
 fn is_spreadsheet(bytes: &[u8]) -> bool {
     let head = &bytes[..bytes.len().min(4096)];
     [&b"[Content_Types].xml"[..], b"xl/", b"application/vnd.oasis"]
@@ -88,7 +87,7 @@ fn is_spreadsheet(bytes: &[u8]) -> bool {
         .any(|name| memchr::memmem::find(head, name).is_some())
 }
 
-/// UTF-16 without a mark: half of the bytes of text are zeros.
+/// Detects UTF-16 without a byte order mark, in which half of the bytes are zeros.
 fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     let head = &bytes[..bytes.len().min(4096) & !1];
     let zeros = |first: usize| head.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
@@ -101,10 +100,10 @@ fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-/// Looks at the first bytes of a file. `asked` are options that the user has set.
+/// Examines the first bytes of a file. `asked` holds the options that the user set.
 ///
 /// # Errors
-/// Bad data that says what the file is instead of rows.
+/// Bad data if the file is not tabular. The error says what it is.
 pub(super) fn content(
     name: &str,
     bytes: &[u8],
@@ -131,7 +130,7 @@ pub(super) fn content(
     let by_mark = Encoding::for_bom(&text).map(|(encoding, _)| encoding);
     let unmarked = known.or_else(|| by_mark.is_none().then(|| utf_16(&text)).flatten());
     let encoding = by_mark.or(unmarked).unwrap_or(UTF_8);
-    // A character that is cut off at the end of the sample is no fault of the text.
+    // A character that is truncated by the end of the sample is not an encoding error.
     let end = if is_whole { text.len() } else { whole_characters(encoding, &text) };
     let (decoded, _, malformed) = encoding.decode(&text[..end]);
     let malformed = malformed.then(|| {
@@ -153,7 +152,7 @@ pub(super) fn content(
     })))
 }
 
-/// Where the last whole character of a sample ends.
+/// Returns the end of the last complete character of a sample.
 fn whole_characters(encoding: &'static Encoding, text: &[u8]) -> usize {
     if encoding == UTF_8 {
         return match std::str::from_utf8(text) {

@@ -1,5 +1,5 @@
-//! The options of CSV and TSV text, in the order in which they depend on each other: line ends, delimiter and quotes,
-//! comments, title, header, values.
+//! Detects the options of CSV and TSV text in dependency order: line endings, delimiter and quotes, comments, title, header,
+//! values.
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
@@ -12,7 +12,7 @@ use super::{
     set, spaces, title, values,
 };
 
-/// Detects the options that `asked` leaves open.
+/// Detects the options that are not set in `asked`.
 pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let mut format = asked.cloned().unwrap_or_else(|| FileFormat::defaults(FormatKind::Csv));
     let (mut reasons, mut notes) = (Vec::new(), Vec::new());
@@ -135,7 +135,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     Detection::new(look, first_record.collect(), unfit)
 }
 
-/// Detects the line ends and a `sep=;` line. Returns the number of lines that are known to precede the table.
+/// Detects the line endings and a `sep=;` line. Returns the number of lines that are known to precede the table.
 fn first_lines(format: &mut FileFormat, text: &str, reasons: &mut Vec<String>) -> u64 {
     if !says(format, "RECORD_DELIMITER") && ends_with_returns(text) {
         format.record_delimiter = "\r".to_owned();
@@ -154,7 +154,7 @@ fn first_lines(format: &mut FileFormat, text: &str, reasons: &mut Vec<String>) -
     1
 }
 
-/// Whether the text is one column of numbers with decimal commas, below a name of one word.
+/// Whether the text is one column of numbers with decimal commas, under a one-word name.
 fn is_column_of_decimals(text: &str) -> bool {
     let mut lines = text.lines().take(MAX_RECORDS);
     let is_name = |line: &str| !line.contains([',', ' ']) && table_top::may_be_name(line);
@@ -187,7 +187,7 @@ fn skips_header(format: &FileFormat, text: &str, width: usize) -> bool {
     skipped.first().is_some_and(|record| record.line == 1 && record.filled() >= width)
 }
 
-/// A separator that a first line `sep=;` names, as Excel reads and writes it.
+/// Returns the delimiter declared by a first line such as `sep=;`, which Excel reads and writes.
 fn named_separator(text: &str) -> Option<String> {
     let line = text.lines().next()?.trim().trim_matches('"');
     let (name, separator) = line.split_at_checked(4)?;
@@ -196,14 +196,14 @@ fn named_separator(text: &str) -> Option<String> {
     chars.next().is_none().then(|| separator.to_string())
 }
 
-/// Whether carriage returns alone end the lines; line feeds then stand within quoted fields.
+/// Whether lines end with a bare carriage return. Any line feeds are then inside quoted fields.
 fn ends_with_returns(text: &str) -> bool {
     let count = |byte: u8| memchr::memchr_iter(byte, text.as_bytes()).count();
     let both = memchr::memmem::find_iter(text.as_bytes(), b"\r\n").count();
     count(b'\r') > both && count(b'\r') - both > count(b'\n')
 }
 
-/// What follows the first lines.
+/// Returns the text after the first `lines` lines.
 fn after_lines<'a>(text: &'a str, format: &FileFormat, lines: u64) -> &'a str {
     let end = format.record_delimiter.chars().next_back().unwrap_or('\n');
     let lines = usize::try_from(lines).unwrap_or(usize::MAX);
@@ -211,7 +211,7 @@ fn after_lines<'a>(text: &'a str, format: &FileFormat, lines: u64) -> &'a str {
     text.get(skipped..).unwrap_or_default()
 }
 
-/// The text without the lines that begin with `#`, where these are not most of it.
+/// Removes the lines that start with `#`, unless they are the majority.
 fn without_comments(text: &str) -> std::borrow::Cow<'_, str> {
     let (comments, lines) = text
         .lines()
@@ -222,8 +222,8 @@ fn without_comments(text: &str) -> std::borrow::Cow<'_, str> {
     text.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect::<String>().into()
 }
 
-/// Whether lines that begin with `#` are comments. They are records where they have as many fields, and a header of
-/// some tools begins with it (`#chrom`), under comments that begin with two.
+/// Detects whether lines that start with `#` are comments. They are records if they have the usual number of fields. Some tools
+/// also start the header with `#` (`#chrom`), below comments that start with `##`.
 fn comments(format: &mut FileFormat, text: &str, is_whole: bool) {
     if says(format, "COMMENT_PREFIX") || !text.lines().any(|line| line.starts_with('#')) {
         return;
@@ -232,7 +232,7 @@ fn comments(format: &mut FileFormat, text: &str, is_whole: bool) {
     let marked = |record: &&records::Record<'_>| {
         record.cells.first().is_some_and(|cell| cell.text().starts_with('#') && !cell.is_quoted())
     };
-    // The mark may begin a line within a quoted field.
+    // The `#` may start a line inside a quoted field.
     if !found.records.iter().any(|record| marked(&record)) {
         return;
     }
@@ -241,7 +241,7 @@ fn comments(format: &mut FileFormat, text: &str, is_whole: bool) {
     if width < 2 && found.records.first().is_none_or(|record| !marked(&record)) {
         return;
     }
-    // A sentence has a comma or two; a record has as many separators as the others, or one more at its end.
+    // A sentence has a comma or two. A record has as many delimiters as the others, or an extra trailing one.
     let alike = |record: &&records::Record<'_>| {
         width >= 2 && (record.width() == width || width > 3 && record.cells.len() + 1 >= width)
     };
@@ -261,7 +261,7 @@ fn comments(format: &mut FileFormat, text: &str, is_whole: bool) {
     set(format, "COMMENT_PREFIX");
 }
 
-/// Whether a space follows each separator, and texts are among the values.
+/// Whether a space follows every delimiter, and some values are text.
 fn texts_begin_with_spaces(format: &FileFormat, text: &str, table: &[records::Record<'_>]) -> bool {
     let separator = format.field_delimiter.as_str();
     if format.trim_space || says(format, "TRIM_SPACE") || separator.trim().is_empty() {

@@ -1,11 +1,11 @@
-//! What a format that fails on a file should have set, in words for its error.
+//! Suggests, for an error message, the option that a format needs in order to read a file.
 
 use stevedore_types::file_format::{Compression, FileFormat};
 
 use super::{SniffResult, option_text};
 
-/// The first difference between the format that a file was read with and what a look at it found that explains why its
-/// records do not come out; `None` where the look has nothing better to say.
+/// Describes the first difference between the `used` format and the detected one that explains why the file's records fail to
+/// load. Returns `None` if detection has no better suggestion.
 pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
     let found = &look.format;
     let option = |name: &str, text: String| Some(format!("{text}: {name}"));
@@ -73,7 +73,7 @@ pub fn difference(used: &FileFormat, look: &SniffResult) -> Option<String> {
             format!("the header is on line {}: SKIP_HEADER = {}", found.skip_header + 1, found.skip_header)
         });
     }
-    // A line alone may be either.
+    // A single line could be either a header or data.
     if lines_above > used.skip_header && look.records > 0 {
         return option(
             &format!("SKIP_HEADER = {lines_above}"),

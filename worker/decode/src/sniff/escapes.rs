@@ -1,4 +1,5 @@
-//! Backslashes outside quotes: escapes, as MySQL, PostgreSQL and Redshift write them, or data, as in Windows paths.
+//! Decides whether backslashes outside quotes are escapes, as MySQL, PostgreSQL and Redshift write them, or data, as in Windows
+//! paths.
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
@@ -22,8 +23,7 @@ pub(super) fn has_escaped_separators(text: &str, separator: &str) -> bool {
     escaped(text).any(is_separator) && escaped(text).all(|c| is_separator(c) || "\\\"'0NZbfnrt".contains(c))
 }
 
-/// Tab-separated text with backslash escapes (`\N`, `\\`) is TSV; other text with tabs is CSV, where a backslash
-/// stands for itself.
+/// Tab-separated text with backslash escapes (`\N`, `\\`) is TSV. Other text with tabs is CSV, where a backslash is literal.
 pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) {
     if format.field_delimiter != "\t" || format.quote != '"' {
         return;

@@ -9,10 +9,10 @@ use super::separators::{COMMON, Separation, usual_width};
 use super::table_top::{first_of_table, may_be_name};
 use super::title::{has_usual_name, has_words, is_typed};
 
-/// A [`Separation::lead`] above this is not in doubt.
+/// A [`Separation::lead`] above this is considered certain.
 pub(super) const CLEAR_LEAD: f64 = 0.3;
 
-/// For a detected COMMENT_PREFIX.
+/// The note for a detected COMMENT_PREFIX.
 pub(super) fn comments(format: &FileFormat) -> String {
     format!(
         "lines that begin with {} are skipped as comments; use COMMENT_PREFIX = '' to load them",
@@ -20,7 +20,7 @@ pub(super) fn comments(format: &FileFormat) -> String {
     )
 }
 
-/// For the first `skipped` records, or for those that are loaded although they look like a title. The text starts
+/// The note for the first `skipped` records, or for records that are loaded although they look like a title. The text starts
 /// after `above` lines of the file.
 pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Option<String> {
     let lines_before = |record: usize| records.get(record).map(|record| above + record.line - 1);
@@ -44,7 +44,7 @@ pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Optio
     ))
 }
 
-/// For a header that only has the form of one.
+/// The note for a header that was recognized only by its appearance.
 pub(super) fn header(top: &Record<'_>, above: u64) -> String {
     format!(
         "line {} ('{}') is assumed to be the header; use PARSE_HEADER = FALSE to load it as a row",
@@ -53,7 +53,7 @@ pub(super) fn header(top: &Record<'_>, above: u64) -> String {
     )
 }
 
-/// Whether all words above columns of values could be odd values themselves: codes (`A100` above `1002`) or placeholders.
+/// Whether all words above typed columns could be unusual values instead of names: codes (`A100` above `1002`) or placeholders.
 pub(super) fn may_be_odd_row(top: &Record<'_>, below: &[Record<'_>]) -> bool {
     const PLACEHOLDERS: [&str; 6] = ["unknown", "missing", "pending", "undefined", "tbd", "n.a."];
     let is_odd = |text: &str| {
@@ -67,7 +67,7 @@ pub(super) fn may_be_odd_row(top: &Record<'_>, below: &[Record<'_>]) -> bool {
         && names.iter().all(|name| may_be_name(name) && is_odd(name.trim()))
 }
 
-/// For a detected QUOTE or ESCAPE, which removes characters from values.
+/// The notes for a detected QUOTE or ESCAPE, which removes characters from values.
 pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> Vec<String> {
     let guesses = [
         (
@@ -85,7 +85,7 @@ pub(super) fn quoting(format: &FileFormat, is_asked: &dyn Fn(&str) -> bool) -> V
     made.map(|(.., note)| note.to_owned()).collect()
 }
 
-/// For a first row that has only words, or words above numbers.
+/// The note for a first data row that has only words, or words above numbers.
 pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> Option<String> {
     let mut names = top.cells.iter().enumerate().filter(|(_, cell)| may_be_name(&cell.text()));
     let has_only_names = top.filled() > 0 && names.clone().count() == top.filled();
@@ -98,7 +98,7 @@ pub(super) fn no_header(top: &Record<'_>, below: &[Record<'_>], above: u64) -> O
     })
 }
 
-/// For a delimiter that also occurs in ordinary text, or that is hardly better than another one.
+/// The note for a delimiter that also occurs in ordinary text, or that barely beats another candidate.
 pub(super) fn delimiter(
     format: &FileFormat,
     separation: &Separation,
@@ -120,7 +120,7 @@ pub(super) fn delimiter(
             option(other)
         ));
     }
-    // Empty fields lower a delimiter's score, but equal counts of them in all lines are no coincidence.
+    // Empty fields lower a delimiter's score, but the same count on every line is not a coincidence.
     let is_regular =
         table.len() > 2 && table.iter().all(|row| row.cells.len() == table[0].cells.len().max(3));
     let is_close = separation.lead <= CLEAR_LEAD && (separation.runner_up.is_some() || !is_regular);
@@ -134,7 +134,7 @@ pub(super) fn delimiter(
     Some(format!("the delimiter is assumed to be '{}'; {remedy}", format.field_delimiter.escape_debug()))
 }
 
-/// For rows that differ in their number of fields.
+/// The note for rows with different numbers of fields.
 pub(super) fn ragged(table: &[Record<'_>], above: u64) -> Option<String> {
     let first = table.first()?;
     let other = table.iter().find(|record| record.cells.len() != first.cells.len())?;

@@ -1,4 +1,4 @@
-//! JSON text: which kind it is, which keys it has, and what keeps it from being read.
+//! Detects the kind of JSON text, its keys, and any reason why it cannot be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +8,12 @@ use stevedore_types::file_format::FormatKind;
 
 use super::non_tabular::NonTabular;
 
-/// Objects whose keys are collected.
+/// The number of objects whose keys are collected.
 const MAX_OBJECTS: usize = 100;
-/// Lines of other text in which the start of JSON is searched for.
+/// The number of leading non-JSON lines that are searched for the start of JSON.
 const MAX_LINES_BEFORE: usize = 100;
 
-/// NDJSON or JSON, where the text begins like objects.
+/// Returns NDJSON or JSON if the text starts with objects.
 pub(super) fn kind(text: &str) -> Option<FormatKind> {
     let text = text.trim_start();
     let after = |first: char| text.strip_prefix(first).map(str::trim_start);
@@ -24,7 +24,7 @@ pub(super) fn kind(text: &str) -> Option<FormatKind> {
     if !rest.is_empty() && !rest.starts_with(['"', '}']) {
         return None;
     }
-    // An object that ends with its line; the last line of a sample may be cut.
+    // Check for an object that ends on its own line. The last line of a sample may be truncated.
     let line = text.lines().next().unwrap_or_default().trim_end();
     let is_line = line.ends_with('}') || text.lines().nth(1).is_none() && !line.ends_with('{');
     Some(if is_line { FormatKind::Ndjson } else { FormatKind::Json })
@@ -43,7 +43,7 @@ pub(super) fn keys(text: &str) -> Vec<String> {
     keys.into_iter().collect()
 }
 
-/// Whether the text starts with an object or array that ends with a line, or that the sample cuts off.
+/// Whether the text starts with an object or array that ends at a line end, or is truncated by the sample.
 fn starts_with_document(text: &str) -> bool {
     if !text.starts_with(['{', '[']) {
         return false;
@@ -63,7 +63,7 @@ fn is_comment(text: &str) -> bool {
     text.starts_with("//") || text.starts_with("/*") || text.starts_with('#')
 }
 
-/// What a text is that looks like JSON, but is not read as JSON.
+/// Identifies text that looks like JSON but is not read as JSON.
 pub(super) fn unfit(text: &str) -> Option<NonTabular> {
     const COMMENTED: NonTabular =
         NonTabular::new("JSON with comments", "remove the comments, which JSON does not allow");

@@ -1,15 +1,14 @@
-//! The look at a file before it is read: which format and options its first bytes call for.
+//! Format detection: chooses a file's format and options from its first bytes.
 //!
-//! Comes in: the name and the first bytes of a file, and what the user has said of its format, which always holds.
-//! Goes out: a [`FileFormat`] that reads the file, with the options that differ from the defaults set, how sure it
-//! is, and why. Pure: no I/O, no clock. It guesses options, never values: what may be read in two ways (`01/02/2024`)
-//! is left as it is, with a note that names the option.
+//! Takes the file's name, its first bytes, and the options that the user set, which always take precedence. Returns a
+//! [`FileFormat`] with the non-default options set, a confidence level and the reasons. It is pure: no I/O and no clock. It
+//! guesses options but never values: an ambiguous value (`01/02/2024`) is left unchanged, with a note that names the option.
 //!
-//! `content` detects formats, codecs and encodings; `json` and `delimited` handle the two kinds of text. For delimited
-//! text, `separators` (with `spaces` and `escapes`) tries separators and quotes on the first records, `table_top` and
-//! `title` find the table's first record and whether it is a header, `values` looks at decimal commas and the order of
-//! dates, and `guesses` reports what is uncertain. `unfit` names text that is not a table. `difference` finds the option
-//! that a failed statement should have set.
+//! `content` detects formats, codecs and encodings. `json` and `delimited` handle the two kinds of text. For delimited text,
+//! `separators` (with `spaces` and `escapes`) tries delimiters and quotes on the first records, `table_top` and `title` find
+//! the table's first record and whether it is a header, `values` detects decimal commas and date order, and `guesses` reports
+//! what is uncertain. `non_tabular` identifies text that is not a table. `difference` finds the option that a failed statement
+//! should have set.
 
 mod cells;
 mod content;
@@ -32,43 +31,42 @@ pub use non_tabular::NonTabular;
 use stevedore_types::Result;
 use stevedore_types::file_format::{Compression, FileFormat, FormatKind};
 
-/// Bytes of a file that are worth looking at.
+/// The number of leading bytes of a file that detection uses.
 pub const HEAD_BYTES: usize = 256 << 10;
-/// Records that are looked at.
+/// The maximum number of records that are examined.
 const MAX_RECORDS: usize = 1000;
-/// Bytes of a file that [`detect_briefly`] needs.
+/// The number of leading bytes that [`detect_briefly`] needs.
 pub const BRIEF_HEAD_BYTES: usize = 16 << 10;
-/// Bytes of delimited text that [`detect_briefly`] tries first.
+/// The number of bytes of delimited text that [`detect_briefly`] tries first.
 const BRIEF_TEXT_BYTES: usize = 2 << 10;
-/// Records from which [`detect_briefly`] draws a conclusion.
+/// The number of records that [`detect_briefly`] needs for a conclusion.
 const BRIEF_RECORDS: usize = 5;
-/// Fields that [`Detection::first_record`] keeps.
+/// The number of fields that [`Detection::first_record`] keeps.
 const MAX_REPORTED_FIELDS: usize = 64;
 
 /// The first bytes of a file.
 #[derive(Debug, Clone, Copy)]
 pub struct Head<'a> {
-    /// The file's name: its extension says the codecs that have no mark, and breaks ties.
+    /// The file name. Its extension identifies codecs without magic bytes, and breaks ties.
     pub name: &'a str,
-    /// [`HEAD_BYTES`] of them at the most.
+    /// At most [`HEAD_BYTES`].
     pub bytes: &'a [u8],
-    /// Whether nothing follows.
+    /// Whether `bytes` is the whole file.
     pub is_whole: bool,
 }
 
-/// How sure a look is.
+/// How certain a detection result is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Confidence {
-    /// Another reading is nearly as good.
+    /// Another interpretation is nearly as good.
     Unsure,
-    /// Nothing speaks against it.
+    /// Nothing contradicts the result.
     Likely,
-    /// The bytes say it, or every record does.
+    /// The magic bytes or every record confirm the result.
     Sure,
 }
 
 impl Confidence {
-    /// In one word.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Unsure => "unsure",
@@ -81,16 +79,15 @@ impl Confidence {
 /// Whether the first record of a table names its columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FoundHeader {
-    /// It is data, or the format has no header.
+    /// The first record is data, or the format has no header.
     No,
-    /// All is text, and it has the form of names.
+    /// All values are text, and the first record looks like names.
     Likely,
-    /// Below it are values of other kinds, or the user says so.
+    /// The values below it have other types, or the user declared a header.
     Yes,
 }
 
 impl FoundHeader {
-    /// In one word.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::No => "no",
@@ -100,34 +97,32 @@ impl FoundHeader {
     }
 }
 
-/// What was found.
+/// The result of format detection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SniffResult {
-    /// The format; the options that were found are among its explicit ones.
+    /// The detected format. Detected options are marked as explicit.
     pub format: FileFormat,
-    /// How sure it is.
     pub confidence: Confidence,
-    /// Whether there is a header.
     pub header: FoundHeader,
-    /// Why.
+    /// The evidence for the result.
     pub reasons: Vec<String>,
-    /// The encoding that bytes look like which are no text in that of the format.
+    /// The likely encoding, if some bytes are invalid in the format's encoding.
     pub likely_encoding: Option<&'static str>,
-    /// Records of data that were seen, without the header; 0 for formats that are not text.
+    /// The number of data records seen, excluding the header. 0 for non-text formats.
     pub records: usize,
-    /// What the user should know: values that could be read in another way, with the option for it.
+    /// Notes for the user about ambiguous values, each with the option that changes how they are read.
     pub notes: Vec<String>,
 }
 
-/// A [`SniffResult`], with what is needed to compare a file with others.
+/// A [`SniffResult`] plus the details needed to compare a file with others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Detection {
-    /// The format.
     pub look: SniffResult,
-    /// The first 64 fields of the first record that is not skipped, header or not; for JSON, the keys of the first objects.
+    /// The first 64 fields of the first record that is not skipped, whether or not it is a header. For JSON, the keys of the
+    /// first objects.
     pub first_record: Vec<String>,
-    /// The number of these fields or keys; 0 without records, and for formats that are not text.
+    /// The total number of those fields or keys. 0 if there are no records, and for non-text formats.
     pub fields: usize,
     /// What the text is, if it is not a table.
     pub unfit: Option<NonTabular>,
@@ -148,7 +143,7 @@ impl From<SniffResult> for Detection {
     }
 }
 
-/// An option of a format as SQL: `FIELD_DELIMITER = '\t'`.
+/// Formats an option as SQL: `FIELD_DELIMITER = '\t'`.
 fn option_text(format: &FileFormat, option: &str) -> String {
     let text = FileFormat { explicit: vec![option.to_owned()], ..format.clone() }.to_string();
     text.find(option).map_or(String::new(), |at| text[at..].to_owned())
@@ -165,11 +160,11 @@ fn says(format: &FileFormat, option: &str) -> bool {
     format.explicit.iter().any(|set| set == option)
 }
 
-/// Looks at a file. What `asked` has set stays as it is; `None` leaves all open.
+/// Detects the format of a file. Options set in `asked` are kept. With `None`, everything is detected.
 ///
 /// # Errors
-/// Bad data for a file that is not a table, saying what it is; a damaged stream. Any text is accepted as the format
-/// that is `asked` for.
+/// Bad data if the stream is damaged, or if the file is not a table; the error says what it is. Any text is accepted if a
+/// format is `asked` for.
 pub fn sniff(head: Head<'_>, asked: Option<&FileFormat>) -> Result<SniffResult> {
     let found = detect(head, asked)?;
     match found.unfit {
@@ -178,10 +173,10 @@ pub fn sniff(head: Head<'_>, asked: Option<&FileFormat>) -> Result<SniffResult> 
     }
 }
 
-/// As [`sniff`], but text that is not a table is reported in the result.
+/// Like [`sniff`], but non-tabular text is reported in the result.
 ///
 /// # Errors
-/// Bad data for documents and archives, and for a damaged stream.
+/// Bad data for documents, archives and damaged streams.
 pub fn detect(head: Head<'_>, asked: Option<&FileFormat>) -> Result<Detection> {
     match content::content(head.name, head.bytes, head.is_whole, asked)? {
         Content::Columnar(kind) => {
@@ -191,8 +186,8 @@ pub fn detect(head: Head<'_>, asked: Option<&FileFormat>) -> Result<Detection> {
     }
 }
 
-/// As [`detect`], from as little text as possible: for checking many files against one format. `None` if `head` is too
-/// short for a conclusion.
+/// Like [`detect`], but reads as little text as possible, for checking many files against one format. Returns `None` if `head`
+/// is too short for a conclusion.
 pub fn detect_briefly(head: Head<'_>, asked: &FileFormat) -> Option<Detection> {
     let Content::Text(text) = content::content(head.name, head.bytes, head.is_whole, Some(asked)).ok()?
     else {
@@ -207,7 +202,7 @@ pub fn detect_briefly(head: Head<'_>, asked: &FileFormat) -> Option<Detection> {
     })
 }
 
-/// A format that the first bytes leave no doubt about.
+/// Builds the result for a format that the first bytes identify with certainty.
 fn certain(kind: FormatKind, asked: Option<&FileFormat>, reason: String, records: usize) -> SniffResult {
     SniffResult {
         format: asked
@@ -238,7 +233,7 @@ fn of_text(head: &Head<'_>, text: &Text, asked: Option<&FileFormat>) -> Detectio
     found
 }
 
-/// Codec and encoding, where the defaults do not find them.
+/// Sets the codec and encoding if the defaults would not find them.
 fn packing(look: &mut SniffResult, head: &Head<'_>, text: &Text) {
     if text.codec != Compression::Auto.resolve(head.name) && !says(&look.format, "COMPRESSION") {
         look.format.compression = text.codec;

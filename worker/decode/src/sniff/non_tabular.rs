@@ -1,5 +1,5 @@
-//! Text that is not a table. Any text can be read as CSV with one column, so what it is has to be recognized: markup,
-//! binary data, aligned columns, logs. A list of ids, names or sentences is none of these.
+//! Recognizes text that is not a table: markup, binary data, aligned columns and logs. This is needed because any text can be
+//! read as one-column CSV. A list of IDs, names or sentences still counts as a table.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -14,18 +14,18 @@ use super::separators::usual_width;
 use super::title::is_typed;
 use super::{FoundHeader, json};
 
-/// Lines that are examined.
+/// The maximum number of lines that are examined.
 const MAX_LINES: usize = 200;
-/// Characters that are examined for binary data and closing tags.
+/// The maximum number of characters that are examined for binary data and closing tags.
 const MAX_CHARS: usize = 16 << 10;
 const EXPORT: &str = "export the data as CSV or JSON";
 
-/// What a text is instead of a table, and what to do about it.
+/// A description of non-tabular text, with a remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NonTabular {
     what: &'static str,
     remedy: &'static str,
-    /// Whether its lines are worth loading as they are.
+    /// Whether loading it as whole lines is useful.
     has_useful_lines: bool,
 }
 
@@ -38,7 +38,7 @@ impl NonTabular {
         Self { what, remedy, has_useful_lines: true }
     }
 
-    /// The error of such a file.
+    /// The error for such a file.
     pub fn error(&self) -> Error {
         Error::bad_data(format!("it is {}, not tabular data", self.what)).hint(self.hint())
     }
@@ -56,8 +56,8 @@ impl fmt::Display for NonTabular {
     }
 }
 
-/// What `text` is, unless it is a table. `table` has its records in `format`. `is_malformed`: its bytes were not valid in the
-/// stated encoding, or in UTF-8.
+/// Identifies `text`, or returns `None` if it is a table. `table` holds its records as parsed with `format`. `is_malformed`
+/// means that its bytes were invalid in the stated encoding, or in UTF-8.
 pub(super) fn unfit(
     text: &str,
     is_malformed: bool,
@@ -255,10 +255,10 @@ fn is_aligned(lines: &[&str]) -> bool {
     edges.values().any(|count| *count >= 2 && 10 * count >= 6 * lines.len())
 }
 
-/// The usual delimiter that the most values of the first column contain, and their share.
+/// Returns the common delimiter that occurs in the most values of the first column, and the fraction of such values.
 pub(super) fn stray_delimiter(table: &[Record<'_>]) -> Option<(&'static str, f64)> {
     let share = |delimiter: &'static str| {
-        // Before a space it is punctuation.
+        // A delimiter followed by a space is punctuation.
         let separates = |text: &str| text.split(delimiter).skip(1).any(|rest| !rest.starts_with(' '));
         let cells = table.iter().filter_map(|record| record.cells.first());
         let count = cells.filter(|cell| !cell.is_quoted() && separates(&cell.text())).count();

@@ -1,4 +1,4 @@
-//! The first records of a text under some format, with what shows whether that format is right.
+//! Parses the first records of a text with a candidate format, and collects evidence on whether that format is right.
 
 use std::borrow::Cow;
 
@@ -7,13 +7,12 @@ use stevedore_types::file_format::FileFormat;
 use crate::csv::dialect::{Dialect, Ending};
 use crate::errors::cut;
 
-/// Line ends within one record, after which its quote is none that opens a field.
+/// If a record has more line breaks than this, its quote is assumed not to open a field.
 const MAX_INNER_LINES: u64 = 200;
 
-/// A field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Cell<'a> {
-    /// As it stands, quotes included, white space around it left out.
+    /// The raw text, including quotes but without surrounding whitespace.
     raw: &'a str,
     quote: Option<char>,
     /// Whether a backslash escapes quotes.
@@ -25,11 +24,11 @@ impl<'a> Cell<'a> {
         Self { raw: raw.trim_matches(|c: char| c.is_ascii_whitespace()), quote, has_escapes }
     }
 
-    /// The text within quotes, if the whole field stands in them.
+    /// The text between the quotes, if the whole field is quoted.
     fn inner(self) -> Option<&'a str> {
         let quote = self.quote?;
         let inner = self.raw.strip_prefix(quote)?.strip_suffix(quote)?;
-        // Quotes inside are doubled or escaped; others show that the field ended before.
+        // Inner quotes must be doubled or escaped. Any other quote means that the field ended earlier.
         let mut lone = inner.replace(&format!("{quote}{quote}"), "");
         if self.has_escapes {
             lone = lone.replace(&format!("\\{quote}"), "");
@@ -37,17 +36,16 @@ impl<'a> Cell<'a> {
         (!lone.contains(quote)).then_some(inner)
     }
 
-    /// Whether it stands in quotes.
     pub(super) fn is_quoted(self) -> bool {
         self.inner().is_some()
     }
 
-    /// Whether a quote stands where no field begins or ends with it.
+    /// Whether the field has a quote that neither opens nor closes it.
     pub(super) fn is_broken(self) -> bool {
         self.quote.is_some_and(|quote| self.raw.starts_with(quote) && self.inner().is_none())
     }
 
-    /// What it says, without quotes.
+    /// The content without quotes.
     pub(super) fn text(self) -> Cow<'a, str> {
         match (self.inner(), self.quote) {
             (Some(inner), Some(quote)) if inner.contains(quote) => {
@@ -58,16 +56,15 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Whether it holds nothing.
     pub(super) fn is_empty(self) -> bool {
         self.raw.is_empty() || self.inner().is_some_and(str::is_empty)
     }
 }
 
-/// A record that is not empty.
+/// A non-empty record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record<'a> {
-    /// The physical line that it begins in, from 1.
+    /// The 1-based physical line on which it starts.
     pub(super) line: u64,
     pub(super) cells: Vec<Cell<'a>>,
 }
@@ -78,14 +75,14 @@ impl Record<'_> {
         self.cells.iter().filter(|cell| !cell.is_empty()).count()
     }
 
-    /// The fields as a message shows them.
+    /// Formats the fields for a message.
     pub(super) fn shown(&self) -> String {
         let texts: Vec<_> =
             self.cells.iter().filter(|cell| !cell.is_empty()).map(|cell| cell.text()).collect();
         cut(&texts.join(", ")).into_owned()
     }
 
-    /// Fields, where an empty last one does not count: many writers end each line with a separator.
+    /// The number of fields, ignoring an empty last one, because many writers end each line with a delimiter.
     pub(super) fn width(&self) -> usize {
         match self.cells.split_last() {
             Some((last, rest)) if !rest.is_empty() && last.raw.is_empty() => rest.len(),
@@ -94,15 +91,15 @@ impl Record<'_> {
     }
 }
 
-/// The first records, `most` at the most.
+/// The first records of a text, up to a limit.
 #[derive(Debug, Default)]
 pub(super) struct Records<'a> {
     pub(super) records: Vec<Record<'a>>,
-    /// A quoted field does not end where one would expect it.
+    /// Whether a quoted field is not closed where expected.
     pub(super) is_unclosed: bool,
 }
 
-/// Takes the text apart as the decoders do; the last record of a text that goes on is left out.
+/// Splits the text as the decoders do. Drops the last record unless the text is the whole file.
 pub(super) fn records<'a>(format: &FileFormat, text: &'a str, is_whole: bool, most: usize) -> Records<'a> {
     let dialect = Dialect::new(format);
     let (separator, quote) = (dialect.delimiter.len(), dialect.quote.map(char::from));

@@ -1,7 +1,7 @@
-//! Which characters separate fields and quote them.
+//! Detects the field delimiter and quote character.
 //!
-//! Each candidate takes the first records apart. The right one gives records of one width whose cells look like
-//! names and values; a wrong one leaves other separators and halves of quotes in them.
+//! Each candidate is used to split the first records. The right one gives records of equal width whose cells look like names
+//! and values. A wrong one leaves other delimiters and unbalanced quotes in the cells.
 
 use stevedore_types::file_format::FileFormat;
 
@@ -10,28 +10,28 @@ use super::records::{Cell, Record, Records, records};
 use super::table_top::lines_above_header;
 use super::{escapes, spaces};
 
-/// Separators in the order in which they win a tie.
+/// Candidate delimiters, in tie-breaking order.
 const SEPARATORS: &[&str] =
     &[",", "\t", ";", "|", "||", "\u{1}", "\u{1f}", "^", "~", "§", "¦", "::", ":", " "];
-/// These stand in ordinary text as well: they separate only where each record has as many of them.
+/// These also occur in ordinary text, so they count as delimiters only if every record has the same number of them.
 pub(super) const COMMON: &[&str] = &["^", "~", "::", ":", " "];
-/// Text and records that candidates are tried on.
+/// Limits on the bytes and records that candidates are tried on.
 const TRIED_BYTES: usize = 48 << 10;
 const TRIED_RECORDS: usize = 400;
-/// A text without separators is a list of one column. It scores so much.
+/// The score for reading the text as a single column without delimiters.
 const ONE_COLUMN: f64 = 0.08;
 
-/// What separates fields, and how sure that is.
+/// The detected delimiter and how certain it is.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Separation {
     pub(super) format: FileFormat,
-    /// How much better it is than the next one, from 0 (as good) to 1.
+    /// The lead over the next best candidate, from 0 (a tie) to 1.
     pub(super) lead: f64,
-    /// The next best separator, if another one splits the records at all.
+    /// The next best delimiter, if any other one splits the records.
     pub(super) runner_up: Option<String>,
 }
 
-/// The width that most records have, and their share, from 0 to 1.
+/// Returns the most common record width, and the fraction of records that have it.
 pub(super) fn usual_width(records: &[Record<'_>]) -> (usize, f64) {
     let mut widths: Vec<usize> = records.iter().map(Record::width).collect();
     widths.sort_unstable();
@@ -40,7 +40,7 @@ pub(super) fn usual_width(records: &[Record<'_>]) -> (usize, f64) {
     (most.first().copied().unwrap_or_default(), most.len() as f64 / widths.len().max(1) as f64)
 }
 
-/// How much a cell looks like one, from 0 to 1.
+/// Scores how plausible a cell is, from 0 to 1.
 fn looks(cell: Cell<'_>, separator: &str) -> f64 {
     if cell.is_quoted() {
         return 1.0;
@@ -51,19 +51,19 @@ fn looks(cell: Cell<'_>, separator: &str) -> f64 {
     let text = cell.text();
     let holds = |other: &str| other != separator && text.contains(other);
     match class(&text) {
-        // With another separator it is several numbers.
+        // With another delimiter, this would be several numbers.
         Class::Value if holds(";") || holds("\t") || holds("|") => 0.35,
         Class::Value if holds(",") && !is_number_with_commas(&text) => 0.1,
         Class::Text if holds("\t") || holds(";") || holds("|") => 0.1,
         Class::Text if text.contains('"') => 0.4,
-        // Quotes of the other kind around a whole field.
+        // The whole field is enclosed in the other kind of quotes.
         Class::Text if text.len() > 2 && text.starts_with('\'') && text.ends_with('\'') => 0.9,
         Class::Text if text.contains(',') && !text.contains(", ") => 0.5,
         _ => 1.0,
     }
 }
 
-/// Whether what a common character separates are values, and not the words of a text or the parts of a time.
+/// Whether a common character separates values, as opposed to words in prose or the parts of a time.
 pub(super) fn separates_values(records: &[Record<'_>], width: usize, separator: &str) -> bool {
     let cells = || {
         records.iter().flat_map(|record| &record.cells).filter(|cell| class(&cell.text()) != Class::Missing)
@@ -89,7 +89,7 @@ fn is_number_with_commas(text: &str) -> bool {
     amount.chars().all(|c| c.is_ascii_digit() || matches!(c, ',' | '.' | ' ' | '\u{a0}' | '\u{202f}'))
 }
 
-/// From 0 to 1.
+/// Scores a candidate from 0 to 1.
 fn score(found: &Records<'_>, separator: &str) -> f64 {
     let titles = lines_above_header(&found.records).filter(|_| !COMMON.contains(&separator));
     let records = &found.records[titles.unwrap_or(0)..];
@@ -110,7 +110,7 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
     let mut widths: Vec<usize> = records.iter().map(Record::width).collect();
     widths.sort_unstable();
     widths.dedup();
-    // Each further width costs, the more so the more records have it.
+    // Each additional width lowers the score, and more so if many records have it.
     let pattern = share / (1.0 + (widths.len() as f64 - 1.0) * (1.0 - share) * 2.0);
     let breadth = (width as f64 - 1.0) / width as f64;
     let (mut cells, mut good) = (0.0, 0.0);
@@ -121,7 +121,7 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
         }
     }
     let unclosed = if found.is_unclosed { 0.3 } else { 1.0 };
-    // The first record is the header, or a title that has no separators at all.
+    // The first record is the header, or a title without any delimiters.
     let first = match records.first().is_some_and(|first| first.width() == width) {
         true if titles.is_none() => 1.0,
         _ => 0.4,
@@ -130,11 +130,11 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
     pattern * breadth * (good / cells) * unclosed * common * first
 }
 
-/// The quotes that a text may have, with whether a backslash escapes them and whether white space stands before them.
+/// Returns the quoting variants to try: the quote character, whether a backslash escapes it, and whether whitespace precedes it.
 fn quoting(format: &FileFormat, text: &str, separator: &str) -> Vec<FileFormat> {
     let says = |option: &str| format.explicit.iter().any(|set| set == option);
     let mut quotes = vec![format.quote];
-    // An apostrophe alone opens no field.
+    // A lone apostrophe does not open a field.
     let opens = |quote: char| {
         let within = text.matches(&format!("{separator}{quote}")).count();
         usize::from(text.starts_with(quote)) + within + text.matches(&format!("\n{quote}")).count() > 1
@@ -170,7 +170,7 @@ fn quoting(format: &FileFormat, text: &str, separator: &str) -> Vec<FileFormat> 
     formats
 }
 
-/// Finds the separator and the quotes; those that `format` has set stay.
+/// Detects the delimiter and quoting. Options that are set in `format` are kept.
 pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Separation {
     let end =
         text.char_indices().map(|(at, _)| at).take_while(|at| *at <= TRIED_BYTES).last().unwrap_or_default();
@@ -180,7 +180,7 @@ pub(super) fn separation(format: &FileFormat, text: &str, is_whole: bool) -> Sep
     let separators = if is_set { &own[..] } else { SEPARATORS };
     let mut best: Option<(f64, FileFormat)> = None;
     let (mut next, mut runner_up): (f64, _) = (0.0, None);
-    // `a||b` has one separator of two characters, not an empty field.
+    // `a||b` has one two-character delimiter, not an empty field.
     let is_half = |separator: &str| {
         let doubled = separator.repeat(2);
         separators.contains(&doubled.as_str())

@@ -1,11 +1,11 @@
-//! Text with spaces: the fields of a log, or the words of one value.
+//! Decides whether spaces separate the fields of a log or the words of one value.
 
 use super::cells::{Class, class, is_date_word};
 use super::records::Record;
 use super::separators::{separates_values, usual_width};
 use super::table_top::{FirstRecord, first_record};
 
-/// Fields from which on a line is unlikely to be a phrase that happens to have numbers.
+/// A line with at least this many fields is unlikely to be a phrase that happens to contain numbers.
 const LOG_FIELDS: usize = 6;
 
 fn most<'a>(records: &[Record<'a>], test: impl Fn(&Record<'a>) -> bool) -> bool {

@@ -1,4 +1,4 @@
-//! Where the table begins in a text, and whether its first record names the columns.
+//! Finds where the table starts in a text, and whether its first record is a header.
 
 use std::borrow::Cow;
 
@@ -6,19 +6,19 @@ use super::cells::{Class, class};
 use super::records::Record;
 use super::separators::usual_width;
 
-/// The longest name of a column where nothing but its form says that it is one.
+/// The maximum length of a column name that is recognized only by its appearance.
 const MAX_NAME: usize = 48;
-/// The longest one where the values below are of another kind: questions of a survey.
+/// The maximum length of a column name above values of another type, such as a survey question.
 const MAX_QUESTION: usize = 512;
 
-/// What the first record of a table is, and why.
+/// The classification of a table's first record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FirstRecord {
-    /// Below it are values where it has words.
+    /// It has words in columns that have typed values below.
     NamesAboveValues,
-    /// Everything is text; it has distinct, short names.
+    /// All values are text, and it has short, distinct names.
     NamesByForm,
-    /// It has values itself, or repeats below.
+    /// It has typed values itself, or its values recur below.
     Data,
 }
 
@@ -31,7 +31,7 @@ pub(super) fn lines_above_header(records: &[Record<'_>]) -> Option<usize> {
     (is_table && first_record(names, below) == FirstRecord::NamesAboveValues).then_some(lines)
 }
 
-/// The position of the first record that has the table's shape. Those above it may be titles, or sparse rows.
+/// Returns the index of the first record that has the table's shape. Earlier ones may be titles or sparse rows.
 pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
     if let Some(lines) = lines_above_header(records) {
         return lines;
@@ -42,7 +42,7 @@ pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
     }
     let is_above = |record: &Record<'_>| record.width() <= width / 2 || (width >= 3 && record.filled() <= 1);
     let first = records.iter().take_while(|record| is_above(record)).count();
-    // Longer notes stand above names that have values below them.
+    // Longer notes may precede a header that has typed values below it.
     let full = records.iter().take_while(|record| record.cells.len() < width).count();
     let below = records.get(full + 1..).unwrap_or_default();
     if full > first
@@ -50,9 +50,9 @@ pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
     {
         return full;
     }
-    // A table has more than a title.
+    // A table cannot consist of titles only.
     let first = if first == records.len() { 0 } else { first };
-    // Names of groups (`Prices,,,Stock,`) stand above the names.
+    // Group labels (`Prices,,,Stock,`) may precede the header.
     if let [groups, names, below @ ..] = records.get(first..).unwrap_or_default()
         && 2 * groups.filled() <= width
         && names.filled() == width
@@ -63,12 +63,12 @@ pub(super) fn first_of_table(records: &[Record<'_>]) -> usize {
     first
 }
 
-/// The text of a cell by its place.
+/// The text of the cell in `column`.
 pub(super) fn text<'a>(record: &Record<'a>, column: usize) -> Cow<'a, str> {
     record.cells.get(column).map(|cell| cell.text()).unwrap_or_default()
 }
 
-/// A word for a column, whatever is below it; also `#`, `%` and `+-`.
+/// Whether the text could be a column name, regardless of the values below. This includes `#`, `%` and `+-`.
 pub(super) fn may_be_name(text: &str) -> bool {
     let is_number = |word: &str| word.contains('.') && word.parse::<f64>().is_ok();
     class(text) == Class::Text
@@ -77,7 +77,7 @@ pub(super) fn may_be_name(text: &str) -> bool {
         && !(text.starts_with('#') && text.ends_with(['!', '?']))
 }
 
-/// A short word or a few.
+/// Whether the text is one or a few short words.
 fn is_name_by_form(text: &str) -> bool {
     may_be_name(text)
         && text.chars().count() <= MAX_NAME
@@ -87,7 +87,7 @@ fn is_name_by_form(text: &str) -> bool {
         && !text.trim_end().ends_with(['.', '!', ','])
 }
 
-/// Letters and digits as `A` and `9`: `SKU-12` is `AAA-99`.
+/// Replaces letters with `A` and digits with `9`: `SKU-12` becomes `AAA-99`.
 fn shape(text: &str) -> String {
     let kind = |c: char| match c {
         c if c.is_numeric() => '9',
@@ -97,15 +97,15 @@ fn shape(text: &str) -> String {
     text.chars().map(kind).collect()
 }
 
-/// The numbers of a record, in order; `None` where another value stands among them.
+/// Returns the numbers of a record in order, or `None` if it also has a typed value that is not a number.
 fn numbers(texts: &[Cow<'_, str>]) -> Option<Vec<f64>> {
     let values =
         texts.iter().filter(|text| matches!(class(text), Class::Value | Class::Boolean | Class::Missing));
     values.map(|text| text.trim().parse().ok()).collect()
 }
 
-/// Whether numbers label the columns, as in statistics: years that follow each other (`Country,2019,2020`), a scale that
-/// rises, or the places that some tools write for columns without names (`,0,1,2`). Such numbers are unlike those below.
+/// Whether numbers label the columns, as in statistical tables: consecutive years (`Country,2019,2020`), an increasing scale,
+/// or the indexes that some tools write for unnamed columns (`,0,1,2`). Such numbers differ from those below.
 fn are_labels(first: &[Cow<'_, str>], below: &[&Record<'_>]) -> bool {
     let Some(labels) = numbers(first).filter(|labels| !labels.is_empty()) else { return false };
     let rises = |numbers: &[f64]| numbers.windows(2).all(|pair| pair[0] < pair[1]);
@@ -129,11 +129,11 @@ fn are_labels(first: &[Cow<'_, str>], below: &[&Record<'_>]) -> bool {
     are_places || has_name && are_scale
 }
 
-/// Tells names from data.
+/// Decides whether the first record is a header or data.
 pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRecord {
     let texts: Vec<Cow<'_, str>> = first.cells.iter().map(|cell| cell.text()).collect();
     let names: Vec<&str> = texts.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).collect();
-    // An index has no name, and an empty last field is none.
+    // Allow two empty names: one for an index column and one for a trailing delimiter.
     if names.is_empty() || texts.len() - names.len() > 2 && names.len() < texts.len().div_ceil(2) {
         return FirstRecord::Data;
     }
@@ -141,14 +141,14 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
     if texts.len() >= 3 && names.len() == 1 && !texts[0].trim().is_empty() {
         return FirstRecord::Data;
     }
-    // Files that were put together repeat their header.
+    // Concatenated files repeat their header.
     let below: Vec<&Record<'_>> = below.iter().filter(|record| record.cells != first.cells).collect();
     let text_names = names.iter().filter(|name| may_be_name(name)).count();
     let is_quoted = |record: &Record<'_>| {
         let mut cells = record.cells.iter().filter(|cell| !cell.is_empty());
         cells.all(|cell| cell.is_quoted())
     };
-    // Tools that quote text alone say by it that the first record is text.
+    // Some tools quote only strings, so the quotes show that the first record is text.
     let quoted_alone = is_quoted(first) && !below.is_empty() && !below.iter().any(|record| is_quoted(record));
     if quoted_alone || are_labels(&texts, &below) {
         return FirstRecord::NamesAboveValues;
@@ -178,7 +178,7 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
         return FirstRecord::Data;
     }
     if below.is_empty() {
-        // A line alone is a header if its words are written as programs write names.
+        // A single line is a header if its words look like identifiers.
         let is_plain =
             |name: &&str| name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | ' ' | '.'));
         let is_identifier = |name: &&str| name.starts_with(|c: char| c.is_lowercase() || c == '_');
@@ -197,7 +197,7 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
         let stands_below = values.contains(&own);
         values.sort_unstable();
         values.dedup();
-        // A word that stands below once, among words that all differ, is chance: the language «English».
+        // One recurrence among otherwise distinct words is a coincidence, as with the language "English".
         let repeats = stands_below && (values.len() < count || count < 4);
         let own_shape = shape(own);
         let is_code = own_shape.contains('9') && others.iter().all(|other| shape(other.trim()) == own_shape);
@@ -206,7 +206,7 @@ pub(super) fn first_record(first: &Record<'_>, below: &[Record<'_>]) -> FirstRec
     if looks_like_below { FirstRecord::Data } else { FirstRecord::NamesByForm }
 }
 
-/// What the cells of a record say.
+/// The text of each cell of a record.
 fn own_texts<'a>(record: &Record<'a>) -> Vec<Cow<'a, str>> {
     record.cells.iter().map(|cell| cell.text()).collect()
 }

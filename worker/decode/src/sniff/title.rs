@@ -1,5 +1,5 @@
-//! Title lines above a table. A line is skipped only if it cannot be a row: a header follows it, or it has words where
-//! its column has numbers or dates.
+//! Detects title lines above a table. A line is skipped only if it cannot be a row: a header follows it, or it has words in a
+//! column of numbers or dates.
 
 use super::cells::{Class, class};
 use super::records::Record;
@@ -31,8 +31,8 @@ const USUAL_NAMES: &[&str] = &[
     "value",
 ];
 
-/// How many of the first records are titles. `has_header`: the user has stated that there is one. `is_prose`: the
-/// delimiters may be punctuation, so a line without any is nothing special.
+/// Returns the number of leading records that are titles. `has_header` means that the user declared a header. `is_prose` means
+/// that the delimiters may be punctuation, so a line without them is not significant.
 pub(super) fn records(records: &[Record<'_>], has_header: bool, is_prose: bool) -> usize {
     let (above, table) = records.split_at(first_of_table(records));
     let (Some(last), Some((top, below))) = (above.last(), table.split_first()) else { return 0 };
@@ -54,7 +54,7 @@ pub(super) fn records(records: &[Record<'_>], has_header: bool, is_prose: bool) 
     skippable.enumerate().filter(|(_, record)| record.filled() > 0).last().map_or(0, |(at, _)| at + 1)
 }
 
-/// Whether some field is text.
+/// Whether any field is text.
 pub(super) fn has_words(record: &Record<'_>) -> bool {
     record.cells.iter().any(|cell| class(&cell.text()) == Class::Text)
 }
@@ -75,7 +75,7 @@ fn cannot_be_data(record: &Record<'_>, table: &[Record<'_>]) -> bool {
             return false;
         }
         if is_typed(table, column) {
-            // One word may be a code among numbers.
+            // A single word may be a code among numbers.
             return words(&own) > 1
                 || own.ends_with(':')
                 || has_no_delimiter && !own.contains(char::is_numeric);

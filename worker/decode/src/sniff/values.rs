@@ -1,4 +1,4 @@
-//! Decimal commas, the order of dates, and words for «no value»: what the columns of a table show together.
+//! Detects decimal commas, date order and missing-value markers from all columns of a table.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -10,32 +10,32 @@ use super::records::Record;
 use super::{says, set};
 use crate::parse::notation::{self, Notation};
 
-/// What a column's values have in common.
+/// Statistics of a column's values.
 #[derive(Debug, Default)]
 struct Column {
     values: usize,
     texts: usize,
-    /// Numbers whose comma begins the fraction.
+    /// Numbers with a decimal comma.
     decimal_commas: usize,
-    /// Numbers whose comma may be either.
+    /// Numbers whose comma could be a decimal or thousands separator.
     either_commas: usize,
-    /// Numbers whose point begins the fraction.
+    /// Numbers with a decimal point.
     decimal_points: usize,
-    /// Numbers whose point may be that of thousands: `1.840`.
+    /// Numbers whose point could be a thousands separator: `1.840`.
     either_points: usize,
-    /// Whole numbers without any separator.
+    /// Integers without any separator.
     whole: usize,
     /// Dates that end with their year.
     dates: usize,
-    /// Those of them with points, which nobody writes after a month.
+    /// Such dates separated by dots, a style that is never used with the month first.
     dates_with_points: usize,
-    /// The first of them with a year of two digits.
+    /// The first such date with a two-digit year.
     short_year: Option<String>,
-    /// Those of them that may as well start with the year: `24-12-25`.
+    /// Such dates that could also start with the year: `24-12-25`.
     maybe_year_first: usize,
     first_above_12: bool,
     second_above_12: bool,
-    /// Words for «no value».
+    /// Missing-value markers.
     missing: BTreeSet<String>,
 }
 
@@ -86,7 +86,7 @@ impl Column {
         self.texts == 0 && self.decimal_commas > 0 && self.decimal_points == 0
     }
 
-    /// Counts of a country whose comma is decimal: `250`, `1.840`.
+    /// Whether the column has integers as written in a decimal-comma locale: `250`, `1.840`.
     fn is_of_thousands(&self) -> bool {
         self.texts == 0 && self.either_points > 0 && self.whole > 0 && self.decimal_points == 0
     }
@@ -99,7 +99,7 @@ impl Column {
     }
 }
 
-/// Sets DECIMAL_SEPARATOR and DATE_ORDER where the columns agree; notes what they leave open.
+/// Sets DECIMAL_SEPARATOR and DATE_ORDER if the columns agree, and adds notes for ambiguous cases.
 pub(super) fn number_and_date_options(
     format: &mut FileFormat,
     table: &[Record<'_>],
@@ -186,7 +186,7 @@ pub(super) fn number_and_date_options(
     }
 }
 
-/// The value that keeps a column from being one of numbers or dates, as most of the others are.
+/// Returns the first value that is not a number or date, if most values in the column are.
 fn odd_one(table: &[Record<'_>], place: usize, notation: Notation) -> Option<String> {
     let (mut read, mut others, mut first) = (0, 0, None);
     for cell in table.iter().filter_map(|record| record.cells.get(place)) {

@@ -16,7 +16,7 @@ use crate::findings::Finding;
 use crate::spec::DecodeSpec;
 use crate::text::{BlockDecoder, EachBatch};
 
-/// Fields whose offsets are held at once: they stay in the cache while their columns are parsed.
+/// The number of field offsets held at once, small enough to stay in the cache while their columns are parsed.
 const FIELD_BATCH_SIZE: usize = 1 << 15;
 
 /// Decodes blocks of CSV or TSV.
@@ -25,17 +25,17 @@ pub(crate) struct CsvDecoder {
     plan: BatchPlan,
     dialect: Dialect,
     fields: FieldRules,
-    /// Of files without a header.
+    /// The layout for files without a header.
     places: Option<Arc<Layout>>,
-    /// Of the header that was seen last: those of one load are mostly alike.
+    /// The most recent header and its layout. The files of a load usually have the same header.
     by_header: Mutex<Option<(Arc<Header>, Arc<Layout>)>>,
 }
 
 impl CsvDecoder {
-    /// A decoder for a specification.
+    /// Creates a decoder for a spec.
     ///
     /// # Errors
-    /// Invalid input for columns that cannot be found and for a time zone that does not exist.
+    /// Invalid input for columns that cannot be located, or for an unknown time zone.
     pub(crate) fn new(spec: Arc<DecodeSpec>) -> Result<Self> {
         let format = &spec.format;
         Ok(Self {
@@ -47,7 +47,7 @@ impl CsvDecoder {
         })
     }
 
-    /// Where the columns are in a file; `None` where it has no record.
+    /// Returns the column layout of a file, or `None` if it has no records.
     fn layout(&self, header: Option<&Arc<Header>>) -> Result<Option<Arc<Layout>>> {
         let (None, Some(header)) = (&self.places, header) else { return Ok(self.places.clone()) };
         let seen = || self.by_header.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,9 @@
-//! Small files decoded as one text: builders, arrays and batches cost by the batch, and a file of a hundred rows is mostly that.
+//! Decodes many small files as one text. Builders, arrays and batches have a fixed cost per batch, which dominates for a file
+//! of a hundred rows.
 //!
-//! Blocks of whole records decode alike wherever they stand. What is not known beforehand is whether a file ends with a whole
-//! record: an open quote would go on in the next one. So the rows count only if each file's first one begins on its first line.
+//! Whole records decode the same way in any position. But it is not known in advance whether a file ends with a complete
+//! record: an open quote would continue into the next file. So the result is used only if each file's first row starts on that
+//! file's first line.
 
 use bytes::Bytes;
 use stevedore_types::error::Error;
@@ -13,7 +15,7 @@ use crate::csv::header::Header;
 use crate::spec::{DecodedBatch, JoinedRows};
 
 impl TextInput {
-    /// The records of a whole file, if they can be read and are one block.
+    /// Returns the records of a whole file, if it is readable and fits in one block.
     pub fn only_block(mut self, file: &Bytes) -> Option<TextBlock> {
         let mut only = None;
         let mut take = |block| match only.replace(block) {
@@ -25,8 +27,9 @@ impl TextInput {
     }
 }
 
-/// Decodes files of one block each into `most_bytes` of memory, about. `None`: they have to be decoded one by one, which also
-/// tells what is wrong with one. That is so as well if a file's first row has no value, since it may lack all wanted fields.
+/// Decodes single-block files together, using about `most_bytes` of memory. Returns `None` if they must be decoded separately,
+/// which also reports each file's errors. That includes a file whose first row has no values, because it may lack all requested
+/// fields.
 pub fn decode_joined(
     decoder: &dyn BlockDecoder,
     format: &FileFormat,
@@ -52,7 +55,7 @@ pub fn decode_joined(
     first_lines.next().is_none().then_some(JoinedRows { batches, rows })
 }
 
-/// One block of all files, and the line in it that each begins on.
+/// Concatenates the files into one block, and also returns the line on which each file starts.
 fn join(format: &FileFormat, files: &[TextBlock]) -> Option<(TextBlock, Vec<u64>)> {
     let delimiter = match format.kind {
         FormatKind::Csv | FormatKind::Tsv => format.record_delimiter.as_bytes(),
@@ -70,7 +73,7 @@ fn join(format: &FileFormat, files: &[TextBlock]) -> Option<(TextBlock, Vec<u64>
         }
         match text.last() {
             last if last.is_none() || last == delimiter.last() => {}
-            // It would become a part of the delimiter.
+            // The `\r` would become part of the record delimiter.
             Some(b'\r') => return None,
             _ => text.extend_from_slice(delimiter),
         }

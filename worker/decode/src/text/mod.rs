@@ -1,9 +1,9 @@
-//! Text files end to end: stored bytes in, blocks and batches out.
+//! The pipeline for text files, from stored bytes to blocks and batches.
 //!
-//! One task a file drives a [`TextInput`] (decompress, transcode, cut); the blocks that it hands out are
-//! decoded by a [`BlockDecoder`] on any thread, in any order; put back in file order, their batches get the
-//! row numbers of the file from [`RowNumbering`]. Nothing here waits or does I/O. Bad rows are in the
-//! batches; an error means that the file cannot be read on.
+//! One task per file drives a [`TextInput`], which decompresses, transcodes and splits. A [`BlockDecoder`] decodes the blocks
+//! on any thread, in any order. Once the batches are back in file order, [`RowNumbering`] gives them the file's row numbers.
+//! Nothing here blocks or does I/O. Rejected rows are reported in the batches. An error means that the rest of the file cannot
+//! be read.
 
 mod csv;
 mod joined;
@@ -33,22 +33,21 @@ use crate::text::csv::CsvDecoder;
 use crate::text::ndjson::NdjsonDecoder;
 use crate::text::raw_records::RecordDecoder;
 
-/// Decodes blocks of a text format. Blocks may be decoded at once and in any order.
+/// Decodes blocks of a text format. Blocks may be decoded concurrently and in any order.
 pub trait BlockDecoder: Send + Sync {
-    /// Decodes a block and hands out batches of at most `batch_rows` rows, in order, so that no more than
-    /// one of them is held. Every record is a row or an error of exactly one batch; row numbers count from
-    /// the block's first record. Where `each` breaks off, the records behind that batch are answered: they are
-    /// a block again.
+    /// Decodes a block and emits batches of at most `batch_rows` rows in order, holding only one at a time. Every record
+    /// becomes a row or an error of exactly one batch. Row numbers count from the block's first record. If `each` breaks, the
+    /// remaining records are returned as a new block.
     ///
     /// # Errors
-    /// Internal ones, and those of `each`; bad data is in the batches.
+    /// Internal errors, and errors from `each`. Bad data is reported in the batches.
     fn decode_each(&self, block: TextBlock, each: &mut EachBatch<'_>) -> Result<Option<TextBlock>>;
 
-    /// The batches of a block until they take `most_bytes` of memory, at least one, and what is left of the
-    /// block. A byte of text may be a row of a thousand columns.
+    /// Decodes batches until they use `most_bytes` of memory, but at least one, and also returns the rest of the block. The
+    /// limit is needed because one byte of text can become a row of a thousand columns.
     ///
     /// # Errors
-    /// As [`BlockDecoder::decode_each`].
+    /// Same as [`BlockDecoder::decode_each`].
     fn decode_some(
         &self,
         block: TextBlock,
@@ -63,25 +62,25 @@ pub trait BlockDecoder: Send + Sync {
         Ok((batches, rest))
     }
 
-    /// The columns of a file with this header that its table lacks, where that is asked for.
+    /// Returns the header's columns that the table lacks, if the spec asks for them.
     fn left_out(&self, header: &Arc<Header>) -> Vec<String> {
         let _ = header;
         Vec::new()
     }
 
-    /// All batches of a block, which may take far more memory than it.
+    /// Decodes a whole block. The batches may use far more memory than the block.
     ///
     /// # Errors
-    /// As [`BlockDecoder::decode_each`].
+    /// Same as [`BlockDecoder::decode_each`].
     fn decode(&self, block: TextBlock) -> Result<Vec<DecodedBatch>> {
         self.decode_some(block, usize::MAX).map(|(batches, _)| batches)
     }
 }
 
-/// The decoder for a CSV, TSV, NDJSON or JSON specification.
+/// Creates the decoder for a CSV, TSV, NDJSON or JSON spec.
 ///
 /// # Errors
-/// Invalid input for a specification that the format cannot serve, unsupported for other formats.
+/// Invalid input if the format cannot satisfy the spec. Unsupported for other formats.
 pub fn text_decoder(spec: Arc<DecodeSpec>) -> Result<Box<dyn BlockDecoder>> {
     Ok(match spec.format.kind {
         kind if kind.is_text() && spec.raw_records => Box::new(RecordDecoder::new(&spec)),
@@ -91,7 +90,7 @@ pub fn text_decoder(spec: Arc<DecodeSpec>) -> Result<Box<dyn BlockDecoder>> {
     })
 }
 
-/// Makes the row numbers of batches count from the start of the file: hand it the batches in file order.
+/// Makes the row numbers of batches relative to the start of the file. Batches must be passed in file order.
 #[derive(Debug, Default)]
 pub struct RowNumbering {
     rows: u64,
@@ -108,13 +107,13 @@ impl RowNumbering {
         }
     }
 
-    /// Records so far.
+    /// The number of records so far.
     pub fn rows(&self) -> u64 {
         self.rows
     }
 }
 
-/// From the stored bytes of a file to blocks of records.
+/// Turns the stored bytes of a file into blocks of records.
 #[derive(Debug)]
 pub struct TextInput {
     decompressor: Option<Decompressor>,
@@ -124,7 +123,7 @@ pub struct TextInput {
     cutter: TextSplitter,
 }
 
-/// What cuts a format's text.
+/// The splitter for a text format.
 #[derive(Debug)]
 enum TextSplitter {
     Records(Box<BlockSplitter>),
@@ -176,10 +175,10 @@ impl TextSplitter {
 }
 
 impl TextInput {
-    /// For a file whose codec is known ([`Compression::resolve`]).
+    /// Creates the input for a file whose codec is resolved ([`Compression::resolve`]).
     ///
     /// # Errors
-    /// Invalid input for an encoding that does not exist, internal for an unresolved codec.
+    /// Invalid input for an unknown encoding. Internal for an unresolved codec.
     pub fn new(
         format: &FileFormat,
         codec: Compression,
@@ -201,17 +200,17 @@ impl TextInput {
         })
     }
 
-    /// The same for a file of a load, which is reported if it is UTF-8 although the format states another encoding.
+    /// Enables a check for loads: the file is reported if it is UTF-8 although the format states another encoding.
     #[must_use]
     pub fn checking_utf8(self, spec: &Arc<DecodeSpec>, file: &str) -> Self {
         Self { utf8: Utf8Check::new(spec, file), ..self }
     }
 
-    /// Takes the next bytes and hands out the blocks that they complete. `each` may wait: what one push
-    /// holds stays bounded however well the bytes were compressed. Blocks may be parts of `input`.
+    /// Consumes the next bytes and emits the completed blocks. `each` may block, so the memory that one push holds is bounded
+    /// regardless of the compression ratio. Blocks may be slices of `input`.
     ///
     /// # Errors
-    /// A damaged stream, a tar archive, a limit, and the errors of `each`.
+    /// The stream is damaged or is a tar archive, a limit is exceeded, or `each` fails.
     pub fn push(&mut self, input: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         self.cutter.count_input(input.len() as u64);
         let (transcoder, cutter) = (&mut self.transcoder, &mut self.cutter);
@@ -229,11 +228,11 @@ impl TextInput {
         self.or_rescue(result, each)
     }
 
-    /// Ends the file with its last bytes, as [`TextInput::push`] and [`TextInput::finish`] do. A small file that
-    /// is text as it stands is one block.
+    /// Ends the file with its last bytes, like [`TextInput::push`] followed by [`TextInput::finish`]. A small file that needs
+    /// no decompression or transcoding becomes one block.
     ///
     /// # Errors
-    /// As there.
+    /// Same as those two methods.
     pub fn finish_with(
         &mut self,
         input: &Bytes,
@@ -251,19 +250,19 @@ impl TextInput {
         self.finish(each)
     }
 
-    /// Hands out the records before the place that cannot be read.
+    /// On an error, emits the records before the unreadable position.
     fn or_rescue(&mut self, result: Result<()>, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         if result.is_err() {
-            // Where `each` has failed it fails again; the first failure is the one to tell.
+            // If `each` failed, it will fail again. Report the first error.
             let _ = self.cutter.rescue(each);
         }
         result
     }
 
-    /// Ends the file and hands out the rest.
+    /// Ends the file and emits the rest.
     ///
     /// # Errors
-    /// As [`TextInput::push`], and a stream that is truncated.
+    /// Same as [`TextInput::push`], or the stream is truncated.
     pub fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         let (transcoder, cutter) = (&mut self.transcoder, &mut self.cutter);
         if let Some(decompressor) = &mut self.decompressor {

@@ -16,7 +16,7 @@ use crate::ndjson::records::{Names, Problem, Records};
 use crate::spec::{ColumnSource, DecodeSpec};
 use crate::text::{BlockDecoder, EachBatch};
 
-/// Spans that are held at once, as many as stay in the cache.
+/// The number of spans held at once, small enough to stay in the cache.
 const SPAN_BATCH_SIZE: usize = 1 << 14;
 
 /// Decodes blocks of NDJSON or JSON.
@@ -24,17 +24,17 @@ const SPAN_BATCH_SIZE: usize = 1 << 14;
 pub(crate) struct NdjsonDecoder {
     plan: BatchPlan,
     names: Names,
-    /// For each column the slot of its field; `None`: the whole row.
+    /// For each column, the slot of its field, or `None` for the whole row.
     slots: Vec<Option<usize>>,
-    /// For each slot whether a record must have it.
+    /// For each slot, whether its field is required.
     required: Vec<bool>,
 }
 
 impl NdjsonDecoder {
-    /// A decoder for a specification.
+    /// Creates a decoder for a spec.
     ///
     /// # Errors
-    /// Invalid input for columns that have no name and for a time zone that does not exist.
+    /// Invalid input for columns that are not selected by name, or for an unknown time zone.
     pub(crate) fn new(spec: Arc<DecodeSpec>) -> Result<Self> {
         let mut names = Vec::new();
         let mut slots = Vec::new();
@@ -73,7 +73,7 @@ impl NdjsonDecoder {
 }
 
 impl NdjsonDecoder {
-    /// A field that a record must have is not there.
+    /// The message for a record that lacks a required field.
     fn missing_field(&self, slot: usize) -> String {
         let spec = &self.plan.spec;
         let wants = |column: &usize| self.slots.get(*column) == Some(&Some(slot));
@@ -86,8 +86,8 @@ impl NdjsonDecoder {
 }
 
 impl NdjsonDecoder {
-    /// Rejects those of these records that have NaN or Infinity where no FLOAT or DOUBLE is. Nested values see to
-    /// their own.
+    /// Rejects the given rows if they have NaN or Infinity in a column that is not FLOAT or DOUBLE. The builders of nested
+    /// types do their own check.
     #[cold]
     fn reject_misplaced_floats<'a>(
         &self,
@@ -182,14 +182,14 @@ impl BlockDecoder for NdjsonDecoder {
     }
 }
 
-/// Reports the fields that were dropped from rows that load.
+/// Reports the fields that were dropped from accepted rows.
 fn report_unmatched(records: &Records<'_>, spec: &DecodeSpec) {
     if !records.tell_unknown {
         records.unmatched().for_each(|name| spec.report_unmatched(&name));
     }
 }
 
-/// A field that the table neither has nor gets: it turned up behind the records that were looked at.
+/// The error for a field that the table does not have and will not get, because it first appeared after the sampled records.
 fn unknown_field(name: &str, place: &str) -> Error {
     let shown: String = name.chars().take(100).collect();
     Error::invalid(format!(

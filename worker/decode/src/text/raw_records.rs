@@ -1,9 +1,8 @@
-//! Records as they are, without columns: what the inference of schemas looks at.
+//! Decodes raw records without columns, for schema inference.
 //!
-//! Comes in: a block of CSV, TSV, NDJSON or JSON. Goes out: batches of one column, a list of the texts of each
-//! record's fields, NULLs, quotes and escapes resolved; a JSON record is one text. Nothing is parsed
-//! any further. A record that cannot be taken apart is an error of its row. The header of a file that has one
-//! (PARSE_HEADER) comes as its first record, its names as they stand.
+//! Takes a block of CSV, TSV, NDJSON or JSON. Returns batches with one column that lists each record's fields as strings, with
+//! NULLs, quotes and escapes resolved. A JSON record is a single string. Nothing is parsed further. A malformed record is a row
+//! error. With PARSE_HEADER, the header is returned as the file's first record, with its names as written.
 
 use std::sync::Arc;
 
@@ -19,16 +18,16 @@ use crate::csv::tokens::{FieldCount, MISSING, Problem, Tokeniser, Tokens};
 use crate::spec::{DecodeSpec, DecodedBatch, RowError};
 use crate::text::{BlockDecoder, EachBatch};
 
-/// The name of the one column.
+/// The name of the only column.
 const FIELDS: &str = "fields";
-/// The most fields of a record; more are an error of the row.
+/// The maximum number of fields per record. More is a row error.
 const MAX_FIELDS: usize = 10_000;
-/// Records taken apart at once.
+/// The number of records that are tokenized at once.
 const RECORD_BATCH_SIZE: usize = 64;
-/// Matches no number of fields, so that the number of each record is told.
+/// An expected field count that never matches, so that the tokenizer reports the count of every record.
 const ANY_OTHER: usize = usize::MAX;
 
-/// Takes records apart.
+/// Splits records into raw fields.
 #[derive(Debug)]
 pub(crate) struct RecordDecoder {
     dialect: Dialect,
@@ -38,10 +37,9 @@ pub(crate) struct RecordDecoder {
 }
 
 impl RecordDecoder {
-    /// For the format of a specification.
     pub(crate) fn new(spec: &DecodeSpec) -> Self {
         let is_json = spec.format.kind.is_json();
-        // Fields of records are looked at as text: what stands for NULL is NULL, the rest is as it is.
+        // Fields are read as strings. NULL markers become NULL, and everything else is unchanged.
         let rules = if is_json { FileFormat::defaults(FormatKind::Csv) } else { spec.format.clone() };
         Self {
             dialect: if is_json { Dialect::lines() } else { Dialect::new(&spec.format) },
@@ -51,7 +49,7 @@ impl RecordDecoder {
         }
     }
 
-    /// The elements of a block of JSON.
+    /// Decodes the elements of a JSON block.
     fn decode_elements(
         &self,
         block: &TextBlock,
@@ -75,7 +73,7 @@ impl RecordDecoder {
         Ok(None)
     }
 
-    /// The lines of a block that hold something.
+    /// Decodes the non-blank lines of a block.
     fn decode_lines(&self, block: &TextBlock, each: &mut EachBatch<'_>) -> Result<Option<TextBlock>> {
         let mut rows = RecordBuffer::new(block.input_bytes);
         let mut position = 0;
@@ -178,7 +176,7 @@ impl BlockDecoder for RecordDecoder {
     }
 }
 
-/// Records on their way into a batch.
+/// Collects records for a batch.
 struct RecordBuffer {
     fields: ListBuilder<StringBuilder>,
     row: u64,
@@ -247,7 +245,7 @@ mod tests {
 
     use super::*;
 
-    /// The fields of each record, NULL as `∅`, and the lines of those that were rejected.
+    /// Returns the fields of each record, with `∅` for NULL, and the lines of rejected records.
     fn records(kind: FormatKind, text: &str) -> (Vec<Vec<String>>, Vec<u64>) {
         let mut spec = DecodeSpec::new(FileFormat::defaults(kind), Vec::new());
         spec.batch_rows = 3;

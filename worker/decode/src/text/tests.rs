@@ -1,4 +1,4 @@
-//! The text decoders from bytes to batches, as a caller sees them.
+//! Tests the text decoders through their public interface.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::collections::VecDeque;
@@ -25,7 +25,7 @@ mod json;
 mod shapes;
 mod values;
 
-/// What came out of a file: rows as text (`~` for NULL, `?` for a default to come), and the rest.
+/// The result of decoding a file. Rows are strings, with `~` for NULL and `?` for a pending default.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Decoded {
     rows: Vec<String>,
@@ -81,7 +81,7 @@ fn ndjson(columns: &[&str]) -> DecodeSpec {
 
 fn rows_of(batch: &RecordBatch, defaulted: &[Option<arrow::array::BooleanArray>]) -> Vec<String> {
     let options = FormatOptions::default().with_null("~");
-    // arrow prints zones only with a feature that nothing else needs.
+    // Arrow prints time zones only with a feature that nothing else needs.
     let shown: Vec<ArrayRef> = batch
         .columns()
         .iter()
@@ -139,7 +139,7 @@ fn blocks_within(
         Ok(())
     };
     let mut pieces = input.chunks(piece).map(Bytes::copy_from_slice);
-    // With the last piece as every reader of small files, or without as one of large files does.
+    // Either finish with the last piece, as readers of small files do, or without it, as readers of large files do.
     let last = if input.len().is_multiple_of(2) { pieces.next_back() } else { None };
     for piece in pieces {
         source.push(&piece, &mut each)?;
@@ -151,7 +151,7 @@ fn blocks_within(
     Ok(blocks)
 }
 
-/// Decodes blocks, each in parts that hold so many bytes or so.
+/// Decodes blocks, each in parts of about `most_bytes`.
 fn collect(decoder: &dyn BlockDecoder, blocks: Vec<TextBlock>, most_bytes: usize) -> Result<Decoded> {
     let mut numbering = RowNumbering::default();
     let mut decoded = Decoded::default();
@@ -176,7 +176,7 @@ fn collect(decoder: &dyn BlockDecoder, blocks: Vec<TextBlock>, most_bytes: usize
     Ok(decoded)
 }
 
-/// Decodes at once, cut to pieces of several sizes and batch by batch, and checks that all are the same.
+/// Decodes the input whole, in pieces of several sizes, and batch by batch, and checks that the results are equal.
 fn decode(spec: &DecodeSpec, input: &str) -> Decoded {
     let whole = decode_with(spec, input.as_bytes(), 1 << 20, 1 << 20).unwrap();
     for (block_bytes, piece) in [(8, 3), (8, 64), (16, 1 << 20), (1 << 20, 5)] {
@@ -315,7 +315,7 @@ fn comments_are_no_records_whatever_they_hold() {
         let decoded = decode(&spec, "# it's \"so\n1,a\n#\n2,#b\n\n#x,\"\n3,c\n#4,d");
         assert_eq!(decoded.rows, ["1|a", "2|#b", "3|c"], "{kind}");
         assert_eq!(decoded.lines, [2, 4, 7]);
-        // Lines are counted, comments or not.
+        // Comment lines count towards the skipped lines.
         spec.format.skip_header = 2;
         assert_eq!(rows(&spec, "# \"title\nid,name\n# more\n1,a\n"), ["1|a"]);
     }
@@ -603,7 +603,7 @@ fn ndjson_names_match_exactly_then_in_any_case_and_the_last_counts() {
         (r#"{"x":{"id":7},"id":4,"y":[{"id":9}]}"#, "4"),
         (r#"{"id" : 6 , "z" : "}" }"#, "6"),
     ] {
-        // Twice, so that the second record meets the remembered names.
+        // Repeat the record, so that the second one uses the cached names.
         assert_eq!(rows(&spec, &format!("{input}\n{input}\n")), [expected, expected], "{input}");
     }
     let mut strict = ndjson(&["id INT"]);
@@ -634,7 +634,7 @@ fn where_the_table_takes_new_columns_nullable_fields_may_be_missing_and_unknown_
     for (text, told) in [
         ("{\"id\":1}\n\n{\"id\":2,\"l\\u0061te\":1}\n{\"other\":1}\n", "line 3: field 'late'"),
         ("{\"id\":1,\"x\":null}\n", "line 1: field 'x'"),
-        // What is no record has no fields.
+        // An invalid record has no fields to report.
         ("{\"x\":1,}\n{\"id\":1,\"late\":{\"id\":2}}\n", "line 2: field 'late'"),
     ] {
         for (block, piece) in [(1, 1), (1 << 20, 1 << 20)] {
@@ -643,7 +643,7 @@ fn where_the_table_takes_new_columns_nullable_fields_may_be_missing_and_unknown_
             assert_eq!(error.kind(), stevedore_types::ErrorKind::InvalidInput);
         }
     }
-    // More names than are remembered.
+    // More names than the cache holds.
     let many: String = (0..5_000).map(|n| format!("\"f{n}\":1,")).collect();
     let names: Vec<String> = (0..5_000).map(|n| format!("f{n} INT")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -693,7 +693,7 @@ fn a_value_that_does_not_fit_what_a_sample_showed_is_no_value_of_the_column() {
         let found = errors(&spec, &format!("{{\"{field}\":{value}}}\n"));
         assert!(found.len() == 1 && found[0].contains(told), "{found:?}");
     }
-    // Where somebody asked for the type, it is a cast.
+    // If the type was requested explicitly, the value is cast.
     spec.sampled = false;
     assert_eq!(rows(&spec, "{\"n\":2.5,\"d\":\"1.5\",\"b\":1}\n"), ["3|1.5|true|~|~"]);
 }
@@ -886,7 +886,7 @@ fn bytes_that_are_no_text_cost_their_row_in_every_encoding() {
     assert!(decoded.errors[0].ends_with("invalid Big5"), "{:?}", decoded.errors);
 }
 
-/// Decodes a file in parts and puts the rows together.
+/// Decodes a file in parts and concatenates the rows.
 fn decode_parts(spec: &DecodeSpec, input: &[u8], cuts: &[u64], piece: usize) -> Vec<String> {
     let decoder = text_decoder(Arc::new(spec.clone())).unwrap();
     let mut bounds = vec![0];

@@ -1,4 +1,4 @@
-//! Finds UTF-8 text that is about to be decoded from another encoding. Most legacy encodings accept any bytes, and would turn
+//! Detects UTF-8 text that is about to be decoded as another encoding. Most legacy encodings accept any bytes, and would turn
 //! `é` into `Ã©` without an error.
 
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use stevedore_types::{Error, Result};
 use crate::findings::Finding;
 use crate::spec::DecodeSpec;
 
-/// The characters beyond ASCII from which a multi-byte encoding is not valid UTF-8 by chance. One is enough for the others.
+/// The number of non-ASCII characters needed to rule out that a multi-byte encoding is valid UTF-8 by chance. For other
+/// encodings, one is enough.
 const MULTI_BYTE_EVIDENCE: usize = 4;
 
 /// Checks one file, until it has evidence either way.
@@ -20,15 +21,15 @@ pub(super) struct Utf8Check(Option<Open>);
 struct Open {
     spec: Arc<DecodeSpec>,
     file: String,
-    /// Characters beyond ASCII that are still needed.
+    /// The number of non-ASCII characters still needed.
     needed: usize,
-    /// The start of a character at the end of the last piece.
+    /// An incomplete character at the end of the previous piece.
     partial: Vec<u8>,
     is_at_start: bool,
 }
 
 impl Utf8Check {
-    /// For a file of a load. Queries are not checked.
+    /// Creates the check for a file of a load. Queries are not checked.
     pub(super) fn new(spec: &Arc<DecodeSpec>, file: &str) -> Self {
         let encoding = Encoding::for_label(spec.format.encoding.as_bytes())
             .filter(|encoding| encoding.is_ascii_compatible() && *encoding != encoding_rs::UTF_8)
@@ -42,10 +43,10 @@ impl Utf8Check {
         }))
     }
 
-    /// Takes the next bytes of the file.
+    /// Consumes the next bytes of the file.
     ///
     /// # Errors
-    /// Bad data under LOSSLESS, if the text is UTF-8. Otherwise that is a finding.
+    /// Bad data if the text is UTF-8 and LOSSLESS is set. Without LOSSLESS, this is reported as a finding.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
         let Some(mut open) = self.0.take() else { return Ok(()) };
         // A byte order mark overrides the encoding.

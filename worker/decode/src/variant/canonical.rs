@@ -1,5 +1,4 @@
-//! Validates JSON text and writes it in canonical form in one pass; objects whose keys are not in
-//! order are put in order when they close.
+//! Validates JSON text and writes it in canonical form, in one pass. An object with unsorted keys is sorted when it closes.
 
 use std::fmt;
 use std::ops::Range;
@@ -8,15 +7,14 @@ use arrow::array::{Array, StringArray, StringBuilder};
 
 use super::scan;
 
-/// Deepest nesting of arrays and objects, unless the caller says otherwise.
+/// The default limit on the nesting of arrays and objects.
 pub const MAX_NESTING: usize = 128;
 
-/// Why text is not JSON.
+/// A JSON syntax error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JsonError {
-    /// What is wrong.
     pub reason: &'static str,
-    /// The byte at which it shows, from 0.
+    /// The 0-based byte offset of the error.
     pub offset: usize,
 }
 
@@ -26,10 +24,10 @@ impl fmt::Display for JsonError {
     }
 }
 
-/// Appends the canonical form of `text` to `out`; on an error `out` is as it was.
+/// Appends the canonical form of `text` to `out`. On an error, `out` is unchanged.
 ///
 /// # Errors
-/// Where `text` is not one JSON value (RFC 8259), or nests deeper than `max_nesting`.
+/// `text` is not exactly one JSON value (RFC 8259), or nests deeper than `max_nesting`.
 pub fn canonical_into(text: &str, max_nesting: usize, out: &mut String) -> Result<(), JsonError> {
     let start = out.len();
     let mut parser = Parser { text, bytes: text.as_bytes(), i: 0, depth: max_nesting, members: Vec::new() };
@@ -40,8 +38,8 @@ pub fn canonical_into(text: &str, max_nesting: usize, out: &mut String) -> Resul
     result
 }
 
-/// Text to VARIANT: canonical JSON, NULL for NULL and for what is not JSON; the rejected rows come
-/// with the reason, in order.
+/// Converts strings to VARIANT (canonical JSON). NULL and invalid JSON become NULL. Also returns the rejected rows in order,
+/// with their reasons.
 pub fn parse_json(array: &StringArray) -> (StringArray, Vec<(usize, JsonError)>) {
     let mut builder = StringBuilder::with_capacity(array.len(), array.value_data().len());
     let mut rejected = Vec::new();
@@ -94,7 +92,7 @@ pub fn push_escaped(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// The written key and the written `"key":value` of a member.
+/// The output ranges of a member's key and of its whole `"key":value`.
 struct Member {
     key: Range<usize>,
     whole: Range<usize>,
@@ -235,8 +233,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A string with escapes: resolved, then written with the shortest escapes, so that equal strings
-    /// have equal text.
+    /// Resolves a string's escapes and rewrites it with the shortest ones, so that equal strings have equal text.
     fn escaped_string(&mut self, out: &mut String) -> Result<(), JsonError> {
         let start = self.i;
         let mut resolved = String::new();
@@ -353,7 +350,7 @@ impl Parser<'_> {
     }
 }
 
-/// Rewrites `out[content..]`, the members of one object, by key; of equal keys the last one stays.
+/// Sorts the members of the object in `out[content..]` by key. The last duplicate wins.
 fn sort_members(members: &mut [Member], content: usize, out: &mut String) {
     members.sort_by(|a, b| out[a.key.clone()].cmp(&out[b.key.clone()]));
     let mut sorted = String::with_capacity(out.len() - content);

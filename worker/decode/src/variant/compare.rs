@@ -1,11 +1,11 @@
-//! The order of VARIANT values: null < booleans < numbers < strings < arrays < objects; numbers by
-//! value, strings by code point, arrays and objects item by item.
+//! The order of VARIANT values: null < booleans < numbers < strings < arrays < objects. Numbers compare by value, strings by
+//! code point, and arrays and objects item by item.
 
 use std::cmp::Ordering;
 
 use super::scan::{self, Kind};
 
-/// Compares two JSON texts by value; text that is no JSON comes first.
+/// Compares two JSON strings by value. Invalid JSON sorts first.
 pub fn compare(left: &str, right: &str) -> Ordering {
     if left == right {
         return Ordering::Equal;

@@ -1,9 +1,10 @@
-//! Nested values as Databend writes them into CSV and TSV, made JSON: `[['a', NULL], ['it\'s']]`, `{'k': 7}`, `(1, 'a')`.
+//! Converts nested literals, as Databend writes them in CSV and TSV, to JSON: `[['a', NULL], ['it\'s']]`, `{'k': 7}`, `(1,
+//! 'a')`.
 //!
-//! Comes in: a text that is no JSON, and the type that is wanted. Goes out: JSON that the builders of nested columns
-//! read. Lists stand in `[]`, maps in `{}`, tuples in `()`. Texts, dates and times are in single quotes, a quote inside
-//! is doubled or has a backslash before it, and control characters may be `\t`, `\n` and so on. Numbers, booleans and
-//! NULL are bare. A VARIANT inside is its JSON as a text. What the values of elements may be is not checked here.
+//! Takes text that is not JSON and the target type, and returns JSON for the nested column builders. Lists use `[]`, maps `{}`,
+//! and tuples `()`. Strings, dates and times are in single quotes. An inner quote is doubled or escaped with a backslash, and
+//! control characters may be written as `\t`, `\n` and so on. Numbers, booleans and NULL are unquoted. A nested VARIANT is a
+//! string that contains its JSON. Element values are not validated here.
 
 use stevedore_types::sql_type::SqlType;
 
@@ -11,10 +12,10 @@ use crate::parse::Reason;
 use crate::parse::decimal::Digits;
 use crate::variant::{canonical_into, push_escaped};
 
-/// Appends the JSON of a value; on an error it has appended anything.
+/// Appends the JSON of a literal. On an error, the output may contain partial text.
 ///
 /// # Errors
-/// Where the text is not of this form.
+/// The text is not a valid literal.
 pub(crate) fn literal_to_json(
     text: &str,
     ty: &SqlType,
@@ -77,7 +78,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// From the bracket that opens past the one that closes.
+    /// Parses a list from its opening bracket through its closing one.
     fn list<'t>(
         &mut self,
         close: u8,
@@ -115,7 +116,7 @@ impl<'a> Reader<'a> {
             }
             self.at += 1;
             self.json.push(':');
-            // Fields that a tuple does not have are left to those who read the JSON.
+            // Fields that the tuple lacks are handled by the code that reads the JSON.
             self.value(ty(&key).unwrap_or(&SqlType::String), depth)?;
             place += 1;
         }
@@ -123,13 +124,13 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads what stands between elements; answers whether it is the end.
+    /// Consumes the separator between elements. Returns whether the closing bracket was reached.
     fn closes(&mut self, close: u8, place: usize) -> Result<bool, Reason> {
         self.skip_space();
         if place > 0 && self.peek() == Some(b',') {
             self.at += 1;
             self.skip_space();
-            // One comma behind the last element, as that of a tuple of one.
+            // Allow one trailing comma, as in a one-element tuple.
             if self.peek() != Some(close) {
                 self.json.push(',');
                 return Ok(false);
@@ -146,7 +147,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A word up to a bracket, a comma, a colon or white space.
+    /// Reads a word up to a bracket, comma, colon or whitespace.
     fn word(&mut self) -> &'a str {
         let rest = self.rest();
         let ends = |c: char| {
@@ -185,7 +186,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// The content of the quotes that begin here, its escapes resolved.
+    /// Reads the quoted string at the current position and resolves its escapes.
     fn unquoted(&mut self) -> Result<String, Reason> {
         let mut out = std::mem::take(&mut self.scratch);
         out.clear();

@@ -1,9 +1,8 @@
-//! VARIANT: JSON text in Arrow strings, and what is done with it without building trees.
+//! VARIANT values, stored as JSON text in Arrow strings and processed without building trees.
 //!
-//! Comes in: JSON text, or any Arrow value. Goes out: *canonical* JSON text (no white space outside
-//! strings, object keys sorted by bytes and unique, the shortest escapes, numbers digit for digit as
-//! they were), and the values found at paths. Text that is not canonical is read too, text that is not
-//! JSON gives NULL or an error, never a panic. Nesting is bounded.
+//! Takes JSON text or any Arrow value. Returns *canonical* JSON text, or the values at paths. Canonical text has no whitespace
+//! outside strings, unique object keys sorted by bytes, the shortest escapes, and numbers exactly as written. Non-canonical
+//! input is accepted too. Invalid JSON gives NULL or an error, never a panic. Nesting is limited.
 
 mod canonical;
 mod compare;

@@ -1,4 +1,4 @@
-//! `v:a.b[0]`: values at paths, found by scanning the text.
+//! Evaluates paths such as `v:a.b[0]` by scanning the JSON text.
 
 use arrow::array::{Array, StringArray, StringBuilder};
 
@@ -6,18 +6,18 @@ use super::scan;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum PathStep {
-    /// The member of an object; case-sensitive.
+    /// An object member, matched case-sensitively.
     Field(String),
-    /// The element of an array, from 0.
+    /// A 0-based array index.
     Index(usize),
 }
 
-/// The text of the value at `path`; `None` where there is none. The empty path is the value itself.
+/// Returns the text of the value at `path`, or `None` if there is none. The empty path selects the value itself.
 pub fn path_of<'a>(json: &'a str, path: &[PathStep]) -> Option<&'a str> {
     let mut value = json.trim_matches([' ', '\t', '\n', '\r']);
     for step in path {
         value = match step {
-            // Of equal keys the last one counts, as in canonical text.
+            // The last duplicate key wins, as in canonical text.
             PathStep::Field(name) => {
                 scan::members(value).filter(|(key, _)| key_is(key, name)).last().map(|(_, value)| value)?
             }
@@ -31,8 +31,7 @@ fn key_is(raw: &str, name: &str) -> bool {
     raw == name || raw.contains('\\') && scan::unescape(raw) == name
 }
 
-/// The value at `path` of each row, as VARIANT; NULL where there is none. A JSON `null` that is there
-/// stays `null`.
+/// Returns the value at `path` for each row as VARIANT, or NULL if there is none. An explicit JSON `null` stays `null`.
 pub fn get_path(array: &StringArray, path: &[PathStep]) -> StringArray {
     if path.is_empty() {
         return array.clone();

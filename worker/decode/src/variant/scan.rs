@@ -1,11 +1,10 @@
-//! Walking over JSON text that is believed to be valid: where values end, elements, members, strings.
+//! Scans JSON text that is assumed to be valid, to find value ends, elements, members and strings.
 //!
-//! Everything is bounds-checked and ends on text that is not JSON after all; what it then yields is
-//! unspecified but harmless.
+//! All functions are bounds-checked and terminate on invalid JSON. Their result is then unspecified but harmless.
 
 use std::borrow::Cow;
 
-/// What a JSON value is, by its first byte.
+/// The kind of a JSON value, determined from its first byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Null,
@@ -17,7 +16,7 @@ pub enum Kind {
     Object,
 }
 
-/// The kind of a value; `None` where it starts like no JSON value.
+/// Returns the kind of a value, or `None` if no JSON value starts that way.
 pub fn kind(text: &str) -> Option<Kind> {
     match text.as_bytes().get(skip_space(text.as_bytes(), 0))? {
         b'n' => Some(Kind::Null),
@@ -30,7 +29,7 @@ pub fn kind(text: &str) -> Option<Kind> {
     }
 }
 
-/// The first position from `i` that holds no JSON white space.
+/// The first position at or after `i` that is not JSON whitespace.
 #[inline]
 pub fn skip_space(bytes: &[u8], mut i: usize) -> usize {
     while let Some(b' ' | b'\t' | b'\n' | b'\r') = bytes.get(i) {
@@ -91,13 +90,13 @@ pub fn skip_value(bytes: &[u8], i: usize) -> usize {
     }
 }
 
-/// The elements of an array, as the text of each; none for other values.
+/// Iterates over the text of each element of an array. Yields nothing for other values.
 pub fn elements(text: &str) -> Elements<'_> {
     Elements(Cursor::open(text, b'['))
 }
 
-/// The members of an object: the key between its quotes, still escaped, and the text of the value;
-/// none for other values.
+/// Iterates over the members of an object, as an unquoted but still escaped key and the text of the value. Yields nothing for
+/// other values.
 pub fn members(text: &str) -> Members<'_> {
     Members(Cursor::open(text, b'{'))
 }
@@ -114,7 +113,7 @@ impl<'a> Cursor<'a> {
         Self { text, i }
     }
 
-    /// Steps to the next item of a comma-separated list.
+    /// Advances to the next item of a comma-separated list.
     fn next_start(&mut self) -> Option<usize> {
         let bytes = self.text.as_bytes();
         let mut i = skip_space(bytes, self.i);
@@ -141,7 +140,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// See [`elements`].
+/// The iterator returned by [`elements`].
 pub struct Elements<'a>(Cursor<'a>);
 
 impl<'a> Iterator for Elements<'a> {
@@ -153,7 +152,7 @@ impl<'a> Iterator for Elements<'a> {
     }
 }
 
-/// See [`members`].
+/// The iterator returned by [`members`].
 pub struct Members<'a>(Cursor<'a>);
 
 impl<'a> Iterator for Members<'a> {
@@ -173,15 +172,14 @@ impl<'a> Iterator for Members<'a> {
     }
 }
 
-/// The text of a string value without its quotes and escapes; `None` for other values.
+/// Returns the unquoted, unescaped content of a string value, or `None` for other values.
 pub fn string_of(value: &str) -> Option<Cow<'_, str>> {
     let value = value.trim_matches([' ', '\t', '\n', '\r']);
     let inner = value.strip_prefix('"')?.strip_suffix('"')?;
     Some(unescape(inner))
 }
 
-/// Resolves the escapes of what stands between the quotes of a JSON string. A `\u` escape that is no
-/// character becomes U+FFFD.
+/// Resolves the escapes in the content of a JSON string. A `\u` escape that is not a valid character becomes U+FFFD.
 pub fn unescape(raw: &str) -> Cow<'_, str> {
     if memchr::memchr(b'\\', raw.as_bytes()).is_none() {
         return Cow::Borrowed(raw);
@@ -198,8 +196,8 @@ pub fn unescape(raw: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The character of the escape that `text` starts with and the length of the escape (surrogate pairs
-/// count as one); `None` where it is not valid.
+/// Returns the character and length of the escape at the start of `text`, or `None` if it is invalid. A surrogate pair counts
+/// as one escape.
 pub fn escape_at(text: &str) -> Option<(char, usize)> {
     let bytes = text.as_bytes();
     let simple = match bytes.get(1)? {

@@ -1,6 +1,6 @@
-//! Any Arrow value as canonical JSON: numbers as they are (decimals digit for digit), NaN and the
-//! infinities as strings, dates and timestamps as text, BINARY as hexadecimal digits, structs and maps
-//! as objects with sorted keys, VARIANT as it stands.
+//! Writes any Arrow value as canonical JSON. Numbers are unchanged (decimals keep every digit). NaN, infinities, dates and
+//! timestamps become strings. BINARY becomes hexadecimal digits, structs and maps become objects with sorted keys, and VARIANT
+//! is copied as is.
 
 use std::sync::Arc;
 
@@ -24,24 +24,24 @@ pub struct JsonWriter {
 }
 
 impl JsonWriter {
-    /// Prepares an array; `field` describes it.
+    /// Creates a writer for an array that `field` describes.
     ///
     /// # Errors
-    /// Where the dialect has no type for it.
+    /// The field has no SQL type.
     pub fn new(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<Self> {
         Ok(Self { node: Node::new(array, field, options)? })
     }
 
-    /// Appends the value of a row; NULL and rows that are not there are `null`.
+    /// Appends the value of a row. Writes `null` for NULL and for rows that are out of range.
     pub fn write(&self, row: usize, out: &mut String) {
         self.node.write(row, out);
     }
 }
 
-/// An array as VARIANT; NULL stays NULL.
+/// Converts an array to VARIANT. NULL stays NULL.
 ///
 /// # Errors
-/// Where the dialect has no type for it.
+/// The field has no SQL type.
 pub fn to_json(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<StringArray> {
     let writer = JsonWriter::new(array, field, options)?;
     let nulls = array.logical_nulls();
@@ -59,10 +59,10 @@ pub fn to_json(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result
     Ok(builder.finish())
 }
 
-/// Each row of a batch as an object with a member per column.
+/// Converts each row of a batch to an object with one member per column.
 ///
 /// # Errors
-/// As [`to_json`].
+/// Same as [`to_json`].
 pub fn rows_to_json(batch: &RecordBatch, options: &CastOptions) -> Result<StringArray> {
     let node = Node::object(batch.schema().fields(), batch.columns(), None, options)?;
     let mut builder = StringBuilder::with_capacity(batch.num_rows(), batch.num_rows() * 64);
@@ -81,7 +81,7 @@ enum Node {
     UInt(UInt64Array),
     Float32(Float32Array),
     Float64(Float64Array),
-    /// Text that is JSON already: decimals, VARIANT.
+    /// Text that is already JSON: decimals and VARIANT.
     Raw(StringArray),
     Text(StringArray),
     Binary(BinaryArray),
@@ -96,7 +96,7 @@ enum Node {
         keys: StringArray,
         values: Box<Node>,
     },
-    /// Members with their written `"key":`, in order.
+    /// The members in order, each with its preformatted `"key":`.
     Object {
         nulls: Option<NullBuffer>,
         members: Vec<(String, Node)>,
@@ -107,9 +107,8 @@ impl Node {
     fn new(array: &ArrayRef, field: &Field, options: &CastOptions) -> Result<Self> {
         let ty = cast::natural_type(field)?;
         let wrong = || Error::internal(format!("{} is not a valid layout for {ty}", array.data_type()));
-        // Lists, maps and structs keep their children as they are: only this layer is brought into
-        // the layout of its type. A value that does not fit its own type (a date in the year
-        // 900000) is NULL.
+        // Convert only this layer to the layout of its type. The children of lists, maps and structs are unchanged. A value
+        // that does not fit its own type, such as a date in the year 900000, becomes NULL.
         let plain = cast::plain_or_null(array, field, options)?;
         let (array, field) = (&plain.0, &plain.1);
         Ok(match &ty {
@@ -190,7 +189,7 @@ impl Node {
             members.push((key, Self::new(column, field, options)?));
         }
         members.sort_by(|a, b| compare_keys(&a.0, &b.0));
-        // An object has a key once; of columns with one name the first stands.
+        // Object keys must be unique. Among columns with the same name, the first wins.
         members.dedup_by(|b, a| a.0 == b.0);
         Ok(Self::Object { nulls, members })
     }
@@ -245,7 +244,7 @@ impl Node {
                 entries.sort_by_key(|i| keys.value(*i));
                 out.push('{');
                 for (n, entry) in entries.iter().enumerate() {
-                    // Of equal keys the last one stands; the sort is stable.
+                    // The last duplicate key wins. The sort is stable.
                     if entries.get(n + 1).is_some_and(|next| keys.value(*next) == keys.value(*entry)) {
                         continue;
                     }
@@ -273,7 +272,7 @@ impl Node {
     }
 }
 
-/// Compares written keys by what stands between the quotes, as canonical text does.
+/// Compares formatted keys by the text between their quotes, as canonical text does.
 fn compare_keys(a: &str, b: &str) -> std::cmp::Ordering {
     let inner = |key: &str| key.len().saturating_sub(2);
     a[1..inner(a)].cmp(&b[1..inner(b)])
@@ -287,7 +286,7 @@ fn converted(array: &ArrayRef, to: &DataType) -> Result<Arc<dyn Array>> {
     compute::cast(array, to).map_err(|error| Error::internal(format!("cannot write values as JSON: {error}")))
 }
 
-/// The shortest digits that read back as the same float, always with a point or an exponent.
+/// Appends the shortest digits that round-trip to the same float, always with a point or an exponent.
 fn push_float<T: lexical_core::ToLexical>(value: T, wide: f64, out: &mut String) {
     if wide.is_nan() {
         out.push_str("\"NaN\"");

@@ -1,9 +1,9 @@
-//! Files as Hive 0.11 to 1.x and other early writers left them.
+//! Tests files from Hive 0.11 to 1.x and other early writers.
 
 use super::*;
 use crate::orc::message::{Value, field, write_bytes, write_number};
 
-/// A file that is not compressed, with the fields of its footer changed: `None` leaves one out.
+/// Rewrites the footer fields of an uncompressed file. Returning `None` drops a field.
 fn with_footer(file: &Bytes, change: &dyn Fn(u64, Value<'_>) -> Option<Vec<u8>>) -> Bytes {
     let length = usize::from(file[file.len() - 1]);
     let postscript = &file[file.len() - 1 - length..file.len() - 1];
@@ -44,7 +44,7 @@ fn a_file_of_hive_0_11_is_read() {
     let columns = ["amount", "day", "at", "tiny", "text"].map(|name| column(name, None));
     let (rows, errors) = read(&file, &spec(columns.into()));
     assert!(errors.is_empty());
-    // Dates and times of the hybrid calendar, in a zone that had local mean time then.
+    // Dates and times in the hybrid calendar, in a zone that used local mean time then.
     assert_eq!(rows[0], ["1.200000000000000000", "0001-01-01", "0001-01-01 00:00:00.000000", "1", "a"]);
     assert_eq!(rows[1], ["-0.050000000000000000", "2020-01-01", "2020-01-01 00:00:00.000000", "2", "b"]);
     assert_eq!(rows[2][..3], ["NULL"; 3]);
@@ -64,10 +64,10 @@ fn the_mark_may_stand_at_the_beginning_alone() {
 
 #[test]
 fn the_calendar_that_a_file_names_counts() {
-    // In the Gregorian calendar it is a day of the year 0, which SQL does not have.
+    // In the Gregorian calendar, this day is in the year 0, which SQL does not support.
     for (calendar, day) in [(1, "0001-01-01"), (2, "2020-01-01")] {
         let file = with_footer(&hive(), &|number, value| match (number, value) {
-            // Behind the number of rows.
+            // Insert after the row count.
             (6, Value::Number(rows)) => {
                 let mut changed = Vec::new();
                 write_number(6, rows, &mut changed);
@@ -135,7 +135,7 @@ fn columns_of_old_hive_go_by_position_and_no_other_file_does() {
         assert_eq!(error.kind(), ErrorKind::BadData);
         assert!(error.to_string().contains(") is a column of the table (price, since)"), "{error}");
     }
-    // A table with such names takes them by name.
+    // A table with these names matches them by name.
     let mut wanted = spec(vec![column("_col3", None)]);
     wanted.of_table = true;
     assert_eq!(read(&old, &wanted).0[0], ["1"]);

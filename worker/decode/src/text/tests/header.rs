@@ -1,8 +1,8 @@
-//! Columns by the names at the top of a file (PARSE_HEADER).
+//! Matching columns by the names in the header (PARSE_HEADER).
 
 use super::*;
 
-/// A table whose columns are found by name.
+/// A spec for a table whose columns are matched by name.
 fn by_name(kind: FormatKind, columns: &[&str]) -> DecodeSpec {
     let mut spec = spec(kind, columns);
     spec.format.parse_header = true;
@@ -114,7 +114,7 @@ fn columns_that_the_table_lacks_are_told() {
     let mut spec = by_name(FormatKind::Csv, &["id INT", "name VARCHAR"]);
     assert!(left_out(&spec, "id,NAME,\n1,x,\n").is_empty());
     assert_eq!(left_out(&spec, "town,id,,name\n"), ["town", "c3"]);
-    // A column of the table that the statement does not load is none that it lacks.
+    // A table column that the statement does not load is not reported as missing from the table.
     spec.columns.pop();
     assert_eq!(left_out(&spec, "town,id,name\n"), ["town"]);
 }
@@ -143,7 +143,7 @@ fn records_have_as_many_fields_as_the_header_and_perhaps_a_delimiter_at_the_end(
     );
     spec.format.error_on_column_count_mismatch = false;
     assert_eq!(rows(&spec, input), ["~|1", "3.0|1", "3.0|1", "3.0|2"]);
-    // The last column has no name, and the table has it all the same.
+    // The last column has no name in the file, but the table still has it.
     let spec = by_name(FormatKind::Csv, &["id INT", "c2 INT"]);
     assert_eq!(rows(&spec, "id,\n1,2\n3\n"), ["1|2", "3|~"]);
 }

@@ -1,4 +1,4 @@
-//! Files that are decoded as one text give what each gives by itself.
+//! Decoding files together gives the same rows as decoding each separately.
 
 use super::*;
 

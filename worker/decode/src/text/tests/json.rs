@@ -1,4 +1,4 @@
-//! JSON: elements of arrays, and values one after the other.
+//! JSON array elements and sequences of values.
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn what_is_told_of_bad_text_does_not_depend_on_the_pieces() {
         decode_with(&spec, text, 1 << 20, piece).unwrap_err().message().to_owned()
     };
     for piece in [1, 3, 100] {
-        // The structure is broken before the byte that is no text.
+        // The structural error comes before the invalid byte.
         assert!(
             failure("iso-2022-jp", b"[1,,\xff]", piece).contains("the JSON is broken at line 1, byte 4"),
             "{piece}"

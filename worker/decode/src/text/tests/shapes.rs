@@ -1,4 +1,4 @@
-//! A line of NDJSON means the same whatever lines stand before it.
+//! An NDJSON line decodes the same way regardless of the lines before it.
 
 use super::*;
 
@@ -14,7 +14,7 @@ const VALUES: &[&str] = &[
     "\"\"",
     "[1, 2]",
     "{\"a\": {}}",
-    // No JSON, or not of one line.
+    // Values that are invalid JSON or span several lines.
     "01",
     "1.",
     "falsy",

@@ -1,4 +1,4 @@
-//! What values become in columns, under the options that change it.
+//! How values are converted for columns, and the options that affect this.
 
 use stevedore_types::file_format::{DateOrder, DecimalSeparator};
 
@@ -77,7 +77,7 @@ fn nan_and_infinity_without_quotes_are_values_of_floating_columns() {
         rows(&spec, "{\"s\":NaN,\"f\":NaN,\"v\":NaN}\n"),
         ["~|~|~|{\"f\":null,\"s\":null,\"v\":null}"]
     );
-    // Of a column that is not wanted.
+    // Values of columns that are not requested do not matter.
     assert_eq!(rows(&ndjson(&["id INT"]), input), ["1", "2", "3", "4"]);
 }
 
@@ -141,7 +141,7 @@ fn decimal_commas_and_date_orders_are_options() {
     assert!(refused[2].ends_with("expected YYYY-MM-DD; DATE_ORDER = DMY reads it"), "{refused:?}");
 }
 
-/// A text as Databend writes it inside of nested values.
+/// Quotes a string as Databend does inside nested values.
 fn quoted_literal(text: &str) -> String {
     let mut out = String::from("'");
     for c in text.chars() {
