@@ -1,4 +1,4 @@
-//! Parquet, ORC, Avro and Arrow files from bytes to rows, driven as a worker drives the decoders.
+//! Decodes Parquet, ORC, Avro and Arrow files, driving the decoders as a worker does.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use stevedore_types::{Error, Result};
 
 use crate::{knobs, split};
 
-/// Rows of a file that are looked at.
+/// The maximum number of rows checked per file.
 const MAX_ROWS: u64 = 100_000;
 
-/// What is asked of a file: its columns as they are, or cast to any type, or whole rows, or nothing.
+/// Chooses what to decode from a file: its columns unchanged, columns cast to any type, whole rows, or nothing.
 fn spec(
     u: &mut Unstructured<'_>,
     format: FileFormat,
@@ -61,7 +61,7 @@ fn slice(file: &Bytes, range: &Range<u64>) -> Result<Bytes> {
     Ok(file.slice(range.start as usize..range.end as usize))
 }
 
-/// Looks at batches until there are enough; rows are numbered on from `next`.
+/// Checks batches until the row limit is reached. Row numbers continue from `next`.
 fn look(batches: impl Iterator<Item = Result<DecodedBatch>>, next: &mut u64, seen: &mut u64) -> Result<()> {
     for batch in batches {
         let batch = batch?;
@@ -80,7 +80,7 @@ fn look(batches: impl Iterator<Item = Result<DecodedBatch>>, next: &mut u64, see
     Ok(())
 }
 
-/// One input of the target for Parquet.
+/// Runs one input of the Parquet target.
 pub fn parquet(input: &[u8]) {
     let (chosen, file) = split(input);
     let mut u = Unstructured::new(chosen);
@@ -118,7 +118,7 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
             }
         }
         let mut next = task.first_row;
-        // The next row group may be better.
+        // Ignore errors: the next row group may be valid.
         let _ = file.decode_row_group(&task, fetched).and_then(|group| look(group, &mut next, &mut seen));
         if seen > MAX_ROWS {
             break;
@@ -127,7 +127,7 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
     Ok(())
 }
 
-/// Where a file can be decoded together with itself, it is good by itself, and has as many rows.
+/// If two copies of a file can be decoded together, the file must also decode alone, with the same rows per copy.
 fn check_joined(file: &Arc<ParquetFile>, bytes: &Bytes, spec: &DecodeSpec) {
     let Some(joined) = parquet::decode_joined(&[bytes.clone(), bytes.clone()], spec, 1 << 24) else { return };
     let mut rows = 0;
@@ -139,7 +139,7 @@ fn check_joined(file: &Arc<ParquetFile>, bytes: &Bytes, spec: &DecodeSpec) {
     assert_eq!(joined.rows, [rows; 2]);
 }
 
-/// A table that stores its columns as a file does: what can be copied is.
+/// A target table with the same Parquet layout as the file, so that every copyable column is copied.
 fn as_it_is(metadata: &::parquet::file::metadata::ParquetMetaData, spec: &DecodeSpec) -> PassthroughTarget {
     let schema = metadata.file_metadata().schema_descr();
     let wanted = |name: &str| {
@@ -153,7 +153,7 @@ fn as_it_is(metadata: &::parquet::file::metadata::ParquetMetaData, spec: &Decode
     }
 }
 
-/// With a filter, every column is decoded, also one that is not compressed.
+/// A filter forces every column to be decoded, even an uncompressed one.
 #[derive(Debug)]
 struct TwoOfThree;
 
@@ -171,7 +171,7 @@ impl RowFilter for TwoOfThree {
     }
 }
 
-/// Drops what it is to encode, and has no defaults.
+/// Discards the values that it is asked to encode, and has no defaults.
 struct CopyOnly;
 
 impl ColumnEncoders for CopyOnly {
@@ -209,7 +209,7 @@ impl ColumnDefaults for CopyOnly {
     }
 }
 
-/// One input of the target for ORC.
+/// Runs one input of the ORC target.
 pub fn orc(input: &[u8]) {
     let (chosen, file) = split(input);
     let mut u = Unstructured::new(chosen);
@@ -253,7 +253,7 @@ fn orc_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> Resu
     Ok(())
 }
 
-/// One input of the target for Avro.
+/// Runs one input of the Avro target.
 pub fn avro(input: &[u8]) {
     let (chosen, file) = split(input);
     let mut u = Unstructured::new(chosen);
@@ -292,10 +292,10 @@ fn avro_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &[u8], piece: 
     Ok(())
 }
 
-/// What record batches and dictionaries of an Arrow file may take.
+/// The size limit for the record batches and dictionaries of an Arrow file.
 const ARROW_LIMIT: u64 = 256 << 20;
 
-/// One input of the target for Arrow IPC: the first byte says whether it is a file or a stream.
+/// Runs one input of the Arrow IPC target. The first byte selects the file or the stream format.
 pub fn arrow_ipc(input: &[u8]) {
     let (chosen, file) = split(input);
     let mut u = Unstructured::new(chosen);

@@ -1,4 +1,4 @@
-//! Options, types and columns made of a few bytes. Every choice can be reached; zeros choose defaults.
+//! Derives options, types and columns from a few input bytes. Every choice is reachable, and zeros select the defaults.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
 use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
 use stevedore_types::sql_type::SqlType;
 
-/// The names that columns and fields go by.
+/// The names used for columns and fields.
 pub const NAMES: [&str; 8] = ["a", "b", "c", "A", "id", "é", "x y", "nested"];
 const TEXTS: [&str; 12] = ["\\N", "", "NULL", "NaN", "-", "\"", "'", "\\", ",", "é", "null", "a"];
 const DELIMITERS: [&str; 13] = [",", "\t", ";", "|", "||", "::", "<->", "é", "\u{1}", " ", "a", "aa", ""];
@@ -50,12 +50,12 @@ fn option(u: &mut Unstructured<'_>, name: &str) -> Result<OptionValue> {
     Ok(OptionValue::Text((*text).to_owned()))
 }
 
-/// A valid format of a kind.
+/// Generates a valid format of the given kind.
 ///
 /// # Errors
-/// Where the options contradict each other, or the bytes do not do.
+/// Fails if the options contradict each other or the input bytes are unusable.
 pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> {
-    // What the bytes of a file are read with.
+    // Use only the options that affect decoding.
     let names = FileFormat::allowed_options(kind).iter();
     let names = names
         .filter(|name| !["COMPRESSION", "OUTPUT_HEADER", "QUOTE_STYLE", "ESCAPE_FORMULAS"].contains(*name));
@@ -69,10 +69,10 @@ pub fn format(u: &mut Unstructured<'_>, kind: FormatKind) -> Result<FileFormat> 
     FileFormat::from_options(&options).map_err(|_| arbitrary::Error::IncorrectFormat)
 }
 
-/// Any type of the dialect.
+/// Generates any type of the SQL dialect.
 ///
 /// # Errors
-/// Where the bytes do not do.
+/// Fails if the input bytes are unusable.
 pub fn sql_type(u: &mut Unstructured<'_>, depth: usize) -> Result<SqlType> {
     let kinds = if depth < 3 { 23 } else { 19 };
     Ok(match u.int_in_range(0..=kinds - 1)? {
@@ -105,10 +105,10 @@ pub fn sql_type(u: &mut Unstructured<'_>, depth: usize) -> Result<SqlType> {
     })
 }
 
-/// What to decode of a text file: up to four columns.
+/// Generates a decode spec with up to four columns for a text file.
 ///
 /// # Errors
-/// Where the bytes do not do.
+/// Fails if the input bytes are unusable.
 pub fn text_spec(u: &mut Unstructured<'_>, format: FileFormat) -> Result<DecodeSpec> {
     let (json, header) = (format.kind.is_json(), format.parse_header);
     let mut columns = Vec::new();
@@ -133,7 +133,7 @@ pub fn text_spec(u: &mut Unstructured<'_>, format: FileFormat) -> Result<DecodeS
     let flags: u8 = u.arbitrary()?;
     let mut spec = DecodeSpec::new(format, columns);
     spec.record_fields = (flags & 1 == 0).then_some(count);
-    // Only some loads hold the names of a file against those of a table.
+    // Only some loads compare a file's column names with a table's.
     let names = || Arc::new(NAMES.map(str::to_owned).to_vec());
     spec.of_table = header && flags & 0x20 != 0;
     spec.table = spec.of_table.then(names);

@@ -1,9 +1,9 @@
-//! What the fuzz targets share: how a target runs, options and columns made of a few bytes, and the
-//! decoders driven as a worker drives them.
+//! Code shared by the fuzz targets: the harness, options and columns derived from a few bytes, and drivers that call the
+//! decoders as a worker does.
 //!
-//! An input of a decoder's target is [`KNOBS`] bytes that choose options, then the file. A target fails
-//! by a panic that reaches it (panics of libraries that the decoders guard do not), by a broken property,
-//! by memory above the limits of [`memory`], or by the fuzzer's time-out.
+//! The input of a decoder target is [`KNOBS`] bytes that choose options, followed by the file. A target fails on an uncaught
+//! panic (library panics that the decoders catch do not count), a violated property, memory use above the limits in [`memory`],
+//! or the fuzzer's timeout.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic is how a target fails")]
 
@@ -23,8 +23,8 @@ pub const KNOBS: usize = 32;
 
 static LAST_PANIC: Mutex<String> = Mutex::new(String::new());
 
-/// Runs one input. Panics that the code under test catches itself are no failures, so the fuzzer's own
-/// hook, which ends the process at once, is replaced.
+/// Runs one input. Panics that the code under test catches are not failures, so this replaces the fuzzer's panic hook, which
+/// would abort the process immediately.
 pub fn run(body: impl FnOnce()) {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -41,7 +41,7 @@ pub fn run(body: impl FnOnce()) {
     }
 }
 
-/// The bytes that choose options, and the rest.
+/// Splits an input into the option bytes and the rest.
 pub fn split(input: &[u8]) -> (&[u8], &[u8]) {
     input.split_at(input.len().min(KNOBS))
 }

@@ -1,15 +1,15 @@
-//! An allocator that refuses what no input of a fuzzer's size may ask for.
+//! An allocator that rejects allocations that no fuzzer-sized input should need.
 //!
-//! libFuzzer's own `-malloc_limit_mb` needs a sanitizer; this does without. A limit that is reached ends
-//! the process, which the fuzzer reports with the input.
+//! libFuzzer's `-malloc_limit_mb` requires a sanitizer; this allocator does not. Reaching a limit aborts the process, and the
+//! fuzzer reports the input.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The largest single allocation. The library for Parquet reserves what a page claims to be, up to 2 GiB, and
-/// uses of it what there is; what is used is bounded by `-rss_limit_mb`.
+/// The largest single allocation. The Parquet library reserves the size that a page declares, up to 2 GiB, but touches only as
+/// much as the page really contains. `-rss_limit_mb` bounds the memory that is touched.
 const MAX_ALLOCATION_BYTES: usize = 1 << 31;
-/// The most that may be allocated at a time.
+/// The limit on all live allocations together.
 const MAX_TOTAL_BYTES: usize = 5 << 29;
 
 static LIVE: AtomicUsize = AtomicUsize::new(0);
@@ -32,7 +32,7 @@ fn take(bytes: usize) {
     }
 }
 
-// SAFETY: every call goes to the system's allocator as it came.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         take(layout.size());

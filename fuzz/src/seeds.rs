@@ -1,4 +1,4 @@
-//! Writes the first inputs of each target: small valid files, made here.
+//! Generates the seed inputs of each target: small valid files.
 
 use std::io::Write;
 use std::path::Path;
@@ -20,10 +20,10 @@ use crate::KNOBS;
 
 type Done = Result<(), Box<dyn std::error::Error>>;
 
-/// Writes them to `folder/<target>/`.
+/// Writes the seeds to `folder/<target>/`.
 ///
 /// # Errors
-/// A file cannot be written.
+/// Fails if a file cannot be written.
 pub fn write(folder: &Path) -> Done {
     texts(folder)?;
     for nested in [false, true] {
@@ -47,7 +47,7 @@ pub fn write(folder: &Path) -> Done {
             writer.finish()?;
             let bytes = writer.into_inner();
             for mode in 0..4 {
-                // The first byte of Avro's knobs is the size of pieces.
+                // The first option byte of the Avro target is the piece size.
                 let mut chosen = vec![255];
                 chosen.extend_from_slice(&knobs(mode)[..KNOBS - 1]);
                 save(folder, "avro", &format!("{nested}-{mode}"), &chosen, &bytes)?;
@@ -68,7 +68,7 @@ pub fn write(folder: &Path) -> Done {
     Ok(())
 }
 
-/// No options; `mode` says what is asked of the file.
+/// Option bytes that select the defaults. `mode` chooses what to decode from the file.
 fn knobs(mode: u8) -> Vec<u8> {
     let mut chosen = vec![0; KNOBS];
     chosen[2] = mode;
@@ -157,7 +157,7 @@ fn parquet_properties() -> Vec<WriterProperties> {
 }
 
 fn orc(folder: &Path, batch: &RecordBatch) -> Done {
-    // Its writer knows neither dates nor timestamps.
+    // The ORC writer supports neither dates nor timestamps.
     let batch = batch.project(&[0, 1, 2, 3, 4, 6])?;
     let mut bytes = Vec::new();
     let mut writer = orc_rust::ArrowWriterBuilder::new(&mut bytes, batch.schema()).try_build()?;
@@ -178,7 +178,7 @@ fn arrow_ipc(folder: &Path, nested: bool, batch: &RecordBatch) -> Done {
     }
     for (is_stream, bytes) in [(0, file.into_inner()?), (1, stream.into_inner()?)] {
         for mode in 0..4 {
-            // The first bytes say which of the two it is, and the size of pieces.
+            // The first bytes select file or stream, and the piece size.
             let mut chosen = vec![is_stream, 255];
             chosen.extend_from_slice(&knobs(mode)[2..]);
             save(folder, "arrow_ipc", &format!("{nested}-{is_stream}-{mode}"), &chosen, &bytes)?;

@@ -1,4 +1,4 @@
-//! Text files from bytes to rows, however the bytes come.
+//! Decodes text files, with the input split in arbitrary ways.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use stevedore_types::file_format::{Compression, FormatKind};
 
 use crate::{knobs, split};
 
-/// What became of a file.
+/// The result of decoding a file.
 #[derive(Debug, PartialEq)]
 pub struct Outcome {
     rows: Option<RecordBatch>,
@@ -21,11 +21,11 @@ pub struct Outcome {
     lines: Vec<u64>,
     defaulted: Vec<Vec<u64>>,
     errors: Vec<RowError>,
-    /// What is wrong with the file as a whole.
+    /// An error that fails the whole file.
     failure: Option<String>,
 }
 
-/// Decodes a file that comes in pieces of so many bytes, cut into blocks of so many.
+/// Decodes a file that arrives in pieces of `piece` bytes and is split into blocks of `block_bytes`.
 pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: usize) -> Option<Outcome> {
     let decoder = text_decoder(Arc::clone(spec)).ok()?;
     let limits = TextLimits { block_bytes, ..TextLimits::default() };
@@ -35,7 +35,7 @@ pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: us
     let mut each = |block| {
         let mut rest = Some(block);
         while let Some(block) = rest {
-            // Broken off after each batch, or after some.
+            // Decoding pauses after every batch or after several, depending on `piece`.
             let mut decoded;
             (decoded, rest) = decoder.decode_some(block, piece)?;
             numbering.number_block(&mut decoded);
@@ -82,12 +82,12 @@ pub fn decode(spec: &Arc<DecodeSpec>, file: &[u8], piece: usize, block_bytes: us
         outcome.rows = concat_batches(&first.batch.schema(), rows).ok();
         assert!(outcome.rows.is_some());
     }
-    // A batch without rows is as good as none.
+    // Treat an empty batch as no batch.
     outcome.rows.take_if(|rows| rows.num_rows() == 0);
     Some(outcome)
 }
 
-/// Where files can be decoded as one text, they give the rows that each gives alone.
+/// If files can be decoded as one concatenated text, they must yield the same rows as when decoded separately.
 fn check_joined(spec: &Arc<DecodeSpec>, files: [&[u8]; 2]) -> Option<()> {
     let mut blocks = Vec::new();
     for file in files {
@@ -109,7 +109,7 @@ fn check_joined(spec: &Arc<DecodeSpec>, files: [&[u8]; 2]) -> Option<()> {
     Some(())
 }
 
-/// One input of the targets for CSV, TSV and NDJSON: whatever the pieces and blocks, the rows are the same.
+/// Runs one input of the CSV, TSV or NDJSON target. The rows must not depend on the piece and block sizes.
 pub fn target(kind: FormatKind, input: &[u8]) {
     let (chosen, file) = split(input);
     let mut u = Unstructured::new(chosen);
@@ -122,7 +122,7 @@ pub fn target(kind: FormatKind, input: &[u8]) {
     let pieces = decode(&spec, file, usize::from(piece) + 1, usize::from(block) + 1);
     match &whole.failure {
         None => assert_eq!(pieces.as_ref(), Some(&whole)),
-        // How many rows come before the failure is not said.
+        // The number of rows before a failure is unspecified.
         Some(_) => assert_eq!(pieces.map(|pieces| pieces.failure), Some(whole.failure)),
     }
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::server;
 
-/// Makes certificates in `folder`, beside the CA that it has: for coordinators, then for workers.
+/// Creates certificates in `folder`, using the CA there: first for the coordinators, then for the workers.
 pub fn make(folder: &Path, coordinators: &[String], workers: &[String]) {
     let named = |flag: &str, names: &[String]| {
         names.iter().flat_map(|name| [flag.to_owned(), name.clone()]).collect::<Vec<String>>()
@@ -25,7 +25,7 @@ pub fn pair(folder: &Path, process: &str) -> (PathBuf, PathBuf) {
     (folder.join(process).join("tls.crt"), folder.join(process).join("tls.key"))
 }
 
-/// The line about them in a process' configuration.
+/// The TLS line of a process's configuration file.
 pub fn settings(folder: &Path, process: &str, is_optional: bool) -> String {
     let (cert, key) = pair(folder, process);
     let ca = folder.join(process).join("ca.crt");

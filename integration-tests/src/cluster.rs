@@ -17,43 +17,43 @@ use tempfile::TempDir;
 use crate::certs;
 use crate::server::{self, Process};
 
-/// How long a cluster may take to answer, whatever was done to it.
+/// How long a cluster may take to respond, even after a fault.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Half the default, so that elections take 0.5 to 1 s. A busy machine would miss the heartbeats of a shorter one.
 const RAFT_TICK_MS: u64 = 50;
 
-/// How a cluster is cut.
+/// The size and settings of a test cluster.
 #[derive(Debug, Clone)]
 pub struct ClusterConfig {
-    /// A worker that was not heard for this long has lost its slices, milliseconds.
+    /// A worker that is silent for this long loses its slices.
     pub lease_ms: u64,
-    /// Input bytes that a slice is packed to.
+    /// The target input size of a slice.
     pub slice_bytes: u64,
-    /// How much more that is at each coordinator than at the one before, as in the middle of a change of configuration.
+    /// Each coordinator's `slice_bytes` exceeds the previous one's by this much, as during a configuration change.
     pub slice_bytes_step: u64,
-    /// Input bytes that small files are gathered to; 0: as `slice_bytes` has it.
+    /// The target input size when small files are grouped; 0 defers to `slice_bytes`.
     pub lane_bytes: u64,
     /// Coordinators: 1, 3 or 5.
     pub coordinators: usize,
-    /// They find their cluster by themselves, by way of the warehouse.
+    /// Whether the coordinators discover their cluster through the warehouse.
     pub join: bool,
     pub workers: usize,
-    /// Their groups, by number; those without one name none.
+    /// The group of each worker, by index. Workers without an entry specify no group.
     pub groups: Vec<&'static str>,
-    /// More lines in the configuration of each coordinator.
+    /// Extra lines for each coordinator's configuration.
     pub coordinator_options: &'static str,
-    /// Where table data lies, and the connection keys for it; `None`: a folder of the cluster's own.
+    /// The location of table data and its connection options. `None` uses a directory of the cluster.
     pub warehouse: Option<(String, Vec<(&'static str, String)>)>,
-    /// Who asks in the tests' name, where the cluster has users.
+    /// The credentials that tests use if the cluster has users.
     pub administrator: Option<(&'static str, &'static str)>,
     /// Environment variables of all processes.
     pub environment: Vec<(&'static str, String)>,
-    /// The program that all processes begin with; `None`: the one under test.
+    /// The binary that all processes start with; `None` is the one under test.
     pub binary: Option<PathBuf>,
-    /// Whether all processes answer HTTP.
+    /// Whether all processes serve HTTP.
     pub http: bool,
-    /// Whether they have certificates, and take connections without TLS as well.
+    /// Whether the processes have certificates. They also accept connections without TLS.
     pub tls: bool,
 }
 
@@ -82,9 +82,9 @@ impl Default for ClusterConfig {
 struct Node {
     config: PathBuf,
     log: PathBuf,
-    /// Of workers their Flight service.
+    /// For a worker, the URL of its Flight service.
     client_url: String,
-    /// Of coordinators.
+    /// Coordinators only.
     cluster_url: String,
     http_url: String,
     binary: Option<PathBuf>,
@@ -99,16 +99,16 @@ pub struct Cluster {
     warehouse: PathBuf,
     environment: Vec<(&'static str, String)>,
     administrator: Option<(&'static str, &'static str)>,
-    /// What all coordinators have in their files.
+    /// The configuration shared by all coordinators.
     settings: String,
-    /// The key that it began with.
+    /// The initial sealing key.
     pub sealing_key: String,
-    /// Whether those that the cluster began with found it by themselves.
+    /// Whether the initial coordinators discovered the cluster through the warehouse.
     join: bool,
     root: TempDir,
 }
 
-/// Ports that were free a moment ago, and that no other test of this program got.
+/// Returns ports that were just free and that no other test in this process has received.
 pub fn free_ports(count: usize) -> Vec<u16> {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     let mut given = GIVEN.lock().unwrap();
@@ -125,7 +125,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     ports
 }
 
-/// The lines of a coordinator about itself.
+/// The configuration lines for a coordinator's data directory and ports.
 fn places(base: &Path, name: &str, client: u16, cluster: u16) -> String {
     format!(
         "data_dir = {}\nlisten = '127.0.0.1:{client}'\ncluster_listen = '127.0.0.1:{cluster}'\n",
@@ -133,7 +133,7 @@ fn places(base: &Path, name: &str, client: u16, cluster: u16) -> String {
     )
 }
 
-/// The lines of a coordinator that finds its cluster by itself.
+/// The configuration lines for a coordinator that discovers its cluster automatically.
 fn join(name: &str, addresses: impl Iterator<Item = String>) -> String {
     let addresses: Vec<String> = addresses.map(|address| format!("'{address}'")).collect();
     format!("name = '{name}'\njoin = [{}]\n", addresses.join(", "))
@@ -144,7 +144,7 @@ fn toml(path: &Path) -> String {
 }
 
 impl Cluster {
-    /// Founds a cluster and waits until it has a leader and its workers.
+    /// Bootstraps a cluster and waits until it has a leader and its workers.
     pub async fn start(config: ClusterConfig) -> Self {
         stevedore_server::telemetry::install_crypto_provider();
         let root = tempfile::tempdir().unwrap();
@@ -220,7 +220,7 @@ impl Cluster {
             }
         }
         let mut environment = config.environment;
-        // Released programs have a fixed tick, and all coordinators need the same one.
+        // Released binaries have a fixed tick, and all coordinators need the same one.
         if config.binary.is_none() {
             environment.insert(0, ("STEVEDORE_RAFT_TICK_MS", RAFT_TICK_MS.to_string()));
         }
@@ -250,7 +250,7 @@ impl Cluster {
         cluster
     }
 
-    /// The folder of its CA and certificates, where it has any.
+    /// The directory of the cluster's CA and certificates, if it has any.
     pub fn certificates(&self) -> PathBuf {
         self.root.path().join("certs")
     }
@@ -264,10 +264,10 @@ impl Cluster {
         }
     }
 
-    /// A client of a coordinator.
+    /// Connects to a coordinator.
     ///
     /// # Errors
-    /// Why it cannot be reached.
+    /// Fails if the coordinator is unreachable.
     pub async fn connect(&self, i: usize) -> stevedore_types::Result<Client> {
         let ca = self.certificates().join("ca.crt");
         let authorities = if ca.exists() { Authorities::File(ca) } else { Authorities::System };
@@ -278,7 +278,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the first leader has made what a new cluster has.
+    /// Waits until the first leader has initialized the new cluster.
     async fn founded(&self) {
         let start = Instant::now();
         let (leader, _) = self.leader().await;
@@ -292,7 +292,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the feature level is what the version under test knows.
+    /// Waits until the feature level reaches that of the version under test.
     pub async fn raised(&self) {
         let start = Instant::now();
         while self.leader().await.1.feature_level < KNOWN_LEVEL {
@@ -322,7 +322,7 @@ impl Cluster {
         node.start(&["worker", "--config", config.to_str().unwrap()], &self.environment);
     }
 
-    /// Adds a coordinator that finds the cluster by itself, and starts it; its number.
+    /// Adds and starts a coordinator that discovers the cluster automatically. Returns its index.
     pub fn add_coordinator(&mut self) -> usize {
         let base = self.root.path().canonicalize().unwrap();
         let ports = free_ports(2);
@@ -336,7 +336,7 @@ impl Cluster {
         self.coordinators.len() - 1
     }
 
-    /// Stops everything and starts it at other addresses, which all are told in their files.
+    /// Stops all processes, writes new addresses into every configuration file, and restarts them.
     pub async fn move_all(&mut self) {
         let port = |url: &str| url.rsplit_once(':').unwrap().1.to_owned();
         let nodes = || self.coordinators.iter().chain(&self.workers);
@@ -358,44 +358,44 @@ impl Cluster {
         self.restart_all();
     }
 
-    /// SIGKILL, and the disk is gone with it.
+    /// Sends SIGKILL to a coordinator and deletes its data.
     pub fn lose_coordinator(&mut self, i: usize) {
         self.kill_coordinator(i);
         std::fs::remove_dir_all(self.coordinator_folder(i)).unwrap();
     }
 
-    /// Waits until a coordinator has ended by itself.
+    /// Waits until a coordinator exits on its own.
     pub async fn coordinator_ends(&mut self, i: usize) {
         self.coordinator_ended(i).await;
         self.coordinators[i].process = None;
     }
 
-    /// Starts a coordinator again on its data.
+    /// Restarts a coordinator with its existing data.
     pub fn restart_coordinator(&mut self, i: usize) {
         self.start_coordinator(i, false);
     }
 
-    /// Gives a coordinator other sealing keys, and starts it again.
+    /// Restarts a coordinator with different sealing keys.
     pub async fn change_sealing_keys(&mut self, i: usize, keys: &str) {
         self.stop_coordinator(i).await;
         self.coordinators[i].add_setting(&format!("sealing_key = '{keys}'\n"));
         self.restart_coordinator(i);
     }
 
-    /// The same with variables of its own, and waits until it has ended by itself.
+    /// Restarts a coordinator with extra environment variables, and waits until it exits on its own.
     pub async fn restart_coordinator_in_vain(&mut self, i: usize, more: &[(&'static str, String)]) {
         self.start_coordinator_with(i, false, more);
         self.coordinator_ended(i).await;
     }
 
-    /// Stops a coordinator and starts it again on its data with another program; `None`: the one under test.
+    /// Restarts a coordinator on its existing data with another binary; `None` is the one under test.
     pub async fn change_coordinator(&mut self, i: usize, binary: Option<&Path>) {
         self.stop_coordinator(i).await;
         self.coordinators[i].binary = binary.map(Path::to_owned);
         self.start_coordinator(i, false);
     }
 
-    /// The same for a worker.
+    /// Restarts a worker with another binary; `None` is the one under test.
     pub async fn change_worker(&mut self, i: usize, binary: Option<&Path>) {
         self.worker(i).terminate();
         ended(&mut self.workers[i]).await;
@@ -403,7 +403,7 @@ impl Cluster {
         self.start_worker(i);
     }
 
-    /// SIGTERM, and waits until it has ended.
+    /// Sends SIGTERM and waits until the coordinator exits.
     pub async fn stop_coordinator(&mut self, i: usize) {
         self.coordinator(i).terminate();
         self.coordinator_ended(i).await;
@@ -413,29 +413,28 @@ impl Cluster {
         ended(&mut self.coordinators[i]).await;
     }
 
-    /// Starts a worker again.
     pub fn restart_worker(&mut self, i: usize) {
         self.start_worker(i);
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     pub fn kill_coordinator(&mut self, i: usize) {
         self.coordinators[i].process = None;
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     pub fn kill_worker(&mut self, i: usize) {
         self.workers[i].process = None;
     }
 
-    /// SIGKILL to all of them.
+    /// Sends SIGKILL to every process.
     pub fn kill_all(&mut self) {
         for node in self.coordinators.iter_mut().chain(&mut self.workers) {
             node.process = None;
         }
     }
 
-    /// Starts whatever does not run.
+    /// Starts every process that is not running.
     pub fn restart_all(&mut self) {
         for i in 0..self.coordinators.len() {
             if self.coordinators[i].process.is_none() {
@@ -449,7 +448,7 @@ impl Cluster {
         }
     }
 
-    /// How many coordinators it has, running or not.
+    /// The number of coordinators, running or not.
     pub fn coordinators(&self) -> usize {
         self.coordinators.len()
     }
@@ -459,7 +458,7 @@ impl Cluster {
         self.coordinators[i].process.as_ref().unwrap()
     }
 
-    /// How many workers it has, running or not.
+    /// The number of workers, running or not.
     pub fn workers(&self) -> usize {
         self.workers.len()
     }
@@ -469,17 +468,15 @@ impl Cluster {
         self.workers[i].process.as_ref().unwrap()
     }
 
-    /// Where a worker puts what its memory does not hold.
+    /// A worker's spill directory.
     pub fn worker_folder(&self, i: usize) -> PathBuf {
         self.workers[i].config.with_extension("").join("spill")
     }
 
-    /// What a worker has logged.
     pub fn worker_log(&self, i: usize) -> String {
         self.workers[i].logged()
     }
 
-    /// What a coordinator has logged.
     pub fn coordinator_log(&self, i: usize) -> String {
         self.coordinators[i].logged()
     }
@@ -489,12 +486,12 @@ impl Cluster {
         self.coordinators[i].config.with_extension("")
     }
 
-    /// The folder that stages may name.
+    /// The directory that stages may refer to.
     pub fn files(&self) -> &Path {
         &self.files
     }
 
-    /// The folder of the warehouse, where it is not in a bucket.
+    /// The warehouse directory, unless the warehouse is in a bucket.
     pub fn warehouse(&self) -> &Path {
         &self.warehouse
     }
@@ -509,27 +506,27 @@ impl Cluster {
         &self.coordinators[i].cluster_url
     }
 
-    /// What a coordinator answers to an HTTP request: the status and the text; `None` where nobody answers.
+    /// Sends an HTTP request to a coordinator. Returns the status and body, or `None` if there is no response.
     pub async fn coordinator_http(&self, i: usize, path: &str) -> Option<(u16, String)> {
         http(&self.coordinators[i], path).await
     }
 
-    /// A coordinator's HTTP port, where the configuration asks for one.
+    /// A coordinator's HTTP URL, if HTTP is enabled.
     pub fn http_url(&self, i: usize) -> &str {
         &self.coordinators[i].http_url
     }
 
-    /// The same of a worker.
+    /// Like [`Self::coordinator_http`], for a worker.
     pub async fn worker_http(&self, i: usize, path: &str) -> Option<(u16, String)> {
         http(&self.workers[i], path).await
     }
 
-    /// Waits until a coordinator has ended by itself; its exit code.
+    /// Waits until a coordinator exits on its own, and returns its exit code.
     pub async fn coordinator_exit(&mut self, i: usize) -> Option<i32> {
         exit(&mut self.coordinators[i]).await
     }
 
-    /// The same of a worker.
+    /// Waits until a worker exits on its own, and returns its exit code.
     pub async fn worker_exit(&mut self, i: usize) -> Option<i32> {
         exit(&mut self.workers[i]).await
     }
@@ -544,7 +541,7 @@ impl Cluster {
         self.connect(i).await.unwrap()
     }
 
-    /// What a coordinator says of the cluster, if it answers.
+    /// The cluster status according to a coordinator, if it responds.
     pub async fn status(&self, i: usize) -> Option<v1::ClusterStatusResponse> {
         let ask = async {
             let client = self.connect(i).await.ok()?;
@@ -554,7 +551,7 @@ impl Cluster {
         tokio::time::timeout(Duration::from_secs(2), ask).await.ok()?
     }
 
-    /// The leading coordinator, once there is one that says so itself, and what it says.
+    /// Waits until a coordinator reports itself as the leader. Returns its index and its status response.
     pub async fn leader(&self) -> (usize, v1::ClusterStatusResponse) {
         let start = Instant::now();
         loop {
@@ -574,7 +571,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the leader knows every worker that runs.
+    /// Waits until every running worker is registered with the leader.
     pub async fn ready(&self) {
         let start = Instant::now();
         let running = self.workers.iter().filter(|node| node.process.is_some()).count();
@@ -584,7 +581,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until some worker runs a slice; its number.
+    /// Waits until a worker is running a slice, and returns its index.
     pub async fn busy_worker(&self) -> usize {
         let start = Instant::now();
         loop {
@@ -644,7 +641,7 @@ impl Node {
     fn add_setting(&self, line: &str) {
         let config = std::fs::read_to_string(&self.config).unwrap();
         let (key, _) = line.split_once('=').unwrap();
-        // In place of an older one.
+        // Replace any existing line with the same key.
         let others = config.lines().filter(|line| !line.starts_with(key)).map(|line| format!("{line}\n"));
         std::fs::write(&self.config, format!("{line}{}", others.collect::<String>())).unwrap();
     }

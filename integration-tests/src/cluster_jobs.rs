@@ -1,5 +1,5 @@
-//! Jobs of a cluster whose coordinators come and go: submitted under a key, and found by it wherever someone
-//! answers.
+//! Job helpers for clusters whose coordinators may be down. A job is submitted with an idempotency key and looked up by that
+//! key on any coordinator that responds.
 
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,13 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
 
-/// Whether it is over with a job.
+/// Whether the job has reached a final phase.
 pub fn has_ended(job: &v1::Job) -> bool {
     matches!(job.phase(), JobPhase::Committed | JobPhase::Aborted | JobPhase::Cancelled)
 }
 
 impl Cluster {
-    /// Submits a statement through a coordinator and forgets about it.
+    /// Submits a statement through a coordinator without waiting for it to finish.
     pub async fn submit(&self, coordinator: usize, sql: &str, key: &str) -> String {
         let client = self.client(coordinator).await;
         let request =
@@ -23,7 +23,7 @@ impl Cluster {
         client.jobs().submit_job(request).await.unwrap().into_inner().job_id
     }
 
-    /// A job by its idempotency key, from any coordinator that answers.
+    /// Looks up a job by its idempotency key on any coordinator that responds.
     pub async fn find_job(&self, key: &str) -> Option<v1::Job> {
         for coordinator in 0..self.coordinators() {
             let ask = async {
@@ -38,7 +38,7 @@ impl Cluster {
         None
     }
 
-    /// The same once the job is as it should be, within `patience`.
+    /// Polls a job until it satisfies the condition, for at most `patience`.
     pub async fn find_job_until(
         &self,
         key: &str,

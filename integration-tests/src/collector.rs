@@ -1,4 +1,4 @@
-//! An OTLP collector in this process: keeps the spans that are sent to it.
+//! An in-process OTLP collector that stores the spans it receives.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct Span {
     pub trace_id: String,
     /// Its id, as 16 hexadecimal digits.
     pub span_id: String,
-    /// The id of its parent; empty: it is a root.
+    /// The id of its parent; empty for a root span.
     pub parent_id: String,
 }
 
@@ -72,7 +72,7 @@ impl TraceService for Receiver {
 }
 
 impl Collector {
-    /// Starts one on a port of its own.
+    /// Starts a collector on a free port.
     pub async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -90,12 +90,12 @@ impl Collector {
         format!("http://{}", self.address)
     }
 
-    /// The spans so far, by the order of their arrival.
+    /// The spans received so far, in order of arrival.
     pub fn spans(&self) -> Vec<Span> {
         self.spans.borrow().clone()
     }
 
-    /// Waits until the spans are as they should be.
+    /// Waits until the spans satisfy `reached`.
     pub async fn wait_until(&self, reached: impl Fn(&[Span]) -> bool) {
         self.spans.subscribe().wait_for(|spans| reached(spans)).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! Files to load: written where a test wants them, also broken ones.
+//! Writes input files for tests, including corrupt ones.
 
 use std::io::{Cursor, Write};
 use std::path::Path;
@@ -15,20 +15,19 @@ use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
 use orc_rust::ArrowWriterBuilder;
 use parquet::arrow::ArrowWriter;
 
-/// Writes a file, and the folders above it.
+/// Writes a file, creating its parent directories.
 pub fn write(path: &Path, content: impl AsRef<[u8]>) {
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(path, content).unwrap();
 }
 
-/// The bytes, compressed by gzip.
 pub fn gzip(content: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(content).unwrap();
     encoder.finish().unwrap()
 }
 
-/// The bytes, compressed by the codec of this name; `None`: there is no such codec.
+/// Compresses with the named codec. Returns `None` for an unknown codec.
 pub fn compress(codec: &str, content: &[u8]) -> Option<Vec<u8>> {
     let level = Compression::default();
     Some(match codec {
@@ -60,7 +59,7 @@ pub fn compress(codec: &str, content: &[u8]) -> Option<Vec<u8>> {
             encoder.finish().unwrap()
         }
         "zip" => zip(&[("inside.txt", content)]),
-        // Two members, cut at the end of the first line.
+        // Two members, split after the first line.
         "gzip-members" | "bzip2-members" | "zstd-members" | "xz-members" => {
             let codec = codec.trim_end_matches("-members");
             let cut = content.iter().position(|byte| *byte == b'\n').unwrap() + 1;
@@ -81,8 +80,8 @@ fn zip(files: &[(&str, &[u8])]) -> Vec<u8> {
     writer.finish().unwrap().into_inner()
 }
 
-/// JSON objects, one a line, as a batch. A field's type is the one that its values have (BIGINT, DOUBLE,
-/// BOOLEAN, VARCHAR, lists and structs of them).
+/// Converts JSON lines to a batch. Field types are inferred from the values (BIGINT, DOUBLE, BOOLEAN, VARCHAR, and lists and
+/// structs of them).
 fn batch_of_json(lines: &str) -> RecordBatch {
     let values: Vec<serde_json::Value> = lines
         .lines()
@@ -95,12 +94,12 @@ fn batch_of_json(lines: &str) -> RecordBatch {
     decoder.flush().unwrap().unwrap()
 }
 
-/// JSON objects, one a line, as a Parquet file.
+/// Converts JSON lines to a Parquet file.
 pub fn parquet_of_json(lines: &str) -> Vec<u8> {
     parquet_of(&batch_of_json(lines))
 }
 
-/// JSON objects, one a line, as an Avro file.
+/// Converts JSON lines to an Avro file.
 pub fn avro_of_json(lines: &str) -> Vec<u8> {
     let batch = batch_of_json(lines);
     let mut writer = AvroWriter::new(Vec::new(), batch.schema().as_ref().clone()).unwrap();
@@ -109,7 +108,7 @@ pub fn avro_of_json(lines: &str) -> Vec<u8> {
     writer.into_inner()
 }
 
-/// JSON objects of scalars, one a line, as an ORC file. Columns without a value are VARCHAR.
+/// Converts JSON lines with scalar fields to an ORC file. Columns without a value are VARCHAR.
 pub fn orc_of_json(lines: &str) -> Vec<u8> {
     let batch = batch_of_json(lines);
     let schema = batch.schema();
@@ -125,7 +124,7 @@ pub fn orc_of_json(lines: &str) -> Vec<u8> {
     bytes
 }
 
-/// JSON objects, one a line, as an Arrow IPC file or stream. Strings have dictionaries.
+/// Converts JSON lines to an Arrow IPC file or stream. Strings are dictionary-encoded.
 pub fn arrow_of_json(lines: &str, stream: bool) -> Vec<u8> {
     let batch = batch_of_json(lines);
     let schema = batch.schema();
@@ -152,7 +151,7 @@ pub fn parquet_of(batch: &RecordBatch) -> Vec<u8> {
     writer.into_inner().unwrap()
 }
 
-/// Where an `oracle` row comes from: `file` and `row` are unique together.
+/// CSV rows that the `oracle` can check: each (`file`, `row`) pair is unique.
 pub fn numbered_csv(file: usize, rows: usize) -> String {
     let mut text = String::with_capacity(rows * 32);
     for row in 0..rows {

@@ -1,9 +1,9 @@
-//! A server with the shape of the Hugging Face Hub's API, over a folder.
+//! A mock of the Hugging Face Hub API that serves a directory.
 //!
-//! The dataset and model `acme/sales` are the folder; their revision `old` is its folder `old`. The dataset
-//! `acme/private` is the same and wants the token; `acme/gated` is gated for everyone. Listings come two files a
-//! page. Files whose name ends with `.parquet` are large ones: they redirect to another server, which refuses the
-//! token. A commit can be read as long as nothing has changed since.
+//! The dataset and the model `acme/sales` map to the directory, and their revision `old` to its subdirectory `old`. The dataset
+//! `acme/private` has the same content but requires the token; `acme/gated` is gated for everyone. Listings return two files
+//! per page. Files ending in `.parquet` count as large: they redirect to another server, which rejects the token. A commit
+//! stays readable only until a file changes.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 
 use crate::web::{answer, files_below, serve_content, start};
 
-/// What opens `acme/private`.
+/// The token for `acme/private`.
 pub const TOKEN: &str = "hf_stevedore";
 const PAGE: usize = 2;
 
@@ -41,7 +41,7 @@ fn refuse(status: StatusCode, code: &str) -> Response {
     answer(status, &[(HeaderName::from_static("x-error-code"), code.to_owned())], b"")
 }
 
-/// A path of a URL as the name of a file.
+/// Decodes a URL path into a file name.
 fn decoded(path: &str) -> String {
     let mut pieces = path.split('%');
     let mut name = pieces.next().unwrap().as_bytes().to_vec();
@@ -52,7 +52,7 @@ fn decoded(path: &str) -> String {
     String::from_utf8(name).unwrap()
 }
 
-/// A path in a repository, and what is there.
+/// A path in a repository, and the file's content.
 type NamedFile = (String, Vec<u8>);
 
 /// The files of a revision, and its commit.
@@ -172,7 +172,7 @@ fn serve_large(folder: &Path, request: &Request) -> Response {
 }
 
 impl HubServer {
-    /// Starts one over a folder, on ports of its own.
+    /// Starts a server for a directory, on free ports.
     pub async fn start(folder: PathBuf) -> Self {
         let of_cdn = folder.clone();
         let app = Router::new().fallback(move |request: Request| {
@@ -190,7 +190,7 @@ impl HubServer {
         Self { address, tasks: [large, api], requests }
     }
 
-    /// Requests to the Hub itself so far, which counts them.
+    /// The number of requests to the Hub itself so far. These are the ones that a real Hub counts.
     pub fn requests(&self) -> usize {
         self.requests.load(Ordering::SeqCst)
     }

@@ -1,4 +1,4 @@
-//! An embedded instance with folders of its own: the quickest thing to talk to.
+//! An embedded instance with its own temporary directories: the fastest server to test against.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -14,18 +14,18 @@ pub struct TestInstance {
     http_address: Option<SocketAddr>,
     data: PathBuf,
     files: PathBuf,
-    // Last, so that the folders outlive what writes to them.
+    // Declared last, so that the directories outlive everything that writes to them.
     _root: TempDir,
 }
 
 impl TestInstance {
-    /// Starts one with default sizes and times, that may read `fs://` below [`TestInstance::files`] and
-    /// servers on loopback.
+    /// Starts an instance with default sizes and timeouts. It may read `fs://` paths under [`TestInstance::files`] and servers
+    /// on loopback.
     pub async fn start() -> Self {
         Self::start_with(|_| {}).await
     }
 
-    /// The same, with the configuration changed.
+    /// Like [`Self::start`], with a modified configuration.
     pub async fn start_with(change: impl FnOnce(&mut InstanceConfig)) -> Self {
         stevedore_server::telemetry::install_crypto_provider();
         let root = tempfile::tempdir().unwrap();
@@ -42,7 +42,7 @@ impl TestInstance {
         Self { url: instance.url(), http_address, instance: Some(instance), data, files, _root: root }
     }
 
-    /// A client with a session of its own.
+    /// A client with its own session.
     pub async fn client(&self) -> Client {
         Client::connect(&self.url).await.unwrap()
     }
@@ -52,22 +52,22 @@ impl TestInstance {
         &self.url
     }
 
-    /// Where HTTP answers, if it was asked for.
+    /// The HTTP address, if HTTP is enabled.
     pub fn http_address(&self) -> SocketAddr {
         self.http_address.unwrap()
     }
 
-    /// The folder that stages may name.
+    /// The directory that stages may refer to.
     pub fn files(&self) -> &Path {
         &self.files
     }
 
-    /// The data folder.
+    /// The data directory.
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Stops it in an orderly way.
+    /// Shuts the instance down gracefully.
     pub async fn stop(mut self) {
         if let Some(instance) = self.instance.take() {
             instance.stop().await.unwrap();

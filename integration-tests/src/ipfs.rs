@@ -1,7 +1,7 @@
-//! A gateway to IPFS in this process: the DAG of a folder, by block and by file.
+//! An in-process IPFS gateway that serves the DAG of a directory, by block and by file.
 //!
-//! Files are raw blocks, but those whose name begins with `big` are nodes over several blocks. Folders are plain,
-//! but those named `sharded` are made of parts.
+//! Files are raw blocks, except that those whose name begins with `big` are nodes that span several blocks. Directories are
+//! plain, except that those named `sharded` are sharded.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -74,7 +74,7 @@ impl Blocks {
         let leaves = leaves.collect();
         let fs = UnixFs { kind: 2, file_size: Some(size), fanout: None };
         let hash = self.add_node(&fs, leaves, Some(content));
-        // What a link says of a node is more than the file.
+        // The size in a link is the node's size, which exceeds the file's.
         PbLink { hash: Some(hash), name: Some(name.to_owned()), size: Some(size + 100) }
     }
 
@@ -100,7 +100,7 @@ impl Blocks {
         PbLink { hash: Some(hash), name: Some(name.to_owned()), size: Some(1) }
     }
 
-    /// A folder whose first entry is in it and whose others are in another part.
+    /// Adds a sharded directory with the first entry in the root shard and the others in a child shard.
     fn add_parts(&mut self, links: Vec<PbLink>) -> Vec<u8> {
         let part = UnixFs { kind: 5, file_size: None, fanout: Some(256) };
         let mut links: Vec<PbLink> = links
@@ -132,7 +132,7 @@ pub struct IpfsGateway {
 }
 
 impl IpfsGateway {
-    /// Starts one over what a folder holds now, on a port of its own.
+    /// Starts a gateway for the current contents of a directory, on a free port.
     pub async fn start(folder: &Path) -> Self {
         let mut blocks = Blocks::default();
         let root = text(&blocks.add_folder("", files_below(folder)).hash.unwrap());
@@ -159,7 +159,7 @@ impl IpfsGateway {
         format!("http://{}", self.address)
     }
 
-    /// The CID of the folder.
+    /// The CID of the root directory.
     pub fn root(&self) -> &str {
         &self.root
     }

@@ -1,4 +1,4 @@
-//! An issuer of tokens (OpenID Connect) in this process, which signs with a key that changes.
+//! An in-process OpenID Connect token issuer whose signing key can be rotated.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -44,7 +44,7 @@ pub struct TestIssuer {
 }
 
 impl TestIssuer {
-    /// Starts one with a key of its own.
+    /// Starts an issuer with its own key.
     pub async fn start() -> Self {
         let key = Arc::new(Mutex::new(Key::new(1)));
         let published = key.clone();
@@ -61,18 +61,18 @@ impl TestIssuer {
         Self { address, key, task }
     }
 
-    /// What its tokens have as `iss`.
+    /// The `iss` claim of its tokens.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Signs with another key from now on, and publishes that one alone.
+    /// Switches to a new signing key and publishes only that key.
     pub fn change_key(&self) {
         let mut key = self.key.lock().unwrap();
         *key = Key::new(key.id + 1);
     }
 
-    /// A token with these claims besides `iss`, which expires in so many seconds.
+    /// Issues a token with these claims plus `iss`. It expires in `expires_in` seconds.
     pub fn token(&self, expires_in: i64, claims: Value) -> String {
         let key = self.key.lock().unwrap();
         let mut claims = claims;
@@ -84,7 +84,7 @@ impl TestIssuer {
         format!("{message}.{}", BASE64.encode(signature))
     }
 
-    /// Answers nobody any more.
+    /// Stops responding to requests.
     pub fn stop(&self) {
         self.task.abort();
     }

@@ -1,8 +1,8 @@
-//! A bucket of very many small files that are made when they are asked for: what S3's protocol has for listing,
-//! reading and deleting, without signatures. `in/0000042.csv` holds the rows of file 42 as [`numbered_csv`]
-//! has them; what is deleted stays away.
+//! A mock bucket with very many small files, generated on demand. It implements the S3 list, read and delete operations,
+//! without signatures. `in/0000042.csv` contains the rows that [`numbered_csv`] generates for file 42. Deleted files stay
+//! deleted.
 //!
-//! A test may let so many requests pass and have the others wait, to act at that very point.
+//! A test can allow a fixed number of requests and block the rest, in order to act at exactly that point.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -21,9 +21,8 @@ use tokio::task::JoinHandle;
 use crate::files::numbered_csv;
 use crate::web::{answer, serve_content, start};
 
-/// The name of the bucket.
 pub const BUCKET: &str = "large";
-/// Keys of one page of a listing, as S3 has them at most.
+/// Keys per listing page, the maximum in S3.
 const PAGE: usize = 1_000;
 const WRITTEN: &str = "2024-05-01T10:00:00.000Z";
 const WRITTEN_HTTP: &str = "Wed, 01 May 2024 10:00:00 GMT";
@@ -52,7 +51,7 @@ struct State {
     deleted: Vec<bool>,
 }
 
-/// A request that waits; no more once it passes, or its sender is gone.
+/// Counts a request as waiting until it passes or its client disconnects.
 struct Waiting<'a>(&'a watch::Sender<State>);
 
 impl Drop for Waiting<'_> {
@@ -70,7 +69,7 @@ fn file_of(key: &str) -> Option<usize> {
     key.strip_prefix("in/")?.strip_suffix(".csv")?.parse().ok()
 }
 
-/// A value of the query, as sent.
+/// A query parameter, not decoded.
 fn asked<'a>(query: &'a str, name: &str) -> Option<&'a str> {
     query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
@@ -85,7 +84,7 @@ impl Bucket {
                 may = state.left > 0;
                 state.left = state.left.saturating_sub(1);
                 state.passed += usize::from(may);
-                // Only who waits for the limit hears of it.
+                // Wake no waiters: they wait for the limit to be raised.
                 false
             });
             if may {
@@ -126,7 +125,7 @@ impl Bucket {
         response
     }
 
-    /// Several files by name, as S3's DeleteObjects has them.
+    /// Deletes several files by name, like S3's DeleteObjects.
     async fn delete(&self, body: Body) -> Response {
         let body = to_bytes(body, 1 << 20).await.unwrap();
         let body = std::str::from_utf8(&body).unwrap();
@@ -181,12 +180,12 @@ fn etag(file: usize) -> String {
 }
 
 impl LargeBucket {
-    /// Starts a server of so many files of so many rows.
+    /// Starts a server with `files` files of `rows` rows each.
     pub async fn start(files: usize, rows: usize) -> Self {
         Self::start_with(files, move |file| numbered_csv(file, rows)).await
     }
 
-    /// The same with content of the test's own.
+    /// Like [`Self::start`], with custom file content.
     pub async fn start_with(files: usize, content: impl Fn(usize) -> String + Send + Sync + 'static) -> Self {
         let state = State { left: usize::MAX, waiting: 0, passed: 0, deleted: vec![false; files] };
         let bucket = Arc::new(Bucket { files, content: Box::new(content), state: watch::Sender::new(state) });
@@ -204,17 +203,17 @@ impl LargeBucket {
         self.bucket.state.send_modify(|state| state.left = requests);
     }
 
-    /// Lets all pass.
+    /// Lets all requests pass.
     pub fn pass_all(&self) {
         self.pass_only(usize::MAX);
     }
 
-    /// The requests that it has served, or is serving.
+    /// The number of requests served or being served.
     pub fn requests(&self) -> usize {
         self.bucket.state.borrow().passed
     }
 
-    /// Waits until a request waits, for so long; whether one does.
+    /// Waits up to `patience` for a request to be blocked, and returns whether one was.
     pub async fn wait_until_held(&self, patience: Duration) -> bool {
         let mut changes = self.bucket.state.subscribe();
         let held = changes.wait_for(|state| state.waiting > 0);
@@ -227,7 +226,7 @@ impl LargeBucket {
         (0..self.bucket.files).filter(|file| state.deleted[*file]).collect()
     }
 
-    /// A stage over it.
+    /// Returns the statement that creates a stage for this bucket.
     pub fn create_stage(&self, name: &str) -> String {
         format!(
             "CREATE STAGE {name} URL = 's3://{BUCKET}/' CONNECTION = (ENDPOINT_URL = 'http://{}' REGION = 'us-east-1')

@@ -1,8 +1,8 @@
-//! What the integration tests stand on: instances and clusters to talk to, stores to load from, files to
-//! load, and an oracle that reads tables without our own scan.
+//! Support code for the integration tests: instances and clusters, mock stores, input files, and an oracle that reads tables
+//! without using our own scan.
 //!
-//! Everything here cleans up when it is dropped: processes are killed, folders removed. Ports are chosen
-//! by the system. Nothing here knows the sources under test but their public surfaces.
+//! Everything cleans up on drop: processes are killed and directories removed. The operating system chooses the ports. This
+//! crate uses only the public API of the code under test.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -1,4 +1,4 @@
-//! An S3 server in this process: the real protocol, signatures included, over a folder.
+//! An in-process S3 server backed by a directory. It implements the real protocol, including signatures.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -21,11 +21,11 @@ use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// The one access key that it knows.
+/// The only access key that the server accepts.
 pub const ACCESS_KEY: &str = "AKIASTEVEDORE";
 pub const SECRET_KEY: &str = "a-very-secret-key";
 
-/// What is asked of the server.
+/// The kind of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     /// The content of a file, or a part of it.
@@ -57,7 +57,7 @@ impl Operation {
     }
 }
 
-/// A running server. Buckets are the folders below [`S3Server::folder`].
+/// A running server. Buckets are the directories under [`S3Server::folder`].
 pub struct S3Server {
     address: SocketAddr,
     root: TempDir,
@@ -65,18 +65,18 @@ pub struct S3Server {
     task: JoinHandle<()>,
 }
 
-/// Holds some requests, so that a test can act in the very middle of something, and refuses some.
+/// Holds selected requests, so that a test can act in the middle of an operation, and rejects others.
 #[derive(Debug, Default)]
 struct Gate {
     hold: Option<Hold>,
     /// Requests that are held now.
     held: usize,
     refusals: Vec<RejectedRequests>,
-    /// Requests that were refused.
+    /// Requests that were rejected.
     refused: usize,
 }
 
-/// What S3 answers instead of what it was asked for.
+/// An S3 error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct S3Error {
     pub status: u16,
@@ -87,9 +87,9 @@ pub struct S3Error {
 }
 
 impl S3Error {
-    /// The session token is too old.
+    /// The session token has expired.
     pub const EXPIRED: Self = Self { status: 403, code: "ExpiredToken", retry_after: None };
-    /// The bucket is busy, and asks to come back at once.
+    /// The bucket is busy and asks for an immediate retry.
     pub const BUSY: Self = Self { status: 503, code: "SlowDown", retry_after: Some(0) };
 
     fn answer(self) -> Response {
@@ -102,15 +102,15 @@ impl S3Error {
     }
 }
 
-/// Requests that are refused.
+/// A rule for rejecting requests.
 #[derive(Debug)]
 struct RejectedRequests {
     operation: Operation,
-    /// A part of the target of those that are meant.
+    /// Matches requests whose target contains this string.
     part: String,
     /// How many may still pass.
     pass: usize,
-    /// How many are refused after them.
+    /// How many are rejected after those.
     times: usize,
     refusal: S3Error,
 }
@@ -134,7 +134,7 @@ impl Gate {
 #[derive(Debug)]
 struct Hold {
     operation: Operation,
-    /// A part of the target (path and query as sent) of those that are meant.
+    /// Matches requests whose target (path and query, as sent) contains this string.
     part: String,
     moment: Moment,
     /// How many may still pass.
@@ -144,13 +144,13 @@ struct Hold {
 /// When a request is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Moment {
-    /// Before anything is done.
+    /// Before the request is executed.
     Before,
-    /// When all is done, before its sender hears of it.
+    /// After the request is executed, before the response is sent.
     Answer,
 }
 
-/// A request that is held; no more once it passes, or its sender is gone.
+/// Counts a request as held until it passes or its client disconnects.
 struct Held<'a>(&'a watch::Sender<Gate>);
 
 impl<'a> Held<'a> {
@@ -166,7 +166,7 @@ impl Drop for Held<'_> {
     }
 }
 
-/// Passes a request, once it may.
+/// Waits until the request may pass.
 async fn pass(gate: &watch::Sender<Gate>, operation: Operation, target: &str, moment: Moment) {
     let mut held = None;
     let mut changes = gate.subscribe();
@@ -190,7 +190,7 @@ async fn pass(gate: &watch::Sender<Gate>, operation: Operation, target: &str, mo
     }
 }
 
-/// Adds what S3's listings have and those of the file system lack: etags, which are MD5 sums here too.
+/// Adds etags, which S3 listings have and file system listings lack. As in S3, they are MD5 sums.
 async fn with_etags(response: Response, bucket: &Path) -> Response {
     let (mut parts, body) = response.into_parts();
     let body = to_bytes(body, usize::MAX).await.unwrap();
@@ -200,7 +200,7 @@ async fn with_etags(response: Response, bucket: &Path) -> Response {
         let key = before.rsplit_once("<Key>").unwrap().1.replace("&amp;", "&");
         listing.push_str(before);
         listing.push_str("</Key>");
-        // A file may be gone since it was listed.
+        // The file may have been deleted since it was listed.
         if let Ok(content) = std::fs::read(bucket.join(key)) {
             let _ = write!(listing, "<ETag>&quot;{:x}&quot;</ETag>", Md5::digest(content));
         }
@@ -212,7 +212,7 @@ async fn with_etags(response: Response, bucket: &Path) -> Response {
 }
 
 impl S3Server {
-    /// Starts a server with these (empty) buckets on a port of its own.
+    /// Starts a server with these empty buckets on a free port.
     pub async fn start(buckets: &[&str]) -> Self {
         let root = tempfile::tempdir().unwrap();
         for bucket in buckets {
@@ -257,13 +257,13 @@ impl S3Server {
         Self { address, root, gate, task }
     }
 
-    /// From now on, holds all requests of a kind whose target (`/bucket/path?query`, as sent) contains
-    /// `part`, but the next `pass` of them. Only the last hold counts.
+    /// Holds all requests of a kind whose target (`/bucket/path?query`, as sent) contains `part`, except the next `pass` of
+    /// them. Replaces any earlier hold.
     pub fn hold(&self, operation: Operation, part: &str, pass: usize) {
         self.hold_at(Moment::Before, operation, part, pass);
     }
 
-    /// The same for their answers: what they ask for is done, and they do not hear of it.
+    /// Like [`Self::hold`], but executes the requests and holds only their responses.
     pub fn hold_answers(&self, operation: Operation, part: &str, pass: usize) {
         self.hold_at(Moment::Answer, operation, part, pass);
     }
@@ -273,7 +273,7 @@ impl S3Server {
         self.gate.send_modify(|gate| gate.hold = Some(hold));
     }
 
-    /// Waits until so many requests are held at once.
+    /// Waits until `requests` requests are held at the same time.
     pub async fn wait_until_held(&self, requests: usize) {
         let mut changes = self.gate.subscribe();
         let held = changes.wait_for(|gate| gate.held >= requests);
@@ -281,19 +281,18 @@ impl S3Server {
         held.expect("requests come to the gate").unwrap();
     }
 
-    /// Lets everything pass that was held.
+    /// Releases all held requests.
     pub fn release(&self) {
         self.gate.send_modify(|gate| gate.hold = None);
     }
 
-    /// From now on, refuses requests of a kind whose target contains `part`: not the next `pass` of them, but the
-    /// `times` after these.
+    /// Rejects requests of a kind whose target contains `part`: lets the next `pass` through, then rejects `times` of them.
     pub fn refuse(&self, operation: Operation, part: &str, pass: usize, times: usize, refusal: S3Error) {
         let refusing = RejectedRequests { operation, part: part.to_owned(), pass, times, refusal };
         self.gate.send_modify(|gate| gate.refusals.push(refusing));
     }
 
-    /// Refuses nothing any more; how many requests were refused until now.
+    /// Stops rejecting requests. Returns the number rejected so far.
     pub fn forgive(&self) -> usize {
         let mut refused = 0;
         self.gate.send_modify(|gate| {
@@ -303,7 +302,7 @@ impl S3Server {
         refused
     }
 
-    /// The connection keys of this server.
+    /// The connection options for this server.
     pub fn connection(&self) -> [(&'static str, String); 3] {
         [
             ("endpoint_url", self.endpoint()),
@@ -312,7 +311,7 @@ impl S3Server {
         ]
     }
 
-    /// The statement that makes a stage of a bucket's CSV files.
+    /// Returns the statement that creates a stage for a bucket's CSV files.
     pub fn create_stage(&self, name: &str, bucket: &str) -> String {
         let keys = self.connection().map(|(key, value)| format!("{key} = '{value}'")).join(" ");
         format!("CREATE STAGE {name} URL = 's3://{bucket}/' CONNECTION = ({keys}) FILE_FORMAT = (TYPE = CSV)")
@@ -323,12 +322,12 @@ impl S3Server {
         format!("http://{}", self.address)
     }
 
-    /// The folder of a path in a bucket (`bucket/path`).
+    /// The local directory for a path in a bucket (`bucket/path`).
     pub fn folder(&self, path: &str) -> PathBuf {
         self.root.path().join(path)
     }
 
-    /// The folder that holds the buckets.
+    /// The directory that contains the buckets.
     pub fn root(&self) -> &Path {
         self.root.path()
     }

@@ -1,5 +1,5 @@
-//! What a table holds, found without our own scan: the catalog is only asked for the metadata file;
-//! from there on manifests are read by the `iceberg` crate and data files by the `parquet` crate.
+//! Reads a table's contents without using our own scan. The catalog supplies only the location of the metadata file; the
+//! `iceberg` crate reads the manifests and the `parquet` crate reads the data files.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -28,7 +28,7 @@ pub fn handle_of(info: &FlightInfo) -> serde_json::Value {
     serde_json::from_slice(&statement_handle).unwrap()
 }
 
-/// The metadata file that a table's readers are given now; `None` while it has no snapshot.
+/// The table's current metadata file, as readers see it; `None` if the table has no snapshot.
 pub async fn metadata_location(url: &str, table: &str) -> Option<String> {
     let channel = Endpoint::from_shared(url.to_owned()).unwrap().connect().await.unwrap();
     let mut client = FlightSqlServiceClient::new(channel);
@@ -46,12 +46,12 @@ pub struct Oracle<'a> {
 }
 
 impl<'a> Oracle<'a> {
-    /// Over tables on the local disk.
+    /// An oracle for tables on the local disk.
     pub fn new(url: &'a str) -> Self {
         Self { url, buckets: None }
     }
 
-    /// Also over tables in an S3 server's buckets, which are folders in this one.
+    /// An oracle that also reads tables in an S3 server's buckets, which are subdirectories of `buckets`.
     pub fn with_buckets(url: &'a str, buckets: &'a Path) -> Self {
         Self { url, buckets: Some(buckets) }
     }
@@ -86,7 +86,7 @@ impl<'a> Oracle<'a> {
         files
     }
 
-    /// All rows of a table, by the Parquet crate.
+    /// All rows of a table, read with the `parquet` crate.
     pub async fn batches(&self, table: &str) -> Vec<RecordBatch> {
         let mut batches = Vec::new();
         for path in self.data_files(table).await {
@@ -97,7 +97,7 @@ impl<'a> Oracle<'a> {
         batches
     }
 
-    /// How often each (file, row) pair is in a table with such columns.
+    /// Counts each (file, row) pair in a table that has these two columns.
     pub async fn numbered_rows(&self, table: &str) -> BTreeMap<(i64, i64), usize> {
         let mut found = BTreeMap::new();
         for batch in self.batches(table).await {
@@ -134,7 +134,7 @@ pub async fn batches(url: &str, table: &str) -> Vec<RecordBatch> {
     Oracle::new(url).batches(table).await
 }
 
-/// How often each (file, row) pair is in a table on the local disk.
+/// Counts each (file, row) pair in a table on the local disk.
 pub async fn numbered_rows(url: &str, table: &str) -> BTreeMap<(i64, i64), usize> {
     Oracle::new(url).numbered_rows(table).await
 }

@@ -1,31 +1,36 @@
-//! sqllogictest files, run through Flight SQL against an instance of their own.
+//! Runs sqllogictest files through Flight SQL, each against its own instance.
 //!
-//! On top of the format: comment lines that begin with `#file`, `#parquet`, … make the files that the
-//! statements load, from the `#| ` lines below them.
+//! The format is extended: comment lines that begin with `#file`, `#parquet`, … create the files that the statements load, from
+//! the `#| ` lines below them.
 //!
 //! ```text
-//! #file people/a.csv            written as it stands, each line ended
-//! #file unended people/c.csv    without a line end at its end
-//! #file gzip people/b.csv.gz    compressed; the codecs are those of files::compress, also as
-//!                               truncated-gzip, …: without the end
+//! #file people/a.csv            written verbatim, with a newline after each line
+//! #file unended people/c.csv    without a final newline
+//! #file gzip people/b.csv.gz    compressed with any codec of files::compress;
+//!                               truncated-gzip, … omit the end of the stream
 //! #parquet events/e.parquet     from JSON lines; also: #parquet corrupt …, whose footer is damaged
 //! #arrow events/e.arrow         from JSON lines, as are #avro and #orc; also: stream, truncated,
 //!                               truncated-stream
 //! #| 1,Ada
 //! ```
 //!
-//! `${FILES}` stands for their folder (without a slash at the end), `${S3}` for the endpoint of an S3
-//! server whose bucket `bucket` is that folder, `${KEY}` and `${SECRET}` for its credentials, `${HTTP}` for
-//! a web server over that folder (see [`crate::web`]), `${HUB}` for a Hub whose repositories are that folder
-//! ([`crate::hub`]) and `${HUB_TOKEN}` for its token, `${IPFS}` for a gateway to it, whose CID is `${CID}`
-//! ([`crate::ipfs`]), `${CLOSED}` for an endpoint where nobody listens. `columns of <statement>` answers the names and Arrow types of
-//! the columns that a statement announces, without running it, `notes of <statement>` what the server says beside them.
-//! `let x = <query>` keeps the first value of the query for the statements below, where `${x}` stands for it.
+//! Scripts can use these variables:
 //!
-//! Stages with `URL = 'fs://${FILES}/…'` may be run over S3 or Azure Blob Storage instead ([`run_folder_over_s3`],
-//! [`run_folder_over_azure`]): they become stages over the same files there, and nothing else of the script changes.
-//! `#fs only` says of a script that it speaks of local files, `#shared files` that it reaches the files of a stage in
-//! another way as well. A container does not show what is done to them there: such scripts stay away from it, as do
+//! - `${FILES}`: the directory of those files, without a trailing slash.
+//! - `${S3}`, `${KEY}`, `${SECRET}`: the endpoint and credentials of an S3 server whose bucket `bucket` is that directory.
+//! - `${HTTP}`: a web server for that directory ([`crate::web`]).
+//! - `${HUB}`, `${HUB_TOKEN}`: a Hub whose repositories are that directory ([`crate::hub`]), and its token.
+//! - `${IPFS}`, `${CID}`: a gateway for that directory ([`crate::ipfs`]), and the directory's CID.
+//! - `${CLOSED}`: an endpoint on which nothing listens.
+//!
+//! `columns of <statement>` returns the names and Arrow types of a statement's result columns without running it. `notes of
+//! <statement>` returns the notes that the server sends with them. `let x = <query>` stores the query's first value, which
+//! later statements use as `${x}`.
+//!
+//! Scripts whose stages have `URL = 'fs://${FILES}/…'` can also run on S3 or Azure Blob Storage ([`run_folder_over_s3`],
+//! [`run_folder_over_azure`]). Those stages then point to the same files in that store, and the rest of the script is
+//! unchanged. `#fs only` marks a script that is specific to local files. `#shared files` marks one that also accesses a stage's
+//! files in another way. An Azure container does not reflect such changes, so these scripts do not run on Azure, and neither do
 //! those with `system` commands.
 
 use std::path::{Path, PathBuf};
@@ -54,7 +59,7 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Session {
     client: Client,
-    /// What `let` kept.
+    /// The variables defined by `let`.
     kept: Vec<(String, String)>,
 }
 
@@ -118,7 +123,7 @@ impl AsyncDB for Session {
     }
 }
 
-/// Writes the files that a script declares, and says where they lie in it.
+/// Writes the files that a script declares into `folder`.
 fn write_files(script: &str, folder: &Path) {
     let mut lines = script.lines().peekable();
     while let Some(line) = lines.next() {
@@ -150,7 +155,7 @@ fn write_files(script: &str, folder: &Path) {
             ("parquet", "corrupt") => {
                 let mut whole = files::parquet_of_json(&content);
                 let end = whole.len() - 8;
-                // The thrift bytes of the footer; its length and the magic stay.
+                // Overwrite the footer's Thrift bytes, but keep its length and the magic number.
                 whole[end - 60..end].fill(0xEE);
                 files::write(&path, &whole);
             }
@@ -178,7 +183,7 @@ fn write_files(script: &str, folder: &Path) {
     }
 }
 
-/// Where the files lie that stages name.
+/// The kind of storage that a script's stages point to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Medium {
     Fs,
@@ -196,7 +201,7 @@ impl Medium {
     }
 }
 
-/// A container that is there, in a blob store that others started.
+/// An existing container in an externally started blob store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Container {
     endpoint: String,
@@ -220,7 +225,7 @@ impl Container {
         }
     }
 
-    /// Puts the files of a folder below a prefix.
+    /// Uploads the files of a directory under a prefix.
     async fn upload(&self, folder: &Path, prefix: &str) {
         let store = MicrosoftAzureBuilder::new()
             .with_account(&self.account)
@@ -248,7 +253,7 @@ impl Container {
 
 const FS_STAGE: &str = "URL = 'fs://${FILES}/";
 
-/// The script with its stages over local files as stages over this URL, reached by this connection.
+/// Rewrites the script's local stages to use this URL and connection.
 fn over(script: &str, url: &str, connection: &str) -> String {
     let mut parts = script.split(FS_STAGE);
     let mut text = parts.next().unwrap_or_default().to_owned();
@@ -268,12 +273,12 @@ struct Servers {
     ipfs: Option<IpfsGateway>,
 }
 
-/// Starts the servers that a script names, over its files, and replaces its variables.
+/// Starts the servers that a script refers to, serving its files, and substitutes its variables.
 async fn start_servers(mut text: String, files: &Path) -> (String, Servers) {
     let mut servers = Servers::default();
     if text.contains("${S3}") {
         let s3 = servers.s3.insert(S3Server::start(&[]).await);
-        // The bucket is the very folder that the fs stages see.
+        // The bucket is the same directory that the fs stages use.
         std::os::unix::fs::symlink(files, s3.root().join("bucket")).unwrap();
         text = text.replace("${S3}", &s3.endpoint());
     }
@@ -297,7 +302,7 @@ async fn start_servers(mut text: String, files: &Path) -> (String, Servers) {
     (text, servers)
 }
 
-/// Runs one script from beginning to end, and answers what did not hold.
+/// Runs one script to the end and returns its failures.
 async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
     let instance = TestInstance::start().await;
     let text = std::fs::read_to_string(&path).unwrap();
@@ -325,7 +330,7 @@ async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
         Runner::new(|| async { Ok(Session { client: instance.client().await, kept: Vec::new() }) });
     let mut failures = Vec::new();
     for record in records {
-        // Later records may still say something: a whole run is one report.
+        // Continue after a failure, so that one run reports all failures.
         if let Err(error) = runner.run_async(record).await {
             failures.push(error.display(false).to_string());
         }
@@ -336,23 +341,23 @@ async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
     failures
 }
 
-/// Runs every script in a folder below `slt/`, two at a time, and fails with all that did not hold.
-/// `SLT=part-of-a-name` runs some of them.
+/// Runs every script in a directory under `slt/`, two at a time, and reports all failures together. `SLT=part-of-a-name`
+/// selects a subset.
 pub async fn run_folder(folder: &str) {
     run_scripts(folder, Medium::Fs, |_| true).await;
 }
 
-/// Whether a script has stages over local files that may lie elsewhere.
+/// Whether a script has local stages that can be moved to another store.
 fn may_move(text: &str) -> bool {
     text.contains(FS_STAGE) && !text.contains("\n#fs only\n")
 }
 
-/// The same over S3, for the scripts that have stages over local files.
+/// Like [`run_folder`], on S3, for the scripts that have local stages.
 pub async fn run_folder_over_s3(folder: &str) {
     run_scripts(folder, Medium::S3, may_move).await;
 }
 
-/// The same over Azure Blob Storage, in the container that the environment names.
+/// Like [`run_folder_over_s3`], on Azure Blob Storage, in the container named by the environment.
 pub async fn run_folder_over_azure(folder: &str) {
     let medium = Medium::Azure(Container::of_environment());
     let shared = |text: &str| text.contains("\nsystem ") || text.contains("\n#shared files\n");

@@ -1,11 +1,11 @@
-//! A `stevedore` process: started, stopped, frozen and killed.
+//! Starts, stops, freezes and kills a `stevedore` process.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The binary that was built with the tests: beside the folder of the test's own executable.
+/// The binary built with the tests, located next to the directory of the test executable.
 pub fn binary() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let folder = test.parent().and_then(Path::parent).unwrap();
@@ -21,12 +21,12 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `stevedore <arguments>`; what it prints goes to the end of `log`.
+    /// Starts `stevedore <arguments>` and appends its output to `log`.
     pub fn start(arguments: &[&str], environment: &[(&str, String)], log: &Path) -> Self {
         Self::start_binary(&binary(), arguments, environment, log)
     }
 
-    /// The same with the program of another version.
+    /// Like [`Self::start`], with the binary of another version.
     pub fn start_binary(
         binary: &Path,
         arguments: &[&str],
@@ -50,50 +50,49 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// SIGKILL, and waits until it is gone.
+    /// Sends SIGKILL and waits until the process exits.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// SIGTERM: it ends when it has handed over what others need.
+    /// Sends SIGTERM. The process exits after handing over its work.
     pub fn terminate(&self) {
         self.signal(Signal::TERM);
     }
 
-    /// SIGHUP: it looks at its certificate.
+    /// Sends SIGHUP, which makes the process reload its certificate.
     pub fn hang_up(&self) {
         self.signal(Signal::HUP);
     }
 
-    /// SIGSTOP: it does nothing until [`Process::thaw`], and does not notice.
+    /// Sends SIGSTOP. The process is suspended, without noticing, until [`Process::thaw`].
     pub fn freeze(&self) {
         self.signal(Signal::STOP);
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub fn thaw(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// The most memory that it has had until now, bytes (`VmHWM` of Linux).
+    /// Peak memory use so far, in bytes (`VmHWM` on Linux).
     pub fn peak_memory(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
         line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
     }
 
-    /// Whether it still runs.
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
 
-    /// What it ended with; `None`: it runs, or a signal ended it.
+    /// The exit code; `None` if the process is still running or was ended by a signal.
     pub fn exit_code(mut self) -> Option<i32> {
         self.child.try_wait().unwrap().and_then(|status| status.code())
     }
 
-    /// The end of what it printed.
+    /// The end of the process's output.
     pub fn log_tail(&self) -> String {
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();

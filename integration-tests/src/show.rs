@@ -4,13 +4,13 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, TimeUnit, TimestampMicrosecondType};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 
-/// All values of all rows. NULL is `NULL`, an empty string `(empty)`, times are in UTC, floating-point
-/// numbers as short as they can be.
+/// Formats every value of every row. NULL is `NULL`, an empty string is `(empty)`, times are in UTC, and floating-point numbers
+/// use their shortest form.
 pub fn rows(batches: &[RecordBatch]) -> Vec<Vec<String>> {
     batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| values(batch, row))).collect()
 }
 
-/// The rows as lines, the values apart by ` | `.
+/// The rows as lines, with values separated by ` | `.
 pub fn lines(batches: &[RecordBatch]) -> Vec<String> {
     rows(batches).into_iter().map(|row| row.join(" | ")).collect()
 }

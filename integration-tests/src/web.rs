@@ -1,8 +1,8 @@
-//! A web server in this process: a folder over plain HTTP.
+//! An in-process web server that serves a directory over plain HTTP.
 //!
-//! `/path` is the file, with a strong etag, ranges, HEAD and conditions, as object stores and good web
-//! servers have them. `/bare/path` is the same file without any of that: only GET of the whole of it.
-//! `/moved/path` redirects to `/path`. `/broken/path` is always an internal error.
+//! `/path` serves the file with a strong etag, range requests, HEAD and conditional requests, like an object store or a good
+//! web server. `/bare/path` serves the same file but supports only a GET of the whole file. `/moved/path` redirects to `/path`.
+//! `/broken/path` always returns an internal error.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ pub struct WebServer {
     task: JoinHandle<()>,
 }
 
-/// An answer with these headers.
+/// Builds a response with these headers.
 pub(crate) fn answer(status: StatusCode, headers: &[(HeaderName, String)], body: &[u8]) -> Response {
     let mut response = Response::builder().status(status);
     for (name, value) in headers {
@@ -34,7 +34,7 @@ pub(crate) fn answer(status: StatusCode, headers: &[(HeaderName, String)], body:
     response.body(Body::from(body.to_vec())).unwrap()
 }
 
-/// `bytes=0-9`, within a file of some size.
+/// Parses a range such as `bytes=0-9` for a file of `size` bytes.
 fn range_of(text: &str, size: usize) -> Option<Range<usize>> {
     let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
     let range = first.parse().ok()?..size.min(last.parse::<usize>().ok()? + 1);
@@ -67,7 +67,7 @@ fn serve(folder: &Path, request: &Request) -> Response {
     serve_content(request, &content, &format!("{:016x}", hasher.finish()))
 }
 
-/// Content under a strong etag, with ranges, HEAD and conditions.
+/// Serves content with a strong etag, supporting ranges, HEAD and conditional requests.
 pub(crate) fn serve_content(request: &Request, content: &[u8], etag: &str) -> Response {
     let (size, etag) = (content.len(), format!("\"{etag}\""));
     let asked = |name: HeaderName| request.headers().get(name).and_then(|value| value.to_str().ok());
@@ -90,7 +90,7 @@ pub(crate) fn serve_content(request: &Request, content: &[u8], etag: &str) -> Re
     }
 }
 
-/// The files below a folder with their content, by path.
+/// The paths and contents of the files under a directory.
 pub(crate) fn files_below(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_owned()];
@@ -109,7 +109,7 @@ pub(crate) fn files_below(folder: &Path) -> Vec<(String, Vec<u8>)> {
     found
 }
 
-/// Serves an app on a port of its own.
+/// Serves an app on a free port.
 pub(crate) async fn start(app: Router) -> (SocketAddr, JoinHandle<()>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -120,7 +120,7 @@ pub(crate) async fn start(app: Router) -> (SocketAddr, JoinHandle<()>) {
 }
 
 impl WebServer {
-    /// Starts one over a folder, on a port of its own.
+    /// Starts a server for a directory, on a free port.
     pub async fn start(folder: PathBuf) -> Self {
         let app = Router::new().fallback(move |request: Request| {
             let response = serve(&folder, &request);

@@ -1,8 +1,8 @@
-//! Three coordinators and two workers as real processes, killed and frozen in the middle of a load. Each
-//! time every row is in the table exactly once, by a reader other than ours.
+//! Runs three coordinators and two workers as real processes, and kills or freezes them in the middle of a load. An independent
+//! reader then checks that every row is in the table exactly once.
 //!
-//! The middle is no matter of luck: the files lie in an S3 server of the test, which answers some requests
-//! and holds the next ones of their kind until the test has done its worst.
+//! The timing is deterministic: the files are on the test's S3 server, which serves some requests and holds the following ones
+//! of that kind until the test has injected its fault.
 //!
 //! The fast tier kills the leader once in each phase of a job, and a worker once. The others are slow tests.
 
@@ -27,7 +27,7 @@ const FILES: usize = 200;
 const ROWS: usize = 100;
 const COPY: &str = "COPY INTO t FROM @s/in/";
 const KEY: &str = "the-load";
-/// For a load to end, whatever was done to the cluster.
+/// How long a load may take, even after a fault.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn file_of(s3: &S3Server, file: usize) -> PathBuf {
@@ -62,7 +62,7 @@ async fn cluster_with_files() -> (Cluster, S3Server) {
     (cluster_over(&s3, ClusterConfig::default()).await, s3)
 }
 
-/// The same with the table in a bucket too. What is loaded and what is written lie in buckets apart.
+/// Like `cluster_with_files`, with the table in S3 too. Input files and table data are in separate buckets.
 async fn cluster_with_files_and_warehouse_in_s3(slice_bytes: u64) -> (Cluster, S3Server) {
     let s3 = S3Server::start(&["bucket", "lake"]).await;
     let warehouse = Some(("s3://lake/wh/".to_owned(), s3.connection().to_vec()));
@@ -80,7 +80,7 @@ async fn cluster_over(s3: &S3Server, config: ClusterConfig) -> Cluster {
     cluster
 }
 
-/// Submits a COPY through a coordinator and forgets about it.
+/// Submits a COPY through a coordinator without waiting for it to finish.
 async fn submit(cluster: &Cluster, coordinator: usize, sql: &str) -> String {
     cluster.submit(coordinator, sql, KEY).await
 }
@@ -89,8 +89,8 @@ async fn find_until(cluster: &Cluster, what: &str, reached: impl Fn(&v1::Job) ->
     cluster.find_job_until(KEY, TIMEOUT, what, reached).await
 }
 
-/// Starts the load through a coordinator, and returns in its middle: some files are done, both workers are
-/// held while they read the next ones.
+/// Starts the load through a coordinator and returns midway: some files are done, and both workers are blocked reading the next
+/// ones.
 async fn load_halfway(cluster: &Cluster, s3: &S3Server, coordinator: usize) -> String {
     s3.hold(Operation::Read, "/bucket/in/", FILES / 4);
     let job = submit(cluster, coordinator, COPY).await;
@@ -104,8 +104,7 @@ async fn load_halfway(cluster: &Cluster, s3: &S3Server, coordinator: usize) -> S
     job
 }
 
-/// The job is found by its key and committed with all rows of `files` files of `rows` rows, each in the table
-/// once.
+/// Asserts that the job is found by its key and has committed `files` files of `rows` rows, each row exactly once.
 async fn assert_committed(cluster: &Cluster, s3: &S3Server, job_id: &str, files: usize, rows: usize) {
     let job = find_until(cluster, "ended", has_ended).await;
     assert_eq!(job.job_id, job_id);
@@ -121,8 +120,8 @@ async fn assert_in_table(cluster: &Cluster, s3: &S3Server, files: usize, rows: u
     assert_eq!(counted, [[(files * rows).to_string()]]);
 }
 
-/// The job is found by its key and committed; every row is there once; the same COPY loads nothing, and
-/// one more file is loaded alone.
+/// Asserts that the job is found by its key and has committed every row once, that repeating the COPY loads nothing, and that
+/// after adding a file only that file is loaded.
 async fn assert_loaded_exactly_once(cluster: &Cluster, s3: &S3Server, job_id: &str) {
     assert_committed(cluster, s3, job_id, FILES, ROWS).await;
     let (leader, _) = cluster.leader().await;
@@ -137,7 +136,7 @@ async fn assert_loaded_exactly_once(cluster: &Cluster, s3: &S3Server, job_id: &s
     assert_in_table(cluster, s3, FILES + 1, ROWS).await;
 }
 
-/// A coordinator that was started again comes to answer with what [`assert_loaded_exactly_once`] left.
+/// Asserts that a restarted coordinator eventually returns the rows that [`assert_loaded_exactly_once`] left.
 async fn assert_answers(cluster: &Cluster, coordinator: usize) {
     let start = Instant::now();
     loop {
@@ -156,20 +155,20 @@ async fn assert_answers(cluster: &Cluster, coordinator: usize) {
 async fn the_leader_is_killed_during_a_copy() {
     let (mut cluster, s3) = cluster_with_files().await;
     let (leader, _) = cluster.leader().await;
-    // Through a follower, which lives on.
+    // Submit through a follower, which survives.
     let job = load_halfway(&cluster, &s3, (leader + 1) % 3).await;
     cluster.kill_coordinator(leader);
     let (successor, _) = cluster.leader().await;
     assert_ne!(successor, leader);
     s3.release();
     assert_loaded_exactly_once(&cluster, &s3, &job).await;
-    // The one that was killed comes back and catches up.
+    // The killed coordinator restarts and catches up.
     cluster.restart_coordinator(leader);
     assert_answers(&cluster, leader).await;
 }
 
-/// Two slices of a hundred files: none of them is accepted while the readers are held, so that only the
-/// leader, to which the workers talk, knows of any progress.
+/// Two slices of a hundred files. Neither is accepted while the readers are held, so only the leader, which the workers report
+/// to, knows of any progress.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn every_coordinator_tells_how_far_running_slices_are() {
@@ -231,10 +230,10 @@ async fn a_worker_that_was_frozen_past_its_lease_doubles_nothing() {
     let zombie = cluster.busy_worker().await;
     cluster.worker(zombie).freeze();
     s3.release();
-    // The other one finishes without it.
+    // The other worker finishes the load alone.
     find_until(&cluster, "ended", has_ended).await;
     cluster.worker(zombie).thaw();
-    // It reports in again; whatever it still had to say was refused.
+    // The worker registers again, and its stale reports are rejected.
     cluster.ready().await;
     assert_loaded_exactly_once(&cluster, &s3, &job).await;
 }
@@ -265,7 +264,7 @@ async fn a_coordinator_that_is_asked_to_stop_hands_over_and_waits_for_nobody() {
     run(&idle, "SELECT 1").await;
     cluster.stop_coordinator(leader).await;
     assert!(!cluster.coordinator_log(leader).contains("cut off"), "{}", cluster.coordinator_log(leader));
-    // Whoever names all of them reaches one that runs.
+    // A client that lists several coordinators reaches one that is running.
     let stopped = cluster.url(leader).trim_start_matches("http://");
     let other = cluster.url((leader + 1) % 3).trim_start_matches("http://");
     let client = Client::connect(&format!("grpc://{stopped},{other}")).await.unwrap();
@@ -292,7 +291,7 @@ async fn queries_go_to_workers_that_answer() {
     let (cluster, _s3) = cluster_with_files().await;
     let (leader, _) = cluster.leader().await;
     cluster.worker(0).freeze();
-    // Through the leader and through others, at once and when everybody knows of it.
+    // Query through the leader and the followers, both before and after they notice the frozen worker.
     for query in 0..8 {
         let client = cluster.client((leader + query) % 3).await;
         let answered = timeout(TIMEOUT, client.query("SELECT 1 + 1")).await.expect("a query ends");
@@ -311,7 +310,7 @@ async fn the_leader_is_killed_while_it_lists_and_claims_files() {
         files::write(&s3.folder(&format!("bucket/many/{file:04}.csv")), files::numbered_csv(file, 1));
     }
     let (leader, _) = cluster.leader().await;
-    // A page holds a thousand files: the first passes and its files are claimed, the second never comes.
+    // A page has a thousand files. The first page is returned and its files are claimed; the second never arrives.
     s3.hold(Operation::List, "prefix=many", 1);
     let job = submit(&cluster, (leader + 1) % 3, "COPY INTO t FROM @s/many/").await;
     s3.wait_until_held(1).await;
@@ -336,7 +335,7 @@ async fn the_leader_is_killed_while_it_lists_and_claims_files() {
     assert!(run(&client, "COPY INTO t FROM @s/many/").await.is_empty(), "a repeated COPY loads nothing");
 }
 
-/// Each coordinator would make slices of another size, and one of the two workers goes with the leader.
+/// Each coordinator plans slices of a different size, and one of the two workers is killed with the leader.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_leader_is_killed_while_it_plans_slices_and_its_successor_plans_otherwise() {
@@ -382,7 +381,7 @@ async fn the_leader_is_killed_while_it_plans_slices_and_its_successor_plans_othe
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
-    /// Files that are looked into for new columns.
+    /// The number of files sampled for new columns.
     const SAMPLED: usize = 64;
     let (mut cluster, s3) = cluster_with_files().await;
     for file in 0..FILES {
@@ -394,7 +393,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
     let create = "CREATE TABLE e (file INT, row INT) ENABLE_SCHEMA_EVOLUTION = true";
     run(&cluster.client(leader).await, create).await;
 
-    // While a worker looks into the files for the leader.
+    // While a worker samples the files for the leader.
     s3.hold(Operation::Read, "/bucket/nd/", SAMPLED / 2);
     let copy = "COPY INTO e FROM @s/nd/ FILE_FORMAT = (TYPE = NDJSON)";
     let job = submit(&cluster, (leader + 1) % 3, copy).await;
@@ -428,7 +427,7 @@ async fn the_leader_and_a_worker_are_killed_while_a_load_brings_a_column() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     const PURGE: &str = "COPY INTO t FROM @s/in/ PATTERN = '[0-9]+[.]csv' PURGE = TRUE";
-    // Deletions are recorded by the hundred: at the hundred and thirtieth, thirty are done and not recorded.
+    // Deletions are recorded in batches of 100, so after 130 there are 30 that are done but not recorded.
     const DELETED: usize = 130;
     let s3 = S3Server::start(&["bucket"]).await;
     let mut cluster =
@@ -438,13 +437,13 @@ async fn the_leader_is_killed_while_it_purges_what_was_loaded() {
     let (leader, _) = cluster.leader().await;
     s3.hold(Operation::Delete, "/bucket", DELETED);
     let job = submit(&cluster, (leader + 1) % 3, PURGE).await;
-    // As many as are deleted at a time: none of those that passed is still on its way.
+    // Once as many requests are held as run concurrently, none of those that passed is still in flight.
     s3.wait_until_held(16).await;
     let found = find_until(&cluster, "purging", |job| job.phase() == JobPhase::Purging).await;
     assert_eq!(found.rows_loaded, (FILES * ROWS) as u64);
     let is_there = |file: usize| file_of(&s3, file).exists();
     assert_eq!((0..FILES).filter(|file| is_there(*file)).count(), FILES - DELETED);
-    // What is deleted already and written again, and what is changed before it is deleted, was not loaded.
+    // A file that is recreated after its deletion, or changed before it, has content that was not loaded.
     let again = (0..FILES).rev().find(|file| !is_there(*file)).unwrap();
     let changed = (0..FILES).rev().find(|file| is_there(*file)).unwrap();
     for file in [again, changed] {
@@ -476,8 +475,8 @@ async fn a_worker_is_killed_over_a_warehouse_in_s3() {
     assert_loaded_exactly_once(&cluster, &s3, &job).await;
 }
 
-/// Submits the load through a follower, and returns when the leader is committing: its new version of the
-/// table is held by the server, before or after it was written.
+/// Submits the load through a follower and returns while the leader is committing. The server holds the write of the new table
+/// version, either before or after executing it.
 async fn load_to_commit(cluster: &Cluster, s3: &S3Server, leader: usize) -> String {
     let job = submit(cluster, (leader + 1) % 3, COPY).await;
     s3.wait_until_held(1).await;
@@ -506,7 +505,7 @@ async fn the_leader_is_killed_before_its_commit_is_written() {
     cluster.kill_coordinator(leader);
     let (successor, _) = cluster.leader().await;
     assert_ne!(successor, leader);
-    // What the killed one had sent may be written only now.
+    // The killed leader's request may only now be executed.
     s3.release();
     assert_loaded_exactly_once(&cluster, &s3, &job).await;
 }
@@ -524,7 +523,7 @@ async fn the_leader_is_killed_when_its_commit_is_written_and_not_agreed() {
     assert_ne!(successor, leader);
     s3.release();
     assert_loaded_exactly_once(&cluster, &s3, &job).await;
-    // The killed one comes back, and knows better than its own version.
+    // The killed leader restarts and serves the committed version, not the one that it wrote.
     cluster.restart_coordinator(leader);
     assert_answers(&cluster, leader).await;
 }

@@ -1,5 +1,5 @@
-//! The Flight SQL protocol as its clients speak it: metadata, prepared statements, updates, sessions,
-//! tickets, polling, cancelling.
+//! The Flight SQL protocol as clients use it: metadata, prepared statements, updates, sessions, tickets, polling and
+//! cancellation.
 
 mod accounts;
 mod tokens;
@@ -40,7 +40,7 @@ async fn channel(instance: &TestInstance) -> Channel {
     Endpoint::from_shared(instance.url().to_owned()).unwrap().connect().await.unwrap()
 }
 
-/// A client with a session of its own, by bearer token.
+/// A client with its own session, identified by a bearer token.
 async fn connect(instance: &TestInstance) -> Client {
     let mut client = FlightSqlServiceClient::new(channel(instance).await);
     client.handshake("somebody", "anything").await.unwrap();
@@ -108,7 +108,7 @@ async fn metadata_calls_describe_the_catalog() {
     let batches = fetch(&mut client, info).await;
     assert_eq!((batches[0].num_rows(), batches[0].num_columns()), (1, 5));
 
-    // The tables that are made when they are read are listed too, with the columns that SELECT gives.
+    // System views, which are computed on read, are listed too, with the columns that SELECT returns.
     let request = CommandGetTables {
         catalog: None,
         db_schema_filter_pattern: Some("system".into()),
@@ -137,7 +137,7 @@ async fn metadata_calls_describe_the_catalog() {
     let info = client.get_tables(none).await.unwrap();
     assert_eq!(fetch(&mut client, info).await.iter().map(|batch| batch.num_rows()).sum::<usize>(), 0);
 
-    // A stream is listed with the columns that SELECT gives.
+    // A stream is listed with the columns that SELECT returns.
     query(&mut client, "CREATE STREAM roads.changes ON TABLE roads.r").await;
     let request = CommandGetTables {
         catalog: None,
@@ -155,7 +155,7 @@ async fn metadata_calls_describe_the_catalog() {
     let given = info.clone().try_decode_schema().unwrap();
     assert_eq!(columns(&listed), columns(&given));
 
-    // Tables have no keys, and clients ask all the same.
+    // Tables have no keys, but clients request them anyway.
     let table = || (Some("stevedore".to_owned()), Some("roads".to_owned()), "r".to_owned());
     let (catalog, db_schema, name) = table();
     let info =
@@ -173,7 +173,7 @@ async fn metadata_calls_describe_the_catalog() {
         [["STREAM"], ["SYSTEM VIEW"], ["TABLE"], ["VIEW"]]
     );
 
-    // What is asked for; nothing asked means all.
+    // Only the requested items are returned; an empty request returns all.
     let info = client.get_sql_info(vec![SqlInfo::FlightSqlServerName]).await.unwrap();
     let rows = show::rows(&fetch(&mut client, info).await);
     assert_eq!(rows.len(), 1);
@@ -183,7 +183,7 @@ async fn metadata_calls_describe_the_catalog() {
     instance.stop().await;
 }
 
-/// An update with rows of parameters, as ADBC sends it; answers how many rows it changed.
+/// Sends an update with rows of parameters, as ADBC does. Returns the number of changed rows.
 async fn put_rows(client: &mut Client, sql: &str, rows: RecordBatch) -> Result<i64, tonic::Status> {
     let create = ActionCreatePreparedStatementRequest { query: sql.into(), transaction_id: None };
     let action =
@@ -227,7 +227,7 @@ async fn prepared_statements_take_parameters_and_run_more_than_once() {
         [["1", "Ada"], ["2", "NULL"], ["3", "Cyd"]]
     );
 
-    // Several rows with the update itself, as ADBC sends them, are one statement.
+    // Several parameter rows sent with the update, as ADBC does, form one statement.
     let snapshots = query(&mut client, "SELECT count(*) FROM system.snapshots('t')").await;
     let rows = |ids: Vec<i64>, names: Vec<&str>| {
         let (ids, names): (ArrayRef, ArrayRef) =
@@ -239,7 +239,7 @@ async fn prepared_statements_take_parameters_and_run_more_than_once() {
     let after = query(&mut client, "SELECT count(*) FROM system.snapshots('t')").await;
     assert_eq!(after[0][0].parse::<u32>().unwrap(), snapshots[0][0].parse::<u32>().unwrap() + 1);
     assert_eq!(query(&mut client, "SELECT name FROM t WHERE id > 4 ORDER BY id").await, [["EVE"], ["FAY"]]);
-    // So are others, which run once for each row: all of them or none.
+    // Other statements run once per row, and are also atomic.
     let sql = "UPDATE t SET id = ? + 10 WHERE id = ?::BIGINT";
     let error = put_rows(&mut client, sql, rows(vec![5, 6], vec!["5", "six"])).await.unwrap_err();
     assert!(error.message().contains("'six'"), "{error}");
@@ -259,7 +259,7 @@ async fn prepared_statements_take_parameters_and_run_more_than_once() {
     }
     select.close().await.unwrap();
 
-    // A prepared DML advertises no result schema, and each execution is a run of its own.
+    // A prepared DML statement advertises no result schema, and each execution is a separate run.
     let mut again = client.prepare("INSERT INTO t VALUES (9, 'x')".to_owned(), None).await.unwrap();
     assert!(again.dataset_schema().map_or(true, |schema| schema.fields().is_empty()));
     assert_eq!(again.execute_update().await.unwrap(), 1);
@@ -279,7 +279,7 @@ async fn both_doors_take_every_statement() {
     let stage =
         format!("CREATE STAGE s URL = 'fs://{}/' FILE_FORMAT = (TYPE = CSV)", instance.files().display());
     assert_eq!(client.execute_update(stage, None).await.unwrap(), 0);
-    // COPY through the door of updates answers its row count, through the other its rows.
+    // COPY returns its row count when run as an update, and its result rows when run as a query.
     assert_eq!(client.execute_update("COPY INTO t FROM @s/in/".to_owned(), None).await.unwrap(), 2);
     assert!(query(&mut client, "COPY INTO t FROM @s/in/").await.is_empty());
     assert_eq!(client.execute_update("INSERT INTO t VALUES (3, 'Cyd')".to_owned(), None).await.unwrap(), 1);
@@ -298,7 +298,7 @@ async fn both_doors_take_every_statement() {
 async fn a_statement_that_is_sent_again_under_its_key_runs_once() {
     let (instance, mut client) = instance_with_table().await;
     let insert = "INSERT INTO t VALUES (1, 'Ada')";
-    // In the text, in a header of the call, in the session: whichever a client can send.
+    // The key can be in the SQL text, a call header or the session, whichever the client supports.
     let named = format!("/* idempotency_key = first */ {insert}");
     let first = query(&mut client, &named).await;
     assert_eq!(query(&mut client, &named).await, first);
@@ -315,7 +315,7 @@ async fn a_statement_that_is_sent_again_under_its_key_runs_once() {
         query(&mut other, insert).await;
     }
     assert_eq!(query(&mut other, "SELECT count(*) FROM t").await, [["3"]]);
-    // The setting was for one statement, and the key is for one text.
+    // The setting applied to one statement only, and a key is tied to one SQL text.
     query(&mut other, insert).await;
     query(&mut client, "INSERT INTO t VALUES (2, 'Bob')").await;
     assert_eq!(query(&mut other, "SELECT count(*) FROM t").await, [["5"]]);
@@ -332,7 +332,7 @@ async fn a_ticket_that_is_redeemed_twice_runs_once() {
         format!("CREATE STAGE s URL = 'fs://{}/' FILE_FORMAT = (TYPE = CSV)", instance.files().display());
     query(&mut client, &stage).await;
 
-    // For a client that asks for it nothing runs before the ticket is redeemed.
+    // If the client requests it, nothing runs before the ticket is redeemed.
     let mut other = deferring(&instance).await;
     let copy = other.execute("COPY INTO t FROM @s/in/ FORCE = true".to_owned(), None).await.unwrap();
     assert_eq!(query(&mut client, "SELECT count(*) FROM t").await, [["0"]]);
@@ -373,7 +373,7 @@ async fn what_changes_something_has_run_when_its_info_is_there() {
     let error = client.execute("DELETE FROM nowhere".to_owned(), None).await.unwrap_err();
     assert!(error.to_string().contains("nowhere"), "{error}");
 
-    // To ask what a statement gives, or to prepare it, runs nothing.
+    // Requesting a statement's schema or preparing it runs nothing.
     let command = CommandStatementQuery { query: "DELETE FROM u".into(), transaction_id: None };
     let descriptor = FlightDescriptor::new_cmd(command.as_any().encode_to_vec());
     let schema = client.inner_mut().get_schema(descriptor).await.unwrap().into_inner();
@@ -393,7 +393,7 @@ async fn sessions_are_kept_by_bearer_token_and_by_cookie() {
     query(&mut client, "CREATE TABLE roads.only_here (x INT)").await;
     query(&mut client, "USE roads").await;
     assert_eq!(query(&mut client, "SELECT count(*) FROM only_here").await, [["0"]]);
-    // The session is the token's, not the connection's.
+    // The session belongs to the token, not to the connection.
     let mut same = FlightSqlServiceClient::new(channel(&instance).await);
     same.set_token(client.token().unwrap().clone());
     assert_eq!(query(&mut same, "SELECT count(*) FROM only_here").await, [["0"]]);
@@ -415,7 +415,7 @@ async fn sessions_are_kept_by_bearer_token_and_by_cookie() {
     with_cookie.set_header("cookie", cookie);
     assert_eq!(query(&mut with_cookie, "SELECT count(*) FROM only_here").await, [["0"]]);
 
-    // Closing it forgets what it had set.
+    // Closing the session discards its settings.
     let close = Action { r#type: "CloseSession".into(), body: Default::default() };
     with_cookie.do_action(tonic::Request::new(close)).await.unwrap();
     assert!(with_cookie.execute("SELECT count(*) FROM only_here".to_owned(), None).await.is_err());
@@ -462,7 +462,7 @@ async fn a_poll_answers_the_ticket_of_a_query_at_once_and_has_run_what_is_no_job
         client.inner_mut().poll_flight_info(descriptor).await.unwrap().into_inner()
     };
     let polled = poll(&mut client, "SELECT 6 * 7 AS answer").await;
-    // Complete, and how far the query is cannot be known: it runs when its ticket is redeemed.
+    // The poll is complete, with unknown progress: the query runs when its ticket is redeemed.
     assert_eq!((polled.flight_descriptor, polled.progress), (None, None));
     assert_eq!(show::rows(&fetch(&mut client, polled.info.unwrap()).await), [["42"]]);
 
@@ -518,7 +518,7 @@ async fn an_error_says_its_place_and_what_to_do() {
     assert!(error.contains("table 'default.nowhere' does not exist"), "{error}");
     let error = client.execute("SELEKT 1".to_owned(), None).await.unwrap_err().to_string();
     assert!(error.contains("line 1, column 1"), "{error}");
-    // A descriptor that is none of Flight SQL's.
+    // A descriptor that is not a Flight SQL command.
     let error =
         client.inner_mut().get_flight_info(FlightDescriptor::new_cmd(vec![1, 2, 3])).await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::InvalidArgument, "{error:?}");
@@ -567,7 +567,7 @@ async fn rows_are_ingested_in_one_commit() {
     let jobs = ingestions(&instance).await;
     assert_eq!((jobs[0].kind.as_str(), jobs[0].rows_loaded), ("insert", 10_000));
 
-    // A value that does not fit, a column that is not there: nothing of it is loaded.
+    // With an invalid value or an unknown column, nothing is loaded.
     let ids: ArrayRef = Arc::new(StringArray::from(vec!["1", "2", "two"]));
     let bad = RecordBatch::try_from_iter([("id", ids)]).unwrap();
     let error = ingest(&mut client, appending(), vec![bad]).await;
@@ -627,7 +627,7 @@ async fn a_client_that_goes_away_while_it_sends_rows_leaves_nothing() {
     let (instance, mut client) = instance_with_table().await;
     let create = ingestion(TableNotExistOption::Create, TableExistsOption::Fail);
     for command in [appending(), CommandStatementIngest { table: "fresh".into(), ..create }] {
-        // Rows, and then nothing more, for as long as the call lasts.
+        // Send some rows, then stall for the rest of the call.
         let rows = futures::stream::iter((0..4).map(|n| Ok(numbered(n * 100_000, (n + 1) * 100_000))));
         let rows = futures::StreamExt::chain(rows, futures::stream::pending());
         let mut sender = connect(&instance).await;
@@ -646,7 +646,7 @@ async fn a_client_that_goes_away_while_it_sends_rows_leaves_nothing() {
     }
     assert_eq!(query(&mut client, "SELECT count(*) FROM t").await, [["0"]]);
     assert_eq!(query(&mut client, "SELECT count(*) FROM system.tables WHERE name = 'fresh'").await, [["0"]]);
-    // What the worker had written is removed as the slice ends, or swept.
+    // The worker's files are removed when the slice ends, or swept later.
     let swept = async {
         while data_files(&instance) > 0 {
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,6 +1,5 @@
-//! The EverDrive guide of Databend (Lakehouse ETL) from its first statement to its last, word for word but
-//! for credentials, bucket and endpoint, against a server that speaks the S3 protocol: statement by statement
-//! through Flight SQL, and as one script through `stevedore sql -f`.
+//! Runs Databend's entire EverDrive guide (Lakehouse ETL) against an S3 server, verbatim except for credentials, bucket and
+//! endpoint. It runs statement by statement through Flight SQL, and as one script through `stevedore sql -f`.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -21,7 +20,7 @@ use stevedore_integration_tests::{files, oracle, server, show};
 
 const SESSIONS: usize = 20;
 const FRAMES: usize = 1_000;
-/// Frames of each batch that comes after the first.
+/// The number of frames in each batch after the first.
 const LATER: usize = 100;
 /// How long a task may take to run.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -58,7 +57,7 @@ fn frame_events(raw: &Path, day: &str, rows: Range<usize>) {
     );
 }
 
-/// What the data engineering team exports: Parquet, the types not quite those of the tables.
+/// Writes the data engineering team's export: Parquet files whose types differ slightly from the tables'.
 fn export(raw: &Path) {
     let n = SESSIONS;
     parquet(
@@ -149,7 +148,7 @@ const STAGE: &str = "CREATE OR REPLACE STAGE drive_stage
   CONNECTION = (CONNECTION_NAME = 'everdrive_s3')
   FILE_FORMAT = (TYPE = 'PARQUET');";
 
-/// A folder, and how many files the first batch has there.
+/// A directory, and the number of files that the first batch has there.
 const LISTS: [(&str, usize); 4] = [
     ("LIST @drive_stage/sessions/;", 1),
     ("LIST @drive_stage/frame-events/;", 2),
@@ -157,7 +156,7 @@ const LISTS: [(&str, usize); 4] = [
     ("LIST @drive_stage/embeddings/;", 2),
 ];
 
-/// A look at a file, and how many columns it has.
+/// A query that previews a file, and its number of columns.
 const PREVIEWS: [(&str, usize); 2] = [
     (
         "SELECT *
@@ -244,7 +243,7 @@ const CONSUME_STREAM: &str = "CONSUME STREAM frame_events_stream;";
 /// How a later edition of the guide consumes it.
 const READ_AND_CONSUME: &str = "SELECT * FROM frame_events_stream WITH CONSUME;  -- advance the offset";
 
-/// The tasks of the guide and how they are started: each runs one of its loads.
+/// The statements that create and start the guide's tasks. Each task runs one of its loads.
 fn tasks() -> [String; 4] {
     let create = |name: &str, (load, _, _): (&str, usize, usize)| {
         let load = load.replace('\n', "\n  ");
@@ -259,7 +258,7 @@ fn tasks() -> [String; 4] {
     ]
 }
 
-/// The statement that names the store, with the store of the test.
+/// The guide's connection statement, pointing to the test's store.
 fn connection(s3: &S3Server) -> String {
     CONNECTION
         .replace("{endpoint}", &s3.endpoint())
@@ -271,7 +270,7 @@ async fn rows(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-/// Runs a task at once, and waits until it is done.
+/// Runs a task immediately and waits until it finishes.
 async fn execute(client: &Client, task: &str) {
     let runs = format!("SELECT count(*) FROM task_history('{task}') WHERE completed_time IS NOT NULL");
     let before = rows(client, &runs).await;
@@ -285,7 +284,7 @@ async fn execute(client: &Client, task: &str) {
     assert_eq!(rows(client, &last).await[0][0], "SUCCEEDED");
 }
 
-/// The frames that are new in the stream: once each, as insertions, with all that the file says of them.
+/// Asserts that the stream shows each new frame once, as an insert, with all its values from the file.
 fn assert_new(stream: &[Vec<String>], frames: Range<usize>) {
     let mut found: Vec<Vec<String>> = stream.iter().map(|row| row[..8].to_vec()).collect();
     found.sort();
@@ -308,7 +307,7 @@ fn assert_new(stream: &[Vec<String>], frames: Range<usize>) {
     assert_eq!(ids.len(), stream.len(), "two rows have one change$row_id");
 }
 
-/// The bucket with what was exported, its folder, and an instance with the guide's tables.
+/// Returns the bucket with the export, its directory, and an instance with the guide's tables.
 async fn exported() -> (S3Server, PathBuf, TestInstance, Client) {
     let s3 = S3Server::start(&["everdrive-lakehouse"]).await;
     let raw = s3.folder("everdrive-lakehouse/raw");
@@ -344,12 +343,12 @@ async fn the_guide_runs_word_for_word() {
         assert!(result.iter().all(|row| row[2] == "0" && row[3] == "NULL" && row[4] == "NULL"), "{result:?}");
     }
     what_was_loaded(&client).await;
-    // The same COPYs again load nothing.
+    // Repeating the COPYs loads nothing.
     for (copy, _, _) in COPIES {
         assert!(rows(&client, copy).await.is_empty());
     }
 
-    // A stream shows what came after it was made, until it is consumed.
+    // A stream shows the rows added since its creation, until it is consumed.
     rows(&client, CREATE_STREAM).await;
     assert!(rows(&client, READ_STREAM).await.is_empty());
     let first = FRAMES..FRAMES + LATER;
@@ -363,7 +362,7 @@ async fn the_guide_runs_word_for_word() {
     rows(&client, CONSUME_STREAM).await;
     assert!(rows(&client, READ_STREAM).await.is_empty());
 
-    // The tasks load what comes, and nothing twice.
+    // The tasks load new files, and nothing twice.
     for statement in tasks() {
         rows(&client, &statement).await;
     }
@@ -379,7 +378,7 @@ async fn the_guide_runs_word_for_word() {
     assert!(rows(&client, READ_STREAM).await.is_empty());
     assert_eq!(rows(&client, "SELECT count(*) FROM drive_sessions").await, [[SESSIONS.to_string()]]);
 
-    // What is in the table by another reader: each frame once.
+    // An independent reader finds each frame in the table once.
     let mut frames = HashSet::new();
     for batch in oracle::batches(instance.url(), "frame_events").await {
         for id in batch.column_by_name("frame_id").unwrap().as_string::<i32>() {
@@ -390,7 +389,7 @@ async fn the_guide_runs_word_for_word() {
     instance.stop().await;
 }
 
-/// Rows of the first batch, asked for by queries like those of the guides that go on from here.
+/// Checks the rows of the first batch with queries like those in the follow-up guides.
 async fn what_was_loaded(client: &Client) {
     assert_eq!(
         rows(client, "SELECT count(*), min(start_time), max(end_time) FROM drive_sessions").await,
@@ -467,7 +466,7 @@ async fn the_guide_runs_as_a_script_of_the_command_line() {
     what_was_loaded(&client).await;
     assert_started(&client).await;
 
-    // All of it again: what is there is made anew, and only the new file is loaded.
+    // Run everything again: existing objects are recreated, and only the new file is loaded.
     frame_events(&raw, "18", FRAMES..FRAMES + LATER);
     assert_eq!(loaded(&run().await), ["frame-events/frame_events_2024_08_18.parquet,100"]);
     assert_started(&client).await;

@@ -1,4 +1,4 @@
-//! What scripts cannot show of a Hub: files that change between a listing and its reading.
+//! Hub behavior that scripts cannot test: files that change between listing and reading.
 
 use futures::TryStreamExt;
 use stevedore_integration_tests::hub::HubServer;
@@ -23,7 +23,7 @@ async fn a_file_that_changed_since_it_was_listed_is_a_conflict_and_others_are_no
     let names: Vec<&str> = listed.iter().map(|file| file.path.as_str()).collect();
     assert_eq!(names, ["a.csv", "b.csv", "c.parquet"]);
     assert_eq!(store.head("c.parquet").await.unwrap(), listed[2]);
-    // However often a large file is read from, the Hub is asked once for it.
+    // A large file costs one request to the Hub, however many reads follow.
     let large = store.open("c.parquet", &listed[2].version).await.unwrap();
     let asked = hub.requests();
     for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! Holds the import rules of `docs/internals/code-layout.md`: which crates may see which, and which modules of the coordinator.
+//! Enforces the import rules of `docs/internals/code-layout.md`, between crates and between the coordinator's modules.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
 }
 
-/// The crates that `package` depends on, as `cargo build -p` would build it: directly with `depth` 1, else all.
+/// The crates that `package` depends on when built with `cargo build -p`: direct dependencies if `depth` is 1, otherwise all.
 fn dependencies(package: &str, depth: u32) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
         .current_dir(root())
@@ -79,7 +79,7 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The modules in the first table behind a heading of `docs/internals/code-layout.md`, from the top down.
+/// The modules in the first table after a heading of `docs/internals/code-layout.md`, from top to bottom.
 fn modules_in_document(heading: &str) -> Vec<String> {
     let text = std::fs::read_to_string(root().join("docs/internals/code-layout.md")).unwrap();
     let lines = text.lines().skip_while(|line| *line != heading).skip_while(|line| !line.starts_with('|'));
@@ -91,7 +91,7 @@ fn modules_in_document(heading: &str) -> Vec<String> {
     modules.collect()
 }
 
-/// The paths that begin here: one, or several in braces.
+/// Parses the paths at the start of `text`: one, or several in braces.
 fn paths(text: &str) -> Vec<Vec<String>> {
     if let Some(group) = text.strip_prefix('{') {
         let (mut found, mut depth, mut start) = (Vec::new(), 0, 0);
@@ -121,7 +121,7 @@ fn paths(text: &str) -> Vec<Vec<String>> {
     }
 }
 
-/// What a file names of its own crate, as paths from the crate's root. `module` is the file's own path.
+/// The items of its own crate that a file refers to, as paths from the crate root. `module` is the file's own path.
 fn named_in(module: &[String], text: &str) -> Vec<Vec<String>> {
     let code: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
     let code = code.join("\n");
@@ -144,8 +144,8 @@ fn named_in(module: &[String], text: &str) -> Vec<Vec<String>> {
     named
 }
 
-/// Checks that the modules in `folder` are those of the document, and that each imports only modules that stand below
-/// it there. So no two can import each other.
+/// Checks that the modules in `folder` match the document, and that each imports only modules listed below it. This rules out
+/// import cycles.
 fn check_layers(folder: &str, heading: &str) {
     let source = root().join("coordinator/src");
     let order = modules_in_document(heading);
@@ -163,7 +163,7 @@ fn check_layers(folder: &str, heading: &str) {
         let parts = inside.iter().map(|part| part.to_str().unwrap().to_owned());
         let module: Vec<String> = parts.filter(|part| part != "mod" && part != "lib").collect();
         let name = module[above.len()..].join("::");
-        // A module that holds others may import all of them, and `compat` re-exports released items from everywhere.
+        // A parent module may import all its children, and `compat` re-exports released items from everywhere.
         if name.is_empty()
             || name == "compat"
             || order.iter().any(|known| known.starts_with(&format!("{name}::")))

@@ -1,7 +1,7 @@
-//! The tests with real processes, as one program: linked once, they build in a fraction of the time.
+//! All tests with real processes, in one binary. Linking once makes the build much faster.
 //!
-//! `cargo test --workspace --test integration faults::` runs those of one module; add `-- --include-ignored` for its
-//! slow tests.
+//! `cargo test --workspace --test integration faults::` runs the tests of one module; add `-- --include-ignored` for its slow
+//! tests.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -1,5 +1,5 @@
-//! The calls that the Flight SQL driver for JDBC makes, in its order and with its types: the driver itself needs a
-//! registry of Java packages.
+//! Replays the calls of the Flight SQL JDBC driver, in the same order and with the same types. Using the driver itself would
+//! require a Java package registry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,16 +25,16 @@ use stevedore_integration_tests::show;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
-/// A connection: each call shows the token that the handshake gave.
+/// A connection. Each call presents the token from the handshake.
 struct Connection {
     client: FlightServiceClient<Channel>,
     token: String,
 }
 
-/// What the driver keeps of a statement.
+/// The driver's state for a prepared statement.
 struct Prepared {
     handle: Bytes,
-    /// Without columns the driver takes it for an update.
+    /// The driver treats a statement without columns as an update.
     columns: Vec<String>,
     parameters: Schema,
 }
@@ -118,7 +118,7 @@ impl Connection {
         self.act("ClosePreparedStatement", &close).await;
     }
 
-    /// `Statement.executeUpdate`; `rows` are what was bound, or batched.
+    /// `Statement.executeUpdate`; `rows` are the bound or batched parameters.
     async fn update(&mut self, sql: &str, rows: Option<RecordBatch>) -> i64 {
         let statement = self.prepare(sql).await;
         assert!(statement.columns.is_empty(), "{sql} is an update");
@@ -137,7 +137,7 @@ impl Connection {
         let command = CommandPreparedStatementQuery { prepared_statement_handle: statement.handle.clone() };
         if let Some(row) = row {
             let bound = self.put(&command, row).await;
-            // The driver goes on with the handle that it is answered.
+            // The driver continues with the handle from the response.
             let bound = DoPutPreparedStatementResult::decode(bound).unwrap().prepared_statement_handle;
             statement.handle = bound.unwrap_or(statement.handle);
         }
@@ -161,14 +161,14 @@ async fn statements_run_as_the_driver_runs_them() {
     assert_eq!(ada.update("CREATE TABLE t (id BIGINT NOT NULL, price DECIMAL(10, 2))", None).await, 0);
     assert_eq!(ada.update("INSERT INTO t VALUES (1, 2.50), (2, NULL)", None).await, 2);
     let inserted = ada.prepare("INSERT INTO t (id) VALUES (?)").await;
-    // Values are sent as the server says that it takes them.
+    // The driver sends values in the types that the server declares.
     assert_eq!(inserted.parameters.field(0).data_type(), &DataType::Int64);
     ada.close(inserted).await;
     assert_eq!(ada.update("INSERT INTO t (id) VALUES (?)", Some(numbers("$1", &[3, 4, 5]))).await, 3);
     assert_eq!(ada.query("SELECT price FROM t WHERE id = ?", Some(numbers("$1", &[1]))).await, [["2.50"]]);
     assert_eq!(ada.query("SELECT count(*) FROM t", None).await, [["5"]]);
 
-    // What a session sets holds for the connection, also for one that brings a token of its own.
+    // Session settings apply to the connection, also to one that supplies its own token.
     let mut other = Connection::open(&instance, "Bearer a-token-of-mine").await;
     assert_eq!(other.token, "Bearer a-token-of-mine");
     other.update("CREATE DATABASE roads", None).await;
@@ -176,7 +176,7 @@ async fn statements_run_as_the_driver_runs_them() {
     other.update("CREATE TABLE t (name VARCHAR)", None).await;
     assert_eq!(other.query("SELECT count(*) FROM t", None).await, [["0"]]);
     assert_eq!(ada.query("SELECT count(*) FROM t", None).await, [["5"]]);
-    // The driver's own commit does nothing, so transactions are statements.
+    // The driver's own commit does nothing, so transactions use SQL statements.
     other.update("BEGIN", None).await;
     other.update("INSERT INTO default.t (id) VALUES (6)", None).await;
     assert_eq!(ada.query("SELECT count(*) FROM t", None).await, [["5"]]);
@@ -241,8 +241,8 @@ async fn metadata_has_the_columns_that_the_driver_reads() {
     instance.stop().await;
 }
 
-/// The driver asks for everything once, and casts each value to one type. A wrong one throws, as, in some of its
-/// versions, a missing one does.
+/// The driver requests all server information once and casts each value to a fixed type. It throws on a wrong type, and some
+/// versions also throw on a missing value.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_server_says_of_itself_has_the_types_that_the_driver_casts_to() {
     const STRING: i8 = 0;

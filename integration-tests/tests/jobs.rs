@@ -1,4 +1,4 @@
-//! Jobs as clients see them: submitted once, followed, cancelled, found again.
+//! Jobs from the client's side: idempotent submission, watching, cancellation and lookup.
 
 mod changes;
 mod evolution;
@@ -24,8 +24,8 @@ async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-/// An instance that packs every file into a slice of its own, with files and a table for them. No compaction comes
-/// between the tests' jobs.
+/// An instance that puts every file in its own slice, with input files and a table for them. No compaction runs between the
+/// tests' jobs.
 async fn instance_with_files(count: usize, rows: usize) -> TestInstance {
     let instance = TestInstance::start_with(|config| config.scheduling.slice_bytes = 1).await;
     for file in 0..count {
@@ -46,7 +46,7 @@ async fn submit(client: &Client, sql: &str, key: &str) -> v1::SubmitJobResponse 
     client.jobs().submit_job(request).await.unwrap().into_inner()
 }
 
-/// The job's last state, and how many states a watcher saw on the way.
+/// Watches a job. Returns its final state and the number of states seen.
 async fn watch(client: &Client, job_id: &str) -> (v1::Job, usize) {
     let watching = async {
         let mut states = client.watch(job_id).await.unwrap();
@@ -66,7 +66,7 @@ async fn get(client: &Client, job_id: &str) -> v1::Job {
     client.jobs().get_job(request).await.unwrap().into_inner()
 }
 
-/// The job once it is as it should be.
+/// Polls a job until it satisfies `reached`.
 async fn get_until(client: &Client, job_id: &str, reached: impl Fn(&v1::Job) -> bool) -> v1::Job {
     let start = Instant::now();
     loop {
@@ -79,7 +79,7 @@ async fn get_until(client: &Client, job_id: &str, reached: impl Fn(&v1::Job) -> 
     }
 }
 
-/// A stage `held` over a bucket, whose server can hold the readers of its files.
+/// Creates the stage `held` on a bucket whose server can block reads.
 async fn stage_in_s3(client: &Client) -> S3Server {
     let s3 = S3Server::start(&["bucket"]).await;
     let stage = format!(
@@ -128,14 +128,14 @@ async fn a_job_is_submitted_once_under_its_key_and_followed_to_its_end() {
     let other = instance.client().await;
     let request = v1::GetJobRequest { idempotency_key: "nightly-1".into(), ..Default::default() };
     assert_eq!(other.jobs().get_job(request).await.unwrap().into_inner().job_id, first.job_id);
-    // The key still names the first job, whatever came since.
+    // The key still refers to the first job, whatever happened since.
     assert!(submit(&client, copy, "nightly-1").await.existing);
 
     let files = job_files(&client, &first.job_id).await;
     assert_eq!(files.len(), 20);
     assert!(files.iter().all(|file| file.status == "loaded" && file.rows_loaded == 50), "{files:?}");
 
-    // A second job over the same files loads nothing, and says why.
+    // A second job on the same files loads nothing, and reports why.
     let second = submit(&client, copy, "nightly-2").await;
     let (job, _) = watch(&client, &second.job_id).await;
     assert_eq!((job.phase(), job.rows_loaded), (JobPhase::Committed, 0));
@@ -173,7 +173,7 @@ async fn what_is_no_job_and_what_is_not_known_is_told() {
     let error = client.jobs().get_job(unknown).await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::NotFound);
 
-    // A job that fails says why, and keeps nothing.
+    // A failed job reports why, and commits nothing.
     files::write(&instance.files().join("bad/x.csv"), "1,1,ok\nx,2,bad\n");
     let job = submit(&client, "COPY INTO t FROM @s/bad/", "bad").await;
     let (job, _) = watch(&client, &job.job_id).await;
@@ -194,10 +194,10 @@ async fn a_cancelled_job_leaves_nothing_and_its_files_can_be_loaded_again() {
     let cancelled = client.jobs().cancel_job(request.clone()).await.unwrap().into_inner();
     let (ended, _) = watch(&client, &job.job_id).await;
     assert_eq!(ended.phase(), cancelled.phase());
-    // Cancelling and committing race; the first wins. With 200 slices to go it is the cancellation.
+    // Cancellation races with the commit. With 200 slices left, cancellation wins.
     assert_eq!(ended.phase(), JobPhase::Cancelled);
     assert!(oracle::numbered_rows(instance.url(), "t").await.is_empty());
-    // Cancelling what ended changes nothing.
+    // Cancelling a finished job changes nothing.
     let again = client.jobs().cancel_job(request).await.unwrap().into_inner();
     assert_eq!(again.phase(), JobPhase::Cancelled);
 
@@ -227,7 +227,7 @@ async fn two_copies_at_once_load_each_file_once_and_say_what_the_other_had() {
             match file.status.as_str() {
                 "loaded" => assert_eq!(file.rows_loaded, 20),
                 "skipped_claimed" => assert_eq!(&file.claimed_by, other),
-                // One of them was done before the other came to that file.
+                // One job finished before the other reached that file.
                 "skipped_already_loaded" => {}
                 status => panic!("{} is {status}", file.path),
             }
@@ -247,13 +247,13 @@ async fn a_file_that_a_running_job_has_claimed_is_left_to_it_and_named_with_it()
         files::write(&s3.folder(&format!("bucket/in/{file:04}.csv")), files::numbered_csv(file, 5));
     };
     (0..10).for_each(write);
-    // The first job holds its files as long as it cannot read them.
+    // The first job keeps its claims while its reads are blocked.
     s3.hold(Operation::Read, "/bucket/in/", 0);
     let first = submit(&client, "COPY INTO t FROM @held/in/", "first").await.job_id;
     s3.wait_until_held(1).await;
     get_until(&client, &first, |job| job.phase() == JobPhase::Running).await;
 
-    // The second one has nothing to do, and says whom it left its files to.
+    // The second job has nothing to load, and reports which job claimed its files.
     let second = submit(&client, "COPY INTO t FROM @held/in/", "second").await.job_id;
     let (job, _) = watch(&client, &second).await;
     assert_eq!((job.phase(), job.rows_loaded), (JobPhase::Committed, 0));
@@ -268,7 +268,7 @@ async fn a_file_that_a_running_job_has_claimed_is_left_to_it_and_named_with_it()
     s3.release();
     let (job, _) = watch(&client, &first).await;
     assert_eq!((job.phase(), job.rows_loaded), (JobPhase::Committed, 50));
-    // What was left to another job is not forgotten: once that has loaded it, it is loaded.
+    // Files skipped because another job claimed them count as loaded once that job commits.
     assert!(run(&client, "COPY INTO t FROM @held/in/").await.is_empty());
     write(10);
     assert_eq!(run(&client, "COPY INTO t FROM @held/in/").await.len(), 1);
@@ -282,7 +282,7 @@ async fn an_idempotency_key_stands_for_one_statement() {
     let client = instance.client().await;
     let copy = "COPY INTO t FROM @s/in/";
     let first = submit(&client, copy, "nightly").await;
-    // Another statement under the key of a job that runs, and of one that has ended.
+    // Reuse a key for a different statement, while its job runs and after it has ended.
     for ended in [false, true] {
         if ended {
             watch(&client, &first.job_id).await;
@@ -307,7 +307,7 @@ async fn an_idempotency_key_stands_for_one_statement() {
     instance.stop().await;
 }
 
-/// The data files that lie in the warehouse, whatever refers to them.
+/// All data files in the warehouse, referenced or not.
 fn files_in(warehouse: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(warehouse).unwrap() {
@@ -327,7 +327,7 @@ async fn what_a_failed_copy_wrote_is_swept_and_what_others_committed_stays() {
     const FILES: usize = 20;
     let instance = TestInstance::start_with(|config| {
         config.scheduling.slice_bytes = 1;
-        // What is left behind is swept when this time is over after the end.
+        // Leftover files are swept this long after the job ends.
         config.scheduling.lease_ms = 2_000;
         config.scheduling.heartbeat_ms = 200;
     })
@@ -343,7 +343,7 @@ async fn what_a_failed_copy_wrote_is_swept_and_what_others_committed_stays() {
     let committed = files_in(&warehouse);
     assert!(!committed.is_empty());
 
-    // All slices but the last are done, and have written; the last one meets the bad row.
+    // All slices but the last finish and write their files. The last one hits the bad row.
     for file in 0..FILES {
         files::write(&s3.folder(&format!("bucket/bad/{file:04}.csv")), files::numbered_csv(100 + file, 10));
     }
@@ -358,7 +358,7 @@ async fn what_a_failed_copy_wrote_is_swept_and_what_others_committed_stays() {
         let named = |path: &&PathBuf| path.file_name().unwrap().to_string_lossy().starts_with(&job);
         files.iter().filter(named).count()
     };
-    // A file is done when its rows are; the data file follows.
+    // A file counts as done once its rows are processed; the data file is written later.
     let start = Instant::now();
     while of_job(&files_in(&warehouse)) < FILES {
         assert!(start.elapsed() < TIMEOUT, "each slice writes its file");
@@ -398,7 +398,7 @@ async fn a_file_that_is_left_out_is_held_until_the_commit_and_free_afterwards() 
     files::write(&s3.folder("bucket/in/0001.csv"), "1,0,fine\nx,1,bad\n");
     files::write(&s3.folder("bucket/in/0002.csv"), files::numbered_csv(2, 10));
 
-    // The bad file is judged; a slice of the same job still waits.
+    // The bad file has been rejected while another slice of the job is still blocked.
     s3.hold(Operation::Read, "/bucket/in/0002.csv", 0);
     let job = submit(&client, "COPY INTO t FROM @held/in/ ON_ERROR = skip_file", "skips").await.job_id;
     get_until(&client, &job, |job| job.progress.as_ref().is_some_and(|progress| progress.files_done >= 2))
@@ -433,13 +433,13 @@ async fn a_file_that_changes_after_it_was_found_good_is_left_out_and_nothing_is_
     run(&client, "CREATE TABLE t (file INT, row INT, payload STRING)").await;
     files::write(&s3.folder("bucket/in/0000.csv"), files::numbered_csv(0, 10));
     files::write(&s3.folder("bucket/in/0002.csv"), files::numbered_csv(2, 10));
-    // Too large, once unpacked, to be held until it is judged; small enough for one request.
+    // Too large after decompression to buffer during validation, but small enough for one request.
     let row = format!("1,0,{}\n", "long ".repeat(100));
     let large = files::gzip(row.repeat((80 << 20) / row.len()).as_bytes());
     assert!(large.len() < 1 << 20, "{}", large.len());
     files::write(&s3.folder("bucket/in/0001.csv.gz"), large);
 
-    // Read once to be judged; held when it is read to be loaded.
+    // Allow the read that validates the file, and hold the one that loads it.
     s3.hold(Operation::Read, "/bucket/in/0001.csv.gz", 1);
     let job = submit(&client, "COPY INTO t FROM @held/in/ ON_ERROR = skip_file", "changes").await.job_id;
     timeout(TIMEOUT, s3.wait_until_held(1)).await.unwrap();
@@ -453,7 +453,7 @@ async fn a_file_that_changes_after_it_was_found_good_is_left_out_and_nothing_is_
     assert_eq!(statuses, [("loaded", 10), ("failed", 0), ("loaded", 10)], "{listed:?}");
     assert_eq!(run(&client, "SELECT count(*) FROM t").await, [["20"]]);
 
-    // What is there now is another file, and loads.
+    // The changed file counts as a new file, and loads.
     assert_eq!(run(&client, "COPY INTO t FROM @held/in/ ON_ERROR = skip_file").await.len(), 1);
     oracle::assert_exactly_once(instance.url(), "t", 3, 10).await;
     instance.stop().await;
@@ -467,7 +467,7 @@ async fn a_client_that_disappears_does_not_harm_its_job() {
         let client = instance.client().await;
         let statement = client.prepare("COPY INTO t FROM @s/in/").await.unwrap();
         let job_id = statement.job_id.clone().unwrap();
-        // Asks for the rows, and goes away as soon as the job exists.
+        // Request the rows, then disconnect as soon as the job exists.
         let running = tokio::spawn(async move { client.run(&statement).await.map(|_| ()) });
         let exists = async {
             let request = v1::GetJobRequest { job_id: job_id.clone(), ..Default::default() };
@@ -522,7 +522,7 @@ async fn a_restart_finds_everything_again() {
     instance.stop().await;
 }
 
-/// A COPY of ten files that runs, none of its slices done, and the server that holds it.
+/// Starts a COPY of ten files and blocks it before any slice is done. Also returns the server that blocks it.
 async fn held_copy(instance: &TestInstance, client: &Client, sql: &str) -> (S3Server, String) {
     let s3 = stage_in_s3(client).await;
     for file in 0..10 {
@@ -558,7 +558,7 @@ async fn a_column_that_the_rows_of_a_copy_cannot_do_without_fails_it_and_loses_n
     let instance = instance_with_files(0, 0).await;
     let client = instance.client().await;
     let (s3, job) = held_copy(&instance, &client, "COPY INTO t (file, row, payload) FROM @held/in/").await;
-    // The table is empty, so a column may be NOT NULL; the rows on their way have no value for it.
+    // The table is empty, so a NOT NULL column can be added. The rows in flight have no value for it.
     run(&instance.client().await, "ALTER TABLE t ADD COLUMN late INT NOT NULL DEFAULT 7").await;
     s3.release();
     let (ended, _) = watch(&client, &job).await;
@@ -566,7 +566,7 @@ async fn a_column_that_the_rows_of_a_copy_cannot_do_without_fails_it_and_loses_n
     let error = format!("{:?}", ended.error);
     assert!(error.contains("column 'late' (NOT NULL) was added while the rows were written"), "{error}");
     assert_eq!(run(&client, "SELECT count(*) FROM t").await, [["0"]]);
-    // The same statement again is planned for the table as it is now.
+    // The repeated statement is planned against the current schema.
     assert_eq!(run(&client, "COPY INTO t (file, row, payload) FROM @held/in/").await.len(), 10);
     assert_eq!(run(&client, "SELECT count(*), sum(late) FROM t").await, [["50", "350"]]);
     assert!(run(&client, "COPY INTO t (file, row, payload) FROM @held/in/").await.is_empty());
@@ -576,7 +576,7 @@ async fn a_column_that_the_rows_of_a_copy_cannot_do_without_fails_it_and_loses_n
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_listing_that_changes_while_it_is_read_loses_and_doubles_nothing() {
-    // More than the two pages of a thousand that a listing comes in.
+    // More than two listing pages of a thousand files.
     const LISTED: usize = 2_100;
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -585,7 +585,7 @@ async fn a_listing_that_changes_while_it_is_read_loses_and_doubles_nothing() {
     let path = |file: usize| s3.folder(&format!("bucket/in/{file:04}.csv"));
     let write = |file: usize| files::write(&path(file), files::numbered_csv(file, 1));
     (0..LISTED).for_each(write);
-    // Held between its pages: one that comes later in order goes, one comes, and one before all others comes.
+    // While the listing is held between pages, delete a file that sorts later, add another, and add one that sorts first.
     s3.hold(Operation::List, "/bucket", 1);
     let job = submit(&client, "COPY INTO t FROM @held/in/", "changes").await.job_id;
     timeout(TIMEOUT, s3.wait_until_held(1)).await.unwrap();
@@ -595,7 +595,7 @@ async fn a_listing_that_changes_while_it_is_read_loses_and_doubles_nothing() {
     s3.release();
     let (ended, _) = watch(&client, &job).await;
     assert_eq!(ended.phase(), JobPhase::Committed, "{:?}", ended.error);
-    // What the listing had passed is found by the next COPY, and nothing else.
+    // The next COPY loads what the listing had already passed, and nothing else.
     let (first, next) = (ended.rows_loaded as usize, run(&client, "COPY INTO t FROM @held/in/").await.len());
     assert_eq!(first + next, LISTED + 1, "{first} and {next}");
     assert!(run(&client, "COPY INTO t FROM @held/in/").await.is_empty());
@@ -631,7 +631,7 @@ async fn explain_and_validation_leave_a_running_job_its_files_and_claim_none() {
         claimed.iter().all(|row| row[2] == "claimed" && row[4] == format!("by job {job}")),
         "{claimed:?}"
     );
-    // Another job has them: there is nothing to validate.
+    // Another job has claimed the files, so there is nothing to validate.
     assert!(run(&client, "COPY INTO t FROM @held/in/ VALIDATION_MODE = RETURN_ROWS").await.is_empty());
     s3.release();
     let rows = "COPY INTO t FROM @held/in/ FORCE = TRUE VALIDATION_MODE = RETURN_7_ROWS";
@@ -745,7 +745,7 @@ async fn an_unload_is_a_job_that_runs_once_however_often_it_is_asked_for() {
     }
     assert_eq!(results[0], results[1]);
     assert!(results[0][0][0].contains(statement.job_id.as_deref().unwrap()), "{results:?}");
-    // One file a slice, of which each has one of the table's three data files; both unloads once.
+    // Each slice covers one of the table's three data files and writes one file. Each of the two unloads ran once.
     let names = run(&client, "SELECT name FROM list_stage(location => '@out')").await;
     assert_eq!((results[0].len(), names.len()), (3, 6), "{names:?}");
     assert_eq!(run(&client, "SELECT count(*) FROM @out/ticket/").await, [["150"]]);
@@ -803,7 +803,7 @@ async fn a_get_that_broke_off_is_gone_on_with_and_never_ends_in_a_damaged_file()
     instance.stop().await;
 }
 
-/// Statements that change rows of one table at once, while others add rows: each has its effect once.
+/// Concurrent statements change rows of one table while others add rows. Each takes effect exactly once.
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_changes_of_rows_each_happen_once() {
     const WRITERS: i32 = 4;
@@ -825,7 +825,7 @@ async fn concurrent_changes_of_rows_each_happen_once() {
                         assert_eq!(show::rows(&batches), [["1"]]);
                         done += 1;
                     }
-                    // Others were faster each time: nothing was changed.
+                    // The statement lost every race and changed nothing.
                     Err(error) => assert!(error.is_retryable(), "{error}"),
                 }
             }
@@ -848,7 +848,7 @@ async fn concurrent_changes_of_rows_each_happen_once() {
     let added = run(&client, "SELECT count(*), sum(n) FROM counters WHERE id = 100").await;
     assert_eq!(added, [[ROUNDS.to_string(), (0..ROUNDS).sum::<i32>().to_string()]]);
 
-    // A load that runs meanwhile loses nothing, and none of its rows is changed by what began before.
+    // A concurrent load loses no rows, and statements that began earlier change none of its rows.
     let copying = instance.client().await;
     let copy = tokio::spawn(async move { run(&copying, "COPY INTO t FROM @s/in/").await });
     let mut deleted = 0;
@@ -860,12 +860,12 @@ async fn concurrent_changes_of_rows_each_happen_once() {
     let counts = run(&client, "DELETE FROM t WHERE row % 2 = 0").await;
     assert_eq!(deleted + counts[0][0].parse::<u32>().unwrap(), 200);
     assert_eq!(run(&client, "SELECT count(*), count(DISTINCT row) FROM t").await, [["200", "20"]]);
-    // What was loaded stays known.
+    // The load history is preserved.
     assert!(run(&client, "COPY INTO t FROM @s/in/").await.is_empty());
     instance.stop().await;
 }
 
-/// A change of rows as a job: it has a kind, is found under its key, and does not run again.
+/// A DML statement is a job: it has a kind, is found by its key, and does not run twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_rows_is_a_job_that_runs_once_under_its_key() {
     let instance = instance_with_files(3, 10).await;

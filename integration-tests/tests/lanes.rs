@@ -1,8 +1,8 @@
-//! Many small files over two workers end in few data files, each row once, whatever happens to the worker that writes
-//! them or to the one that helps it read.
+//! Many small files loaded by two workers produce few data files, with each row once, even if the writing worker or its helper
+//! fails.
 //!
-//! One slice holds all files. Its holder writes; the other worker reads portions for it. The middle of a load is no
-//! matter of luck: the store answers some requests and holds the others until the test has done its worst.
+//! One slice contains all files. The worker that holds it writes, and the other worker reads portions for it. The timing is
+//! deterministic: the store serves some requests and holds the rest until the test has injected its fault.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ async fn cluster_with_files(table: &str) -> (Cluster, S3Server) {
         let path = s3.folder(&format!("bucket/in/{file:04}.csv"));
         files::write(&path, files::numbered_csv(file, ROWS));
     }
-    // All files are one slice, of some thirty portions.
+    // All files form one slice of about thirty portions.
     let config = ClusterConfig { coordinators: 1, lane_bytes: 2 << 20, ..ClusterConfig::default() };
     let cluster = Cluster::start(config).await;
     let client = cluster.client(0).await;
@@ -42,8 +42,8 @@ async fn cluster_with_files(table: &str) -> (Cluster, S3Server) {
 
 const TABLE: &str = "CREATE TABLE t (file INT, row INT, payload STRING)";
 
-/// Starts the load and returns in its middle: some files are done, and both workers are held while they read others.
-/// Answers the load, the worker that writes, and the one that helps it.
+/// Starts the load and returns midway: some files are done, and both workers are blocked reading others. Returns the load, the
+/// writing worker and its helper.
 async fn load_halfway(cluster: &Cluster, s3: &S3Server) -> (JoinHandle<usize>, usize, usize) {
     s3.hold(Operation::Read, "/bucket/in/", FILES / 4);
     let client = cluster.client(0).await;
@@ -59,7 +59,7 @@ async fn load_halfway(cluster: &Cluster, s3: &S3Server) -> (JoinHandle<usize>, u
     (load, writer, helper)
 }
 
-/// All rows are there once, in so many data files, and a repeated load loads nothing.
+/// Asserts that every row is loaded once, into `data_files` files, and that repeating the load adds nothing.
 async fn assert_loaded(cluster: &Cluster, load: JoinHandle<usize>, data_files: usize) {
     assert_eq!(timeout(TIMEOUT, load).await.expect("the load ends").unwrap(), FILES);
     let oracle = Oracle::new(cluster.url(0));
@@ -96,7 +96,7 @@ async fn the_worker_that_writes_is_killed_halfway() {
     let (load, writer, helper) = load_halfway(&cluster, &s3).await;
     cluster.kill_worker(writer);
     s3.release();
-    // The one that helped writes now.
+    // The former helper now writes.
     assert_loaded(&cluster, load, 1).await;
     assert_eq!(cluster.leader().await.1.workers[0].worker_id, format!("worker-{}", helper + 1));
 }
@@ -120,7 +120,7 @@ async fn the_worker_that_helps_stands_still() {
     s3.release();
     assert_loaded(&cluster, load, 1).await;
     cluster.worker(helper).thaw();
-    // What it had still to send went nowhere.
+    // The rows that it had not sent yet were discarded.
     cluster.ready().await;
     Oracle::new(cluster.url(0)).assert_exactly_once("t", FILES, ROWS).await;
 }
@@ -145,7 +145,7 @@ async fn a_bad_row_that_a_helper_reads_is_an_error_of_its_file() {
     Oracle::new(cluster.url(0)).assert_exactly_once("t", FILES, ROWS).await;
 }
 
-/// The figures of a load as it is meant: `STEVEDORE_LANE_FILES` (10,000) files of 50 KB.
+/// Measures a load of the intended size: `STEVEDORE_LANE_FILES` (10,000) files of 50 KB.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes half a gigabyte"]
 async fn ten_thousand_files_of_50_kb_over_two_workers() {

@@ -1,8 +1,8 @@
-//! A bucket with very many files is listed, claimed and planned page by page: what that costs, and that memory and
-//! state do not grow with what is left alone.
+//! A bucket with very many files is listed, claimed and planned page by page. Measures the cost, and checks that memory and
+//! state do not grow with the number of skipped files.
 //!
-//! By default some thousand files. `STEVEDORE_LISTED=1000000 cargo test --workspace --test integration large_listing:: -- --ignored --nocapture` is the
-//! full size and prints its figures: seconds, and the most memory that the coordinator has had.
+//! The default is a few thousand files. `STEVEDORE_LISTED=1000000 cargo test --workspace --test integration large_listing:: --
+//! --ignored --nocapture` runs the full size and prints the times and the coordinator's peak memory.
 
 use std::time::{Duration, Instant};
 
@@ -16,10 +16,9 @@ use stevedore_proto::v1;
 use stevedore_proto::v1::JobPhase;
 
 const MAX_FILES: usize = 1_000;
-/// What the coordinator may take, however many files it lists and leaves alone.
+/// The coordinator's memory limit, however many files it lists and skips.
 const MEMORY: u64 = 256 << 20;
-/// What it may take more for each file that a job has claimed, since the state's store keeps what it has written
-/// lately, and for all of them, however many they are.
+/// Extra memory allowed per claimed file, because the state store caches recent writes. The next constant caps the total.
 const MEMORY_A_CLAIMED_FILE: u64 = 2 << 10;
 const MEMORY_FOR_CLAIMED: u64 = 512 << 20;
 
@@ -31,7 +30,7 @@ struct Measured {
 }
 
 impl Measured {
-    /// What has been done, how long it took, and the coordinator's memory.
+    /// Prints a step, its duration and the coordinator's memory use.
     fn note(&mut self, what: &str) {
         let peak = self.cluster.coordinator(0).peak_memory();
         println!("{what}: {:.2} s, peak {} MiB", self.started.elapsed().as_secs_f64(), peak >> 20);
@@ -60,7 +59,7 @@ async fn what_listing_claiming_and_planning_very_many_files_cost() {
     measured.run(&bucket.create_stage("s")).await;
     measured.note("a table and a stage");
 
-    // Handed on as it comes.
+    // The listing is streamed.
     let statement = measured.client.prepare("LIST @s").await.unwrap();
     let mut batches = measured.client.run(&statement).await.unwrap().batches;
     let mut rows = 0;
@@ -78,7 +77,7 @@ async fn what_listing_claiming_and_planning_very_many_files_cost() {
     assert_eq!((counts("new"), counts("over_max_files")), (MAX_FILES.to_string(), over.clone()));
     measured.note(&format!("EXPLAIN COPY of {listed}, MAX_FILES = {MAX_FILES}"));
 
-    // What is left alone is counted, and named up to a limit.
+    // Skipped files are counted, and named up to a limit.
     for turn in 0..2 {
         assert_eq!(measured.run(&copy).await.len(), MAX_FILES);
         measured.note(&format!("COPY of {listed}, MAX_FILES = {MAX_FILES}, turn {turn}"));
@@ -88,7 +87,7 @@ async fn what_listing_claiming_and_planning_very_many_files_cost() {
     let in_table = measured.run("SELECT count(*), count(DISTINCT file), max(file) FROM t").await;
     assert_eq!(in_table, [["2000", "2000", "1999"]]);
 
-    // All others are claimed and planned; what was loaded is not sent through the log.
+    // All other files are claimed and planned. Files that are already loaded are not sent through the log.
     bucket.pass_only(listed / 1_000 + 1);
     let job = measured.cluster.submit(0, "COPY INTO t FROM @s/in/", "all").await;
     let running = |job: &v1::Job| job.phase() != JobPhase::Claiming;
@@ -103,7 +102,7 @@ async fn what_listing_claiming_and_planning_very_many_files_cost() {
     measured.cluster.find_job_until("all", patience, "ended", has_ended).await;
     measured.note("cancelled");
 
-    // Nothing of it is held any longer: the next COPY has the next files.
+    // The claims are released, so the next COPY loads the next files.
     assert_eq!(measured.run(&copy).await.len(), MAX_FILES);
     measured.note(&format!("COPY of {listed}, MAX_FILES = {MAX_FILES}, once more"));
     let in_table = measured.run("SELECT count(*), count(DISTINCT file), max(file) FROM t").await;

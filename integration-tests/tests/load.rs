@@ -1,4 +1,4 @@
-//! `stevedore load` against an instance: tables made to fit, headers found, everything tidied up.
+//! `stevedore load` against an instance: table creation, header detection and cleanup.
 
 mod as_saved;
 mod command;
@@ -29,7 +29,7 @@ async fn rows(client: &Client, sql: &str) -> Vec<String> {
     show::lines(&client.query(sql).await.unwrap())
 }
 
-/// Neither stages nor other traces of a load.
+/// Asserts that a load left no stages or other temporary objects.
 async fn assert_tidy(client: &Client) {
     assert_eq!(rows(client, "SHOW STAGES").await, Vec::<String>::new());
 }
@@ -52,10 +52,10 @@ async fn files_become_a_table_that_fits_them() {
         rows(&client, "SELECT id, customer, placed FROM orders ORDER BY id").await,
         ["1.0 | Ada | 2024-05-01", "2.0 | Bob | 2024-05-02", "2.5 | Cyd | 2024-05-03"]
     );
-    // Loaded once.
+    // The files are loaded only once.
     let again = loaded(&client, &load(&glob, "orders")).await.unwrap();
     assert!(again.contains("2 files already loaded"), "{again}");
-    // The table is there now: the header says which column is which.
+    // The table exists now, so columns are matched by the header.
     files::write(&folder.join("in/late.csv"), "customer,id\nDan,4\n");
     let late = format!("fs://{}/in/late.csv", folder.display());
     loaded(&client, &load(&late, "default.orders")).await.unwrap();
@@ -92,7 +92,7 @@ async fn each_format_is_told_by_its_extension() {
         let sql = format!("SELECT id, name FROM {table} ORDER BY id");
         assert_eq!(rows(&client, &sql).await, ["1 | Ada", "2 | NULL"]);
     }
-    // Options of the format, with and without a header, on the way to the columns and to the rows.
+    // Format options apply to both schema inference and loading, with and without a header.
     files::write(&folder.join("o/a.csv"), "id;price\n1;'2,5'\n2;NA\n");
     let mut options = load(&format!("{}/o/a.csv", folder.display()), "options");
     options.format_options = Some("(FIELD_DELIMITER = ';' QUOTE = '\\'', NULL_DISPLAY = 'NA')".to_owned());
@@ -109,15 +109,15 @@ async fn each_format_is_told_by_its_extension() {
     assert_eq!(rows(&client, "SELECT count(*) FROM skipped").await, ["1"]);
     options.format_options = Some("NULL_DISPLY = 'x'".to_owned());
     assert!(loaded(&client, &options).await.unwrap_err().to_string().contains("NULL_DISPLY"));
-    // All text: short, distinct words above are names, unless the user says otherwise.
+    // If all columns are strings, a first line of short, distinct words is a header, unless the user specifies otherwise.
     files::write(&folder.join("t/a.csv"), "name,city\nAda,London\n");
-    // All files of a folder have one extension, or not.
+    // A directory whose files all have the same extension, then a mixed one.
     loaded(&client, &load(&format!("{}/p/", folder.display()), "folder")).await.unwrap();
     files::write(&folder.join("p/b.csv"), "1,x\n");
     let error = loaded(&client, &load(&format!("{}/p/", folder.display()), "mixed")).await.unwrap_err();
     assert!(error.to_string().contains("the files differ"), "{error}");
     assert_tidy(&client).await;
-    // Names that differ in case only are one column, unless a file has both.
+    // Names that differ only in case are one column, unless a file has both.
     files::write(&folder.join("c/a.ndjson"), "{\"id\":1}\n{\"ID\":2}\n");
     loaded(&client, &load(&format!("{}/c/", folder.display()), "cases")).await.unwrap();
     assert_eq!(rows(&client, "SELECT * FROM cases ORDER BY id").await, ["1", "2"]);

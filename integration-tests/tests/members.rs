@@ -1,6 +1,6 @@
-//! Coordinators come and go: clusters that find themselves by their warehouse, that grow and shrink while rows are
-//! written, and that replace a lost disk, and one that begins anew
-//! from a backup, or changes the key of its secrets. Each row that was acknowledged is in the table once, whoever has voted.
+//! Membership changes: clusters that discover themselves through their warehouse, grow and shrink during writes, replace a lost
+//! disk, restore from a backup, or rotate their sealing key. Every acknowledged row is in the table once, whichever
+//! coordinators voted.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,7 +27,7 @@ async fn rows(client: &Client, sql: &str) -> Option<Vec<Vec<String>>> {
     Some(show::rows(&batches))
 }
 
-/// Ids of the coordinators that take part, and their roles, of those that answer, as one of them says.
+/// The ids and roles of the members according to coordinator `asked`. Unreachable members have the role `away`.
 async fn members(cluster: &Cluster, asked: usize) -> Option<Vec<(String, String)>> {
     let client = timeout(Duration::from_secs(5), Client::connect(cluster.url(asked))).await.ok()?.ok()?;
     let members =
@@ -35,7 +35,7 @@ async fn members(cluster: &Cluster, asked: usize) -> Option<Vec<(String, String)
     Some(members.into_iter().map(|row| (row[0].clone(), row[1].clone())).collect())
 }
 
-/// Waits until so many coordinators vote, and nobody else takes part; their ids.
+/// Waits until the cluster has `count` voters and no other members. Returns their ids.
 async fn voters(cluster: &Cluster, asked: usize, count: usize) -> Vec<String> {
     let start = Instant::now();
     loop {
@@ -48,12 +48,12 @@ async fn voters(cluster: &Cluster, asked: usize, count: usize) -> Vec<String> {
     }
 }
 
-/// `stevedore member …` at a coordinator; what it printed.
+/// Runs `stevedore member …` against a coordinator and returns its output.
 fn member(cluster: &Cluster, asked: usize, arguments: &[&str]) -> Result<String, String> {
     operate(cluster.url(asked), &[&["member"], arguments].concat())
 }
 
-/// `stevedore …` at a coordinator; what it printed.
+/// Runs `stevedore …` against a coordinator and returns its output.
 fn operate(url: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(server::binary())
         .args(arguments)
@@ -64,7 +64,7 @@ fn operate(url: &str, arguments: &[&str]) -> Result<String, String> {
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
-/// Inserts numbers one after the other until it is told to stop; those that were acknowledged.
+/// Inserts consecutive numbers until `stop` is set. Returns those that were acknowledged.
 fn write(url: String, stop: Arc<AtomicBool>) -> tokio::task::JoinHandle<Vec<i64>> {
     tokio::spawn(async move {
         let mut acknowledged = Vec::new();
@@ -110,14 +110,14 @@ async fn refuses_another_cluster(warehouse: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_cluster_grows_and_shrinks_while_rows_are_written() {
-    // Founded by --bootstrap, as released clusters were.
+    // Started with --bootstrap, as released clusters were.
     let mut cluster = Cluster::start(of(1, false)).await;
     let client = cluster.client(0).await;
     client.query("CREATE TABLE numbers (n INT)").await.unwrap();
     let stop = Arc::new(AtomicBool::new(false));
     let writer = write(cluster.url(0).to_owned(), stop.clone());
 
-    // Until the warehouse says whose it is, nobody else could know.
+    // Until the warehouse records its cluster, no other coordinator can discover it.
     let witness = cluster.warehouse().join("_stevedore/cluster.json");
     let start = Instant::now();
     while !witness.exists() {
@@ -134,7 +134,7 @@ async fn a_cluster_grows_and_shrinks_while_rows_are_written() {
 
     member(&cluster, 0, &["shrink", "--to", "3"]).unwrap();
     assert_eq!(voters(&cluster, 0, 3).await, ["1", "2", "3"]);
-    // They were told.
+    // The removed coordinators are notified and exit.
     for gone in [3, 4] {
         cluster.coordinator_ends(gone).await;
         let log = cluster.coordinator_log(gone);
@@ -168,12 +168,12 @@ async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_rep
     let client = cluster.client(0).await;
     client.query("CREATE TABLE t AS SELECT 1 AS a").await.unwrap();
 
-    // Nobody is where the others knew it to be.
+    // Every process moves to a new address.
     cluster.move_all().await;
     assert_eq!(voters(&cluster, 0, 3).await, first);
     cluster.ready().await;
 
-    // The cluster's sealing key is asked for at each start, not only at the first.
+    // The sealing key is required at every start, not only the first.
     cluster.stop_coordinator(0).await;
     let other_key = SealingKey::generate_text().expose().to_owned();
     cluster.restart_coordinator_in_vain(0, &[("STEVEDORE_SEALING_KEY", other_key)]).await;
@@ -182,7 +182,7 @@ async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_rep
     cluster.restart_coordinator(0);
     voters(&cluster, 0, 3).await;
 
-    // The leader's disk is gone; it comes back under its name, with nothing.
+    // The leader loses its disk and restarts under the same name with no data.
     let (leader, status) = cluster.leader().await;
     let witness = std::fs::read_to_string(cluster.warehouse().join("_stevedore/cluster.json")).unwrap();
     cluster.lose_coordinator(leader);
@@ -190,7 +190,7 @@ async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_rep
     let other = (leader + 1) % 3;
     let now = voters(&cluster, other, 3).await;
     assert!(!now.contains(&status.node_id.to_string()) && now.contains(&"4".to_owned()), "{now:?}");
-    // It did not found another cluster, and knows what this one has.
+    // It did not bootstrap another cluster, and has this cluster's state.
     assert_eq!(
         std::fs::read_to_string(cluster.warehouse().join("_stevedore/cluster.json")).unwrap(),
         witness
@@ -198,8 +198,8 @@ async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_rep
     let client = cluster.client(leader).await;
     assert_eq!(rows(&client, "SELECT a FROM t").await.unwrap(), [["1"]]);
 
-    // Who is removed while it stands still is told when it goes on, and stays out, however often it starts, until it is
-    // added.
+    // A coordinator that is removed while frozen finds out when it resumes. It stays out across restarts until it is added
+    // again.
     let name = format!("coordinator-{}", leader + 1);
     cluster.coordinator(leader).freeze();
     member(&cluster, other, &["remove", &name]).unwrap();
@@ -216,7 +216,7 @@ async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_rep
     assert!(voters(&cluster, other, 3).await.contains(&"5".to_owned()));
 }
 
-/// `stevedore …` with the configuration of a coordinator; what it printed.
+/// Runs `stevedore …` with a coordinator's configuration and returns its output.
 fn with_config(cluster: &Cluster, arguments: &[&str]) -> Result<String, String> {
     let config = cluster.coordinator_folder(0).with_extension("toml");
     let output = Command::new(server::binary()).args(arguments).arg("--config").arg(config).output().unwrap();
@@ -224,7 +224,8 @@ fn with_config(cluster: &Cluster, arguments: &[&str]) -> Result<String, String> 
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
-/// Writes a file of ten rows and loads it, again and again, until it is told to stop or nobody answers; how many files.
+/// Repeatedly writes and loads a file of ten rows, until `stop` is set or the server stops responding. Returns the number of
+/// files.
 fn load(url: String, folder: PathBuf, stop: Arc<AtomicBool>) -> tokio::task::JoinHandle<usize> {
     tokio::spawn(async move {
         for file in 0.. {
@@ -242,7 +243,7 @@ fn load(url: String, folder: PathBuf, stop: Arc<AtomicBool>) -> tokio::task::Joi
     })
 }
 
-/// Waits until a table has more rows than so many.
+/// Waits until the table has more than `count` rows.
 async fn more_rows_than(client: &Client, count: usize) {
     let start = Instant::now();
     loop {
@@ -261,7 +262,7 @@ fn backups(cluster: &Cluster) -> Vec<String> {
     told.split_whitespace().filter(|word| word.ends_with(".backup")).map(str::to_owned).collect()
 }
 
-/// Waits until the warehouse has exactly one backup; its name.
+/// Waits until the warehouse has exactly one backup, and returns its name.
 async fn only_backup(cluster: &Cluster) -> String {
     let start = Instant::now();
     loop {
@@ -274,7 +275,7 @@ async fn only_backup(cluster: &Cluster) -> String {
     }
 }
 
-/// Makes all backups in the warehouse look as if they were of the year 2000: their names say their age.
+/// Backdates all backups in the warehouse to the year 2000 by renaming them: a backup's name gives its age.
 fn age_backups(cluster: &Cluster) {
     let folder = cluster.warehouse().join("_stevedore/backups");
     let files: Vec<_> = std::fs::read_dir(&folder).unwrap().map(Result::unwrap).collect();
@@ -304,7 +305,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     ] {
         client.query(statement).await.unwrap();
     }
-    // The leader makes the first backup by itself.
+    // The leader takes the first backup automatically.
     let scheduled = only_backup(&cluster).await;
     let stop = Arc::new(AtomicBool::new(false));
     let loading = load(cluster.url(0).to_owned(), cluster.files().to_owned(), stop);
@@ -312,7 +313,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     let made = operate(cluster.url(0), &["backup"]).unwrap();
     let listed = backups(&cluster);
     assert!(listed.len() == 2 && made.contains(&listed[0]) && listed[1] == scheduled, "{made}{listed:?}");
-    // One in a folder is not in the warehouse.
+    // A backup to a directory is not stored in the warehouse.
     let folder = tempfile::tempdir().unwrap();
     let told = operate(cluster.url(0), &["backup", "--to", folder.path().to_str().unwrap()]).unwrap();
     let downloaded = std::fs::read_dir(folder.path()).unwrap().next().unwrap().unwrap().path();
@@ -330,7 +331,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
         client.query(statement).await.unwrap();
     }
     more_rows_than(&client, 40).await;
-    // What only the catalog knows is described in the warehouse soon after.
+    // Information that only the catalog has is written to the warehouse soon afterwards.
     let descriptions = cluster.warehouse().join("_stevedore/tables");
     let is_described = || {
         let files = std::fs::read_dir(&descriptions).into_iter().flatten().flatten();
@@ -350,7 +351,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     let (disk, lost) = (cluster.coordinator_folder(0), cluster.coordinator_folder(0).with_extension("lost"));
     std::fs::rename(&disk, &lost).unwrap();
 
-    // A commit may have been under way.
+    // A commit may have been in progress.
     let told = with_config(&cluster, &["restore", "--accept-gaps"]).unwrap();
     assert!(told.contains("default.t: has changed since") && told.contains("loaded since"), "{told}");
     assert!(told.contains("default.later: was created since"), "{told}");
@@ -363,7 +364,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     let found = rows(&client, "SELECT count(*), count(DISTINCT (file, row)) FROM t").await.unwrap();
     let all = (files * 10).to_string();
     assert_eq!(found, [[all.clone(), all]]);
-    // The stream stands where it was read up to.
+    // The stream's offset is where it was last consumed.
     client.query("INSERT INTO consumed SELECT a FROM changes").await.unwrap();
     assert_eq!(rows(&client, "SELECT a FROM consumed ORDER BY a").await.unwrap(), [["1"], ["2"]]);
     assert_eq!(rows(&client, "SELECT a FROM later").await.unwrap(), [["7"]]);
@@ -371,11 +372,11 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
         assert_eq!(rows(&client, &format!("SELECT count(*) FROM {table}")).await.unwrap(), [[count]]);
     }
 
-    // A backup was due, and those that are too old have gone.
+    // A backup was due, and expired backups were deleted.
     let newest = only_backup(&cluster).await;
     assert!(newest > listed[0], "{newest}");
 
-    // The disk that was lost turns up again: the cluster that was on it must not go on.
+    // The lost disk reappears. The old cluster on it must not resume.
     cluster.kill_coordinator(0);
     std::fs::rename(&disk, disk.with_extension("restored")).unwrap();
     std::fs::rename(&lost, &disk).unwrap();
@@ -384,14 +385,14 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     let log = cluster.coordinator_log(0);
     assert!(log.contains("this cluster was restored from a backup"), "{log}");
 
-    // The backup in the folder can be restored too.
+    // The backup in the directory can be restored too.
     std::fs::remove_dir_all(&disk).unwrap();
     let told = with_config(&cluster, &["restore", downloaded.to_str().unwrap()]).unwrap();
     assert!(told.contains("default.later: was created since"), "{told}");
 }
 
-/// Puts a file of ten rows into a bucket and loads it through whoever answers, again and again, until it is told to stop;
-/// how many files.
+/// Repeatedly puts a file of ten rows into a bucket and loads it through any coordinator that responds, until `stop` is set.
+/// Returns the number of files.
 fn load_from_bucket(
     urls: Vec<String>,
     bucket: PathBuf,
@@ -407,7 +408,7 @@ fn load_from_bucket(
                 client.query("COPY INTO t FROM @s").await
             };
             if let Ok(Err(error)) = timeout(Duration::from_secs(10), load).await {
-                // Coordinators come and go; what they know of the bucket stays.
+                // Errors from restarting coordinators are expected, but the bucket's credentials must stay usable.
                 let told = error.to_string();
                 assert!(!told.contains("sealed") && !told.contains("AccessDenied"), "{told}");
             }
@@ -449,7 +450,7 @@ async fn the_sealing_key_changes_while_files_are_loaded() {
         voters(&cluster, 0, 3).await;
     }
 
-    // Its leader dies in the middle, and another one goes on.
+    // The leader dies midway, and its successor continues.
     let (leader, _) = cluster.leader().await;
     let other = (leader + 1) % 3;
     let url = cluster.url(other).to_owned();

@@ -1,5 +1,4 @@
-//! What operators and their tools see of a cluster: slots for an autoscaler, metrics for dashboards and alerts, the
-//! status in one screen.
+//! Monitoring a cluster: slot counts for an autoscaler, metrics for dashboards and alerts, and the status summary.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,7 +18,7 @@ mod tls;
 const FILES: usize = 3;
 const KEY: &str = "the-load";
 
-/// What KEDA's metrics-api scaler reads, with `valueLocation: slots_wanted`: a number; 0 lets it end all workers.
+/// The number that KEDA's metrics-api scaler reads with `valueLocation: slots_wanted`. At 0 it may stop all workers.
 async fn slots_wanted(cluster: &Cluster, coordinator: usize) -> f64 {
     let (status, text) = cluster.coordinator_http(coordinator, "/scaling/etl").await.unwrap();
     assert_eq!(status, 200, "{text}");
@@ -38,7 +37,7 @@ async fn wait_for_slots(cluster: &Cluster, coordinator: usize, expected: f64) {
     }
 }
 
-/// The screen of `stevedore status`.
+/// The output of `stevedore status`.
 async fn status(cluster: &Cluster, coordinator: usize) -> String {
     let url = cluster.url(coordinator).to_owned();
     let run = move || Command::new(server::binary()).args(["status", "--addr", &url]).output().unwrap();
@@ -47,7 +46,7 @@ async fn status(cluster: &Cluster, coordinator: usize) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A cluster whose only worker is of the warehouse `etl`, a table, and files for it behind HTTP.
+/// A cluster whose only worker is in the warehouse `etl`, a table, and input files served over HTTP.
 async fn cluster_with_files(coordinators: usize) -> (Cluster, S3Server) {
     let s3 = S3Server::start(&["bucket"]).await;
     let config = ClusterConfig {
@@ -108,7 +107,7 @@ async fn every_coordinator_tells_an_autoscaler_the_slots_that_a_warehouse_could_
     assert_eq!(refused, 400);
 }
 
-/// The metrics that a text names.
+/// The metric names that occur in `text`.
 fn metrics_in(text: &str) -> impl Iterator<Item = String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     words.filter(|word| word.starts_with("stevedore_") || word.starts_with("process_")).map(str::to_owned)
@@ -147,7 +146,7 @@ async fn dashboards_alerts_and_the_guide_name_metrics_that_there_are() {
     let (cluster, _s3) = cluster_with_files(1).await;
     submit_copy(&cluster).await;
     cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
-    // A load that stays: the default warehouse has no worker.
+    // This load stays pending, because the default warehouse has no worker.
     let waiting =
         SubmitJobRequest { sql: "COPY INTO t FROM @s/in/ FORCE = TRUE".to_owned(), ..Default::default() };
     cluster.client(0).await.jobs().submit_job(waiting).await.unwrap();
@@ -156,7 +155,7 @@ async fn dashboards_alerts_and_the_guide_name_metrics_that_there_are() {
     loop {
         let pages = [cluster.coordinator_http(0, "/metrics").await, cluster.worker_http(0, "/metrics").await];
         let pages: String = pages.into_iter().map(|page| page.unwrap().1).collect();
-        // The type of a histogram has its name, its samples have endings.
+        // A histogram's TYPE line has the base name; its samples have suffixes.
         let there: BTreeSet<String> = pages.lines().filter_map(|line| metrics_in(line).next()).collect();
         let missing: Vec<_> = queries
             .iter()
@@ -165,7 +164,7 @@ async fn dashboards_alerts_and_the_guide_name_metrics_that_there_are() {
         if missing.is_empty() {
             return;
         }
-        // Some are set every now and then.
+        // Some metrics are only updated periodically.
         assert!(
             start.elapsed() < Duration::from_secs(30),
             "{missing:#?} name metrics that are not in\n{pages}"

@@ -1,10 +1,10 @@
-//! Pipelines of scheduled tasks and streams, while leaders and workers are killed again and again: what arrives at
-//! their ends is what went in, each row once.
+//! Pipelines of scheduled tasks and streams, with leaders and workers killed repeatedly. Every input row must reach the end of
+//! the pipeline exactly once.
 //!
-//! Files go into a folder. One task loads them, another takes the new rows from a stream and inserts them into a
-//! second table. Beside it the rows of a table are updated and deleted, and a task merges what a standard stream
-//! shows into a mirror of it. By default some rounds, so that it stays short; `STEVEDORE_PIPELINE_ROUNDS=300 cargo
-//! test --test integration pipeline:: -- --ignored --nocapture` is the full size, `STEVEDORE_SEED` changes its random choices.
+//! Files arrive in a directory. One task loads them, and another inserts the new rows from a stream into a second table.
+//! Meanwhile the rows of a table are updated and deleted, and a task merges the changes from a standard stream into a mirror of
+//! it. The default is a few rounds, to keep the test short. `STEVEDORE_PIPELINE_ROUNDS=300 cargo test --test integration
+//! pipeline:: -- --ignored --nocapture` runs the full size, and `STEVEDORE_SEED` changes the random choices.
 
 use std::time::{Duration, Instant};
 
@@ -19,10 +19,10 @@ use stevedore_integration_tests::show;
 use tokio::time::sleep;
 
 const ROWS: usize = 3;
-/// For a statement to be taken, whatever was killed.
+/// How long a statement may take to succeed, even after a kill.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Runs a statement that may be run again, on whoever leads, until it is taken.
+/// Retries an idempotent statement on the current leader until it succeeds.
 async fn insist(cluster: &Cluster, sql: &str) -> Vec<Vec<String>> {
     let start = Instant::now();
     loop {
@@ -60,7 +60,7 @@ async fn wait_until(cluster: &Cluster, question: &str, expected: &str) {
     }
 }
 
-/// Kills what the seed says and starts it again after a while.
+/// Kills randomly chosen processes and restarts them after a delay.
 async fn kill(cluster: &mut Cluster, random: &mut StdRng) {
     match random.random_range(0..8) {
         0..4 => {
@@ -116,12 +116,12 @@ async fn what_goes_in_comes_out_once_whatever_dies() {
 
     let started = Instant::now();
     for round in 0..rounds {
-        // Nobody may see half of a file.
+        // A partially written file must never be visible.
         write(&files.join(format!("{round}.part")), numbered_csv(round, ROWS));
         std::fs::rename(files.join(format!("{round}.part")), files.join(format!("in/{round:04}.csv")))
             .unwrap();
         let change = match random.random_range(0..4) {
-            // Run again by whoever did not hear the answer, these change nothing more.
+            // These statements are idempotent, so a retry after a lost response is safe.
             0 | 1 => format!(
                 "MERGE INTO moving USING (SELECT {round} AS id, 0 AS value) AS u ON moving.id = u.id
                  WHEN NOT MATCHED THEN INSERT *"

@@ -1,14 +1,13 @@
-//! A load of many files whose processes are killed again and again, at points that a seed chooses: it ends once,
-//! every row in the table once, the ledger the same as the table, nothing left behind.
+//! Loads many files while processes are killed repeatedly, at points chosen by a seed. The load must finish once, with every
+//! row in the table once, a ledger that matches the table, and no leftover files.
 //!
-//! By default a few thousand files and some kills, so that it stays short. `STEVEDORE_KILL_FILES=100000
-//! STEVEDORE_KILLS=20 cargo test --workspace --test integration random_kills:: -- --ignored --nocapture` is the full size and prints its figures;
-//! `STEVEDORE_SEED` changes its random choices.
+//! The default is a few thousand files and a few kills, to keep the test short. `STEVEDORE_KILL_FILES=100000 STEVEDORE_KILLS=20
+//! cargo test --workspace --test integration random_kills:: -- --ignored --nocapture` runs the full size and prints
+//! measurements. `STEVEDORE_SEED` changes the random choices.
 //!
-//! The points are counted in requests to the bucket (pages of its listing, files read, files deleted), from the
-//! first to about the last: the bucket has the next request wait until the kill is done, so that no load is too
-//! fast for its kills. How long after that a process dies is chosen too, and what has begun by then goes on
-//! meanwhile: reports, acceptances, the commit.
+//! Kill points are counted in requests to the bucket (listing pages, reads and deletions), from the first to about the last.
+//! The bucket blocks the next request until the kill is done, so a load cannot outrun its kills. The delay before the kill is
+//! random too, and work in progress continues during it: reports, their acceptance, and the commit.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,15 +27,15 @@ use stevedore_proto::v1::JobPhase;
 use tokio::time::sleep;
 
 const ROWS: usize = 2;
-/// For the load to go on after a kill.
+/// How long the load may take to resume after a kill.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// What it takes longer, for each thousand files: they are listed and claimed before the first of them is read.
+/// Extra time per thousand files, because all files are listed and claimed before the first is read.
 const TIMEOUT_PER_THOUSAND: Duration = Duration::from_secs(1);
-/// For the load to end when the kills are over.
+/// How long the load may take to finish after the last kill.
 const FINAL_TIMEOUT: Duration = Duration::from_secs(900);
-/// Files of the load history that one statement may read.
+/// The maximum number of files that one statement may read from the load history.
 const MAX_HISTORY: usize = 100_000;
-/// One of so many files has a row that is none.
+/// Every nth file has an invalid row.
 const BAD_EVERY: usize = 50;
 
 fn is_bad(file: usize) -> bool {
@@ -47,7 +46,7 @@ async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-/// Kills what the seed says, and starts it again after a while. The words of it.
+/// Kills randomly chosen processes and restarts them after a delay. Returns a description of the kill.
 async fn kill(cluster: &mut Cluster, random: &mut StdRng) -> String {
     let what = match random.random_range(0..10) {
         0..4 => {
@@ -89,8 +88,8 @@ fn parquet_files(folder: &Path, found: &mut BTreeSet<String>) {
     }
 }
 
-/// Loads the bucket under kills, and checks what became of it. With `purge` some files are bad and left out, and
-/// what is loaded is deleted.
+/// Loads the bucket while killing processes, and checks the result. With `purge`, some files are invalid and skipped, and
+/// loaded files are deleted.
 async fn load_under_kills(purge: bool) {
     let (files, kills) =
         (number("STEVEDORE_KILL_FILES", 3_000) as usize, number("STEVEDORE_KILLS", 4) as usize);
@@ -102,7 +101,7 @@ async fn load_under_kills(purge: bool) {
         false => numbered_csv(file, ROWS),
     };
     let bucket = LargeBucket::start_with(files, content).await;
-    // Some hundred slices at any size.
+    // A few hundred slices at any size.
     let slice_bytes = (files as u64 * 60 / 200).max(2_000);
     let mut cluster = Cluster::start(ClusterConfig { slice_bytes, ..ClusterConfig::default() }).await;
     let (leader, _) = cluster.leader().await;
@@ -110,7 +109,7 @@ async fn load_under_kills(purge: bool) {
     run(&client, "CREATE TABLE t (file INT, row INT, payload STRING) AUTO_OPTIMIZE = FALSE").await;
     run(&client, &bucket.create_stage("s")).await;
 
-    // Reading a file and, to purge it, asking for it and deleting it; a page of the listing has a thousand.
+    // Each file takes one read, plus a lookup and a deletion if it is purged. A listing page has a thousand files.
     let requests = files * if purge { 3 } else { 1 } + files / 1_000;
     let mut points: Vec<usize> = (0..kills).map(|_| random.random_range(0..requests * 9 / 10)).collect();
     points.sort_unstable();
@@ -124,7 +123,7 @@ async fn load_under_kills(purge: bool) {
     bucket.pass_only(points.first().copied().unwrap_or(usize::MAX));
     let job = cluster.submit((leader + 1) % 3, copy, "kills").await;
     for (place, point) in points.iter().enumerate() {
-        // What is done again after a kill counts too, so that the last points come before the end.
+        // Requests repeated after a kill count too, so the last kill points come before the end.
         if place > 0 {
             bucket.pass_only(point - passed);
         }
@@ -150,7 +149,7 @@ async fn load_under_kills(purge: bool) {
     let (leader, _) = cluster.leader().await;
     let client = cluster.client(leader).await;
 
-    // Every row of every good file once, by a reader other than ours.
+    // An independent reader finds every row of every valid file once.
     let oracle = Oracle::new(cluster.url(leader));
     let found = oracle.numbered_rows("t").await;
     let doubled = found.iter().filter(|(_, times)| **times > 1).count();
@@ -160,7 +159,7 @@ async fn load_under_kills(purge: bool) {
         .filter(|at| !found.contains_key(at));
     assert_eq!((doubled, missing.count(), found.len()), (0, 0, good.len() * ROWS));
 
-    // The ledger has the same files, each once, with the same rows; one statement reads so much of it.
+    // The ledger has the same files, each once, with the same row counts. One statement can read only part of a large ledger.
     let history = "SELECT count(*), count(DISTINCT file_name), sum(rows_loaded) FROM copy_history('t')
                    WHERE status = 'loaded'";
     let counted = good.len().to_string();
@@ -169,7 +168,7 @@ async fn load_under_kills(purge: bool) {
         assert_eq!(run(&client, history).await, [[counted.clone(), counted, rows]]);
     }
 
-    // Exactly what was loaded is gone.
+    // Exactly the loaded files were deleted.
     if purge {
         assert_eq!(bucket.deleted(), good);
     } else {
@@ -180,7 +179,7 @@ async fn load_under_kills(purge: bool) {
         run(&client, &format!("SELECT count(*) FROM list_stage(location => '@s/{}')", key(7))).await;
     assert_eq!(left_out, [["1"]]);
 
-    // What lost attempts wrote is swept.
+    // Files written by lost attempts are swept.
     let wanted: BTreeSet<String> = oracle
         .data_files("t")
         .await

@@ -26,11 +26,11 @@ use stevedore_state::view::ReadView;
 use stevedore_types::feature_level::RELEASED_LEVEL;
 use stevedore_types::secret::Secret;
 
-/// Of a coordinator that keeps no history of jobs.
+/// The setting for a coordinator that keeps no job history.
 const FORGETS: &str = "job_history_days = 0";
 
-/// A statement a line; `{F}` is the folder of files. Those behind `!` are refused, those behind `?` may be;
-/// `wait` lets tasks run.
+/// One statement per line; `{F}` is the directory of the files. Statements prefixed with `!` must fail, and those with `?` may
+/// fail. `wait` lets tasks run.
 const WORKLOAD: &str = "
 CREATE DATABASE shop
 CREATE DATABASE IF NOT EXISTS shop
@@ -134,9 +134,9 @@ COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
 COPY INTO stock FROM @raw/rejected/ ON_ERROR = CONTINUE
 ";
 
-/// So many files that later pages of their listing are not sent once the first is known to be loaded.
+/// Enough files that later listing pages are not sent once the first is known to be loaded.
 const LISTED: usize = 600;
-/// Files that take a load long enough for the table to change meanwhile.
+/// Enough files that the table can change while they load.
 const SLICES: usize = 60;
 
 fn write_files(folder: &Path) {
@@ -174,8 +174,8 @@ async fn run(client: &Client, line: &str, folder: &Path) {
     }
 }
 
-/// Entries and pairs as lines: the index and the command of each entry, a line with the last index, then each key, in
-/// hexadecimal digits, with its value. Answers the names of the commands too.
+/// Formats the log and the state as lines: the index and command of each entry, then the last index, then each key in
+/// hexadecimal with its value. Also returns the command names.
 fn recorded(folder: &Path) -> (u32, String, BTreeSet<&'static str>) {
     let log = SledLogStore::open(&folder.join("log"), 16 << 20).unwrap();
     let state = StateStore::open(&folder.join("state"), 16 << 20).unwrap();
@@ -203,7 +203,7 @@ fn recorded(folder: &Path) -> (u32, String, BTreeSet<&'static str>) {
     (feature_level(&view).unwrap(), text, names)
 }
 
-/// Jobs that are forgotten as soon as they end; then the coordinator remembers them as usual.
+/// Records jobs that are removed as soon as they end, then restores the normal job history.
 async fn record_trimming(cluster: &mut Cluster) {
     cluster.client(0).await.query("CREATE TABLE forgotten (id INT)").await.unwrap();
     cluster.submit(0, "INSERT INTO forgotten VALUES (1)", "forgotten").await;
@@ -217,7 +217,7 @@ async fn record_trimming(cluster: &mut Cluster) {
     cluster.ready().await;
 }
 
-/// A load brings a column, and the table gets another of that name before its commit: its slices run again.
+/// A load adds a column, but the table gains another of that name before the commit, so the slices run again.
 async fn record_reopening(cluster: &Cluster, client: &Client) {
     client.query("CREATE TABLE grows (id INT) ENABLE_SCHEMA_EVOLUTION = true").await.unwrap();
     let copy = "COPY INTO grows FROM @raw/brought/ FILE_FORMAT = (TYPE = NDJSON)";
@@ -251,7 +251,7 @@ async fn record() {
             run(&client, line, &folder).await;
         }
     }
-    // A worker that is lost while it has a slice, a job that is cancelled.
+    // Lose a worker while it runs a slice, and cancel a job.
     client.query("CREATE TABLE copied (id INT, row INT, text VARCHAR)").await.unwrap();
     cluster.worker(0).freeze();
     cluster.submit(0, "COPY INTO copied FROM @raw/numbered/", "lost").await;
@@ -264,7 +264,7 @@ async fn record() {
     cluster.restart_worker(0);
     cluster.find_job_until("lost", TIMEOUT, "ended", has_ended).await;
     record_reopening(&cluster, &client).await;
-    // Its worker is away for good.
+    // Its worker never returns.
     cluster.kill_worker(1);
     wait::until("the warehouse is dropped", || async { client.query("DROP WAREHOUSE etl").await.is_ok() })
         .await;

@@ -1,4 +1,4 @@
-//! Statements that copy and filter stored columns, where the tables lie in a bucket.
+//! Statements that copy and filter encoded columns, with the tables stored in a bucket.
 
 use stevedore_integration_tests::cluster::{Cluster, ClusterConfig};
 use stevedore_integration_tests::objectstore::S3Server;

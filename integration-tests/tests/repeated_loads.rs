@@ -1,5 +1,5 @@
-//! A COPY that is run again: through another endpoint, after rejected rows, on a schedule. What it loads, what it skips, and
-//! what its notes and the load history say.
+//! Repeating a COPY: through another endpoint, after rejected rows, or on a schedule. Checks what it loads and skips, and what
+//! its notes and the load history report.
 
 use std::path::Path;
 
@@ -43,7 +43,7 @@ async fn start() -> (TestInstance, Client) {
     (instance, client)
 }
 
-/// A server whose bucket `bucket` is a folder.
+/// A server whose bucket `bucket` is the given directory.
 async fn s3_over(folder: &Path) -> S3Server {
     let s3 = S3Server::start(&[]).await;
     std::os::unix::fs::symlink(folder, s3.root().join("bucket")).unwrap();

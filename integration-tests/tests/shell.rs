@@ -1,6 +1,6 @@
-//! `stevedore sql` as people use it: on a terminal, and in pipes.
+//! `stevedore sql` on a terminal and in pipes.
 //!
-//! The terminal is one of `script`, 60 characters wide. What is typed waits for what the shell has answered.
+//! `script` provides the terminal, which is 60 characters wide. The test waits for the shell's output before it types more.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -24,7 +24,7 @@ fn sql(instance: &TestInstance, arguments: &[&str]) -> Command {
     command
 }
 
-/// What a command printed, of one that succeeded.
+/// The output of a command that must succeed.
 async fn printed(mut command: Command) -> String {
     let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
@@ -37,13 +37,13 @@ struct Terminal {
     child: Child,
     keys: ChildStdin,
     screen: Arc<Mutex<String>>,
-    /// How much of the screen was looked at.
+    /// How much of the output has been consumed.
     seen: usize,
 }
 
 impl Terminal {
     fn open(instance: &TestInstance, home: &Path) -> Self {
-        // `exec`: a `sh` that stays in between gets Ctrl-C too, and ends with a failure because of it.
+        // Use `exec`: an intermediate `sh` would also receive Ctrl-C and exit with a failure.
         let shell = format!(
             "stty rows 24 cols {WIDTH}; exec '{}' sql --addr {}",
             server::binary().display(),
@@ -74,7 +74,7 @@ impl Terminal {
         Self { child, keys, screen, seen: 0 }
     }
 
-    /// Types keys, waits for a text that follows, and gives what was shown until then.
+    /// Types `keys`, waits for `expected` to appear, and returns the output up to that point.
     fn answer(&mut self, keys: &str, expected: &str) -> String {
         self.keys.write_all(keys.as_bytes()).unwrap();
         self.keys.flush().unwrap();
@@ -102,12 +102,12 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
     let mut terminal = Terminal::open(&instance, home.path());
     let used = tokio::task::spawn_blocking(move || {
         terminal.answer("", "stevedore> ");
-        // Wide characters, more columns than there is room for, more rows than anybody reads.
+        // Wide characters, more columns than fit, and too many rows to show.
         let wide = "SELECT value, repeat('倉庫 ', 40) AS text, 1 AS a, 2 AS b, 3 AS c, 4 AS d, 5 AS e, 6 AS f, 7 AS g, \
                     8 AS h FROM range(0, 1000);\r";
         let shown = terminal.answer(wide, "whole with \\x)");
         assert!(shown.contains("(40 of 1,000 rows shown") && shown.contains("cut short: text"), "{shown}");
-        // The table begins where a spinner, if there was time for one, is erased.
+        // The table begins after the spinner is erased, if one appeared.
         let lines = shown.lines().map(|line| line.rsplit("\x1b[2K").next().unwrap());
         let lines: Vec<&str> = lines.filter(|line| line.starts_with(['│', '┌', '└'])).collect();
         assert_eq!(lines.len(), 43, "{shown}");
@@ -116,7 +116,7 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
         }
         terminal.answer("\\x\r", "one field a line: on");
         terminal.answer("SELECT 40 + 2 AS answer, 1 AS other;\r", "answer │ 42");
-        // Lines say what they go on with, and complete from what the statement names.
+        // Continuation prompts show what is still open, and completion uses the tables that the statement names.
         terminal.answer("SELECT (\r", "(> ");
         terminal.answer("'a\r", "'> ");
         terminal.answer("');\r", "(1 row");
@@ -125,7 +125,7 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
         terminal.answer(" IS NULL;\r", "(0 rows");
         terminal.answer("\\d harb\t", "harbours");
         terminal.answer("\r", "mooring");
-        // Nothing that runs keeps the shell.
+        // A running statement can always be interrupted.
         terminal.answer("SELECT count(*) FROM range(0, 1000000000000) AS r WHERE value % 7 = 9;\r", "= 9;");
         runtime.block_on(wait::until("the query runs", || async {
             let running = watcher.query("SHOW PROCESSLIST LIKE '%1000000000000%'").await.unwrap();
@@ -148,7 +148,7 @@ async fn in_a_pipe_rows_are_whole_in_the_format_that_was_asked_for() {
     assert_eq!(format("tsv").await, "id\tname\n1\t\n2\t\\N\n3\ta|b\n");
     assert!(format("markdown").await.ends_with("| 2 | NULL |\n| 3 | a\\|b |\n"));
     assert!(format("json").await.ends_with("{\"id\":2,\"name\":null}\n{\"id\":3,\"name\":\"a|b\"}\n"));
-    // A table of a pipe knows no terminal.
+    // A table written to a pipe is not fitted to a terminal.
     let table = printed(sql(&instance, &["-e", "SELECT value, repeat('x', 50) FROM range(0, 1000)"])).await;
     assert_eq!(table.matches(&"x".repeat(50)).count(), 1000);
 

@@ -1,5 +1,5 @@
-//! What whoever runs the processes of a cluster asks them over HTTP, and what is noticed of a process that is asked to
-//! stop: nothing, but that others get its work.
+//! The HTTP health checks that a supervisor uses, and graceful shutdown, whose only visible effect is that other processes take
+//! over the work.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ const FILES: usize = 8;
 const ROWS: usize = 10;
 const KEY: &str = "the-load";
 
-/// Waits until a coordinator answers a path like this.
+/// Waits until a coordinator returns the expected response for a path.
 async fn answers(cluster: &Cluster, coordinator: usize, path: &str, expected: (u16, &str)) {
     let start = Instant::now();
     loop {
@@ -52,7 +52,7 @@ async fn a_coordinator_says_that_it_is_stopping_and_goes_on_until_others_know() 
     assert_eq!(show::rows(&rows), [["2"]]);
     assert_eq!(cluster.coordinator_exit(leader).await, Some(0));
 
-    // A member without a leader still is the one that tells clients so.
+    // A member without a leader must stay available, so that it can report this to clients.
     let (successor, _) = cluster.leader().await;
     assert_ne!(successor, leader);
     cluster.kill_coordinator(successor);
@@ -65,12 +65,12 @@ async fn a_coordinator_says_that_it_is_stopping_and_goes_on_until_others_know() 
     answers(&cluster, last, "/ready", (200, "ready\n")).await;
 }
 
-/// A load of which both workers are held while they read.
+/// Starts a load and blocks both workers while they read.
 async fn load_halfway(grace: &str) -> (Cluster, S3Server) {
     let s3 = S3Server::start(&["bucket"]).await;
     let config = ClusterConfig {
         coordinators: 1,
-        // Nobody gets a slice because a lease ran out.
+        // Long enough that no slice is reassigned because its lease expired.
         lease_ms: 600_000,
         environment: vec![("STEVEDORE_STOP_GRACE_SECONDS", grace.to_owned())],
         ..ClusterConfig::default()

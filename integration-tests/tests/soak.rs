@@ -1,10 +1,11 @@
-//! Everything at once for as long as one likes: writers, updates, loads, consumers of streams, compaction and expiry,
-//! while leaders and workers are killed. Each row is there once, as its last statement left it, for a reader other than
-//! ours; streams have shown each change; the tables are in few files.
+//! A soak test of any duration. It runs writers, updates, loads, stream consumers, compaction and snapshot expiry while leaders
+//! and workers are killed. At the end, an independent reader must find each row once with its latest value, streams must have
+//! shown every change, and the tables must have few files.
 //!
-//! Half a minute by default. `STEVEDORE_SOAK_SECONDS=3600 cargo test --workspace --test integration soak:: -- --ignored --nocapture` is an hour and prints
-//! each minute what was written and what lies on disk; `STEVEDORE_SEED` changes its random choices. `STEVEDORE_SOAK_BINARY`
-//! names another build to run, `STEVEDORE_SOAK_PYTHON` a Python with PyIceberg, which then reads the tables too.
+//! The default is half a minute. `STEVEDORE_SOAK_SECONDS=3600 cargo test --workspace --test integration soak:: -- --ignored
+//! --nocapture` runs for an hour and prints the write counts and disk usage every minute. `STEVEDORE_SEED` changes the random
+//! choices. `STEVEDORE_SOAK_BINARY` selects another build. `STEVEDORE_SOAK_PYTHON` names a Python with PyIceberg, which then
+//! also reads the tables.
 
 mod rows;
 
@@ -31,16 +32,16 @@ use tokio::time::{sleep, timeout};
 
 const WRITERS: usize = 6;
 const ROWS_A_FILE: usize = 20;
-/// For a statement's answer; then its outcome counts as unknown.
+/// After this long without a response, a statement's outcome counts as unknown.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Before a client tries anything again.
+/// The delay before a client retries.
 const AFTER_FAILURE: Duration = Duration::from_millis(200);
-/// For the last statements, and for the upkeep of the tables, once nothing is killed any more.
+/// The time allowed for the last statements and for table maintenance after the kills stop.
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// Data files of a table that is looked after.
+/// The most data files that a maintained table should have.
 const FEW_FILES: i64 = 50;
 
-/// What all clients know of the cluster, and of the run.
+/// The cluster and run state shared by all clients.
 struct Soak {
     coordinators: Vec<String>,
     ended: AtomicBool,
@@ -67,7 +68,7 @@ impl Soak {
             .map(|batches| show::rows(&batches))
             .inspect_err(|error| {
                 self.unanswered.fetch_add(1, Ordering::Relaxed);
-                // What kills and races explain; anything else is a fault.
+                // Kills and races explain these errors. Any other error is a bug.
                 let expected = matches!(
                     error.kind(),
                     ErrorKind::Unavailable | ErrorKind::OutcomeUnknown | ErrorKind::Conflict
@@ -76,7 +77,7 @@ impl Soak {
             })
     }
 
-    /// The same until it succeeds.
+    /// Retries a statement until it succeeds.
     async fn insist(&self, random: &mut StdRng, sql: &str) -> Vec<Vec<String>> {
         let started = Instant::now();
         loop {
@@ -87,7 +88,7 @@ impl Soak {
         }
     }
 
-    /// Inserts, changes and deletes rows of its own, and reads what it wrote.
+    /// Inserts, updates and deletes its own rows, and reads them back.
     async fn write(self: Arc<Self>, writer: usize, mut random: StdRng) -> Rows {
         let mut rows = Rows::new(writer as i64 * 1_000_000_000);
         while self.goes_on() {
@@ -101,11 +102,11 @@ impl Soak {
         rows
     }
 
-    /// Files arrive in the stage.
+    /// Keeps adding files to the stage.
     async fn bring_files(self: Arc<Self>, folder: PathBuf) {
         while self.goes_on() {
             let file = self.files.load(Ordering::Relaxed);
-            // Under a name that the stage does not show until the file is whole.
+            // Write outside the stage, so that the file is not visible until it is complete.
             let arriving = folder.with_file_name("arriving");
             std::fs::write(&arriving, numbered_csv(file, ROWS_A_FILE)).unwrap();
             std::fs::rename(&arriving, folder.join(format!("{file:08}.csv"))).unwrap();
@@ -114,7 +115,7 @@ impl Soak {
         }
     }
 
-    /// Runs a statement again and again.
+    /// Runs a statement repeatedly.
     async fn repeat(self: Arc<Self>, sql: &'static str, pause: Duration, mut random: StdRng) {
         while self.goes_on() {
             let _ = self.run(&mut random, sql).await;
@@ -123,13 +124,13 @@ impl Soak {
     }
 }
 
-/// Files below a folder: how many data files, how many others, and their bytes in MiB.
+/// Returns the number of data files and of other files under a directory, and their total size in MiB.
 fn on_disk(folder: &Path) -> (usize, usize, f64) {
     let (mut data, mut others, mut bytes) = (0, 0, 0);
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-            // What is deleted meanwhile counts no more.
+            // Skip files that were deleted in the meantime.
             let Ok(metadata) = entry.metadata() else { continue };
             if metadata.is_dir() {
                 folders.push(entry.path());
@@ -145,10 +146,10 @@ fn on_disk(folder: &Path) -> (usize, usize, f64) {
     (data, others, bytes as f64 / f64::from(1 << 20))
 }
 
-/// Kills leaders and workers until the time is over, and says each minute how things are.
+/// Kills leaders and workers until the time is up, and prints a status line every minute.
 async fn kill(cluster: &mut Cluster, soak: &Soak, seconds: u64, random: &mut StdRng) {
     let (started, mut told, mut kills) = (Instant::now(), 0, 0);
-    // In a long run there is time for what is done minutes later, as the deletion of files.
+    // A long run leaves time for work that happens minutes later, such as file deletion.
     let longest = Duration::from_secs((seconds / 30).max(12));
     while started.elapsed() < Duration::from_secs(seconds) {
         sleep(random.random_range(Duration::from_secs(3)..longest)).await;
@@ -242,7 +243,7 @@ async fn rows_and_changes_are_there_once_whatever_is_killed_and_tables_stay_smal
         other.unwrap();
     }
 
-    // What a killed client or coordinator left behind has ended before the last word is said.
+    // Work left by a killed client or coordinator must end before the final checks.
     cluster.ready().await;
     within(TIMEOUT, "jobs are still running", async || {
         let (leader, _) = cluster.leader().await;
@@ -270,7 +271,7 @@ async fn rows_and_changes_are_there_once_whatever_is_killed_and_tables_stay_smal
         }
     }
 
-    // The changes that the stream showed, one after the other, make the table.
+    // Replaying the stream's changes in order must reproduce the table.
     let sums = "SELECT file, row, sum(times) FROM changes GROUP BY file, row HAVING sum(times) <> 0";
     let sums: BTreeMap<(i64, i64), usize> = soak
         .insist(&mut random, sums)
@@ -295,7 +296,7 @@ async fn rows_and_changes_are_there_once_whatever_is_killed_and_tables_stay_smal
     );
 }
 
-/// How often each row is there.
+/// Counts the occurrences of each row.
 async fn read_by_pyiceberg(python: &str, location: &str) -> BTreeMap<(i64, i64), usize> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/numbered_rows.py");
     let output = tokio::process::Command::new(python).arg(script).arg(location).output().await.unwrap();

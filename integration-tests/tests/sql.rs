@@ -1,4 +1,4 @@
-//! The dialect, statement by statement: the scripts in `slt/`.
+//! Tests the SQL dialect by running the scripts in `slt/`.
 
 use stevedore_integration_tests::script::{run_folder, run_folder_over_azure, run_folder_over_s3};
 
@@ -76,7 +76,7 @@ async fn bad_input_over_s3() {
     run_folder_over_s3("errors").await;
 }
 
-/// Azurite comes from npm: `integration-tests/python/run` starts it and runs this one.
+/// Needs Azurite from npm. `integration-tests/python/run` starts it and runs this test.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Azurite"]
 async fn statements_on_files_over_azure() {

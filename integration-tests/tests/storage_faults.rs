@@ -1,6 +1,5 @@
-//! Stores that go wrong while they are loaded from: keys that expire, buckets that are busy, files that change
-//! after they were listed. Each time the message says what and where, and neither table nor ledger has lost or
-//! doubled anything.
+//! Storage faults during a load: expired credentials, throttled buckets, and files that change after listing. The error must
+//! state what failed and where, and neither the table nor the ledger may lose or duplicate anything.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use tokio::time::timeout;
 const FILES: usize = 40;
 const ROWS: usize = 5;
 const COPY: &str = "COPY INTO t FROM @s/in/";
-/// For a statement to end.
+/// How long a statement may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An instance with a table, and a bucket of files with a stage over it.
@@ -53,7 +52,7 @@ impl Loading {
         self.try_run(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}"))
     }
 
-    /// The statement fails, and says all of this.
+    /// Asserts that the statement fails with an error that contains all of `says`.
     async fn assert_fails(&self, sql: &str, says: &[&str]) {
         let error = self.try_run(sql).await.expect_err(sql);
         for part in says {
@@ -62,7 +61,7 @@ impl Loading {
         assert!(!error.contains("a-very-secret-key"), "{error}");
     }
 
-    /// Nothing is in the table, nothing in the ledger, and nobody holds a claim.
+    /// Asserts that the table and the ledger are empty and that no claim is held.
     async fn assert_nothing_loaded(&self) {
         assert_eq!(self.run("SELECT count(*) FROM t").await, [["0"]]);
         let loaded = "SELECT count(*) FROM copy_history('t') WHERE status = 'loaded' OR rows_loaded > 0";
@@ -73,7 +72,7 @@ impl Loading {
         );
     }
 
-    /// The COPY loads what is left, the next one nothing; table and ledger agree, row by row.
+    /// Asserts that the COPY loads the remaining files, that the next loads nothing, and that table and ledger agree row by row.
     async fn assert_loads_exactly_once(self) {
         self.run(COPY).await;
         assert!(self.run(COPY).await.is_empty(), "a repeated COPY loads nothing");
@@ -98,7 +97,7 @@ async fn credentials_that_expire_during_a_load_fail_it_at_once() {
         loading.assert_fails(&copy, &says).await;
         let error = loading.try_run(&copy).await.unwrap_err();
         assert!(!error.contains("failed 5 times"), "another attempt has the same keys: {error}");
-        // Not a file's fault: none is skipped for it.
+        // The files are not at fault, so none is skipped.
         loading.assert_nothing_loaded().await;
         assert!(loading.s3.forgive() > 0);
         loading.assert_loads_exactly_once().await;
@@ -132,7 +131,7 @@ async fn a_bucket_that_is_busy_for_a_while_is_waited_for() {
 #[ignore = "slow"]
 async fn a_bucket_that_stays_busy_fails_the_load_and_nothing_is_lost() {
     let loading = Loading::start(1 << 20).await;
-    // It asks to come back in an hour, which is more than anybody waits.
+    // The store asks for a retry in an hour, which is longer than any client waits.
     let later = S3Error { retry_after: Some(3600), ..S3Error::BUSY };
     loading.s3.refuse(Operation::Read, "/bucket/in/0007", 0, usize::MAX, later);
     let says = ["file 'in/0007.csv'", "bucket 'bucket'", "answered 503", "run the statement again later"];
@@ -153,7 +152,7 @@ async fn a_file_that_is_replaced_after_it_was_listed_is_an_error_of_that_file() 
         loading.s3.hold(Operation::Read, "/bucket/in/", 0);
         let (ended, ()) = tokio::join!(loading.try_run(sql), async {
             loading.s3.wait_until_held(1).await;
-            // As long as the other, so that only its etag tells.
+            // Same length as the original, so that only the etag differs.
             loading.write(7, &files::numbered_csv(7, ROWS).replace("payload", "changed"));
             loading.s3.release();
         });
@@ -171,14 +170,14 @@ async fn a_file_that_is_replaced_after_it_was_listed_is_an_error_of_that_file() 
     assert!(bad[0][3].contains("changed while it was read"), "{bad:?}");
     assert_eq!(loading.run("SELECT count(*), count(DISTINCT file) FROM t").await, [["195", "39"]]);
 
-    // The file as it is now is new, and loads.
+    // The changed file counts as a new file, and loads.
     assert_eq!(loading.run(&copy).await.len(), 1);
     let now = "SELECT count(*) FROM t WHERE payload LIKE 'changed%'";
     assert_eq!(loading.run(now).await, [[ROWS.to_string()]]);
     loading.assert_loads_exactly_once().await;
 }
 
-/// A file of several ranges that is replaced after the first of them was read: never a mix of both.
+/// A file that is read in several ranges is replaced after the first range. The two versions must never be mixed.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_large_file_that_is_replaced_while_it_is_read_never_becomes_a_mix() {
@@ -220,7 +219,7 @@ async fn a_large_file_that_is_replaced_while_it_is_read_never_becomes_a_mix() {
     loading.instance.stop().await;
 }
 
-/// A stage copies nothing of the connection that it names: whoever changes that changes what a running load meets.
+/// A stage refers to its connection without copying it, so changing the connection affects a running load.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn keys_that_are_replaced_during_a_load_end_it_or_not_but_never_by_half() {

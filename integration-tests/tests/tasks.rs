@@ -1,4 +1,4 @@
-//! Scheduled tasks at work: ticks, graphs, failures told to a webhook, and a schedule over the death of leaders.
+//! Scheduled tasks: ticks, task graphs, failure notifications to a webhook, and schedules across leader failures.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ async fn lines(client: &Client, sql: &str) -> Vec<String> {
     show::lines(&batches.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-/// Asks until the answer is as expected.
+/// Repeats a query until its result satisfies `reached`.
 async fn until(client: &Client, sql: &str, reached: impl Fn(&[String]) -> bool) -> Vec<String> {
     let start = Instant::now();
     loop {
@@ -66,7 +66,7 @@ async fn a_task_runs_on_its_schedule_and_a_script_in_its_own_session() {
     let shown: Vec<String> =
         rows.iter().map(|row| row.replace('T', " ").replace(".000000", "").replace('Z', "")).collect();
     assert_eq!(shown, expected);
-    // Ticks lie on one grid, and none was run twice.
+    // Ticks are aligned to one grid, and none ran twice.
     let grid = "SELECT count(*), count(DISTINCT scheduled_time),
                 count(DISTINCT CAST(extract(epoch FROM scheduled_time) * 1000 AS BIGINT) % 1000)
                 FROM task_history('k') WHERE state = 'SUCCEEDED'";
@@ -109,7 +109,7 @@ async fn a_graph_runs_from_its_root_and_conditions_skip() {
 
 type Received = Arc<Mutex<Vec<(String, serde_json::Value)>>>;
 
-/// Refuses the first message, and takes those after it.
+/// Rejects the first message and accepts the rest.
 async fn receive(State(received): State<Received>, headers: HeaderMap, body: String) -> StatusCode {
     let header = headers.get("authorization").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let mut received = received.lock().await;
@@ -124,7 +124,7 @@ async fn a_failing_task_is_suspended_and_told_until_it_is_heard() {
     let address = listener.local_addr().unwrap();
     let router = axum::Router::new().route("/hook", post(receive)).with_state(received.clone());
     let server = tokio::spawn(async move { axum::serve(listener, router).await });
-    // One that takes connections and never answers.
+    // A server that accepts connections but never responds.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
 
     let instance = TestInstance::start().await;
@@ -162,7 +162,7 @@ async fn a_failing_task_is_suspended_and_told_until_it_is_heard() {
     let start = Instant::now();
     let messages = loop {
         let messages = received.lock().await.clone();
-        // Two failures, one of which was refused at first.
+        // Two failures, plus the retry of the rejected notification.
         if messages.len() >= 3 {
             break messages;
         }

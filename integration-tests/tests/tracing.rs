@@ -1,5 +1,5 @@
-//! One trace from a client's statement to the worker that carries it out, as an OTLP collector gets it
-//! from the processes of a cluster.
+//! A statement produces one trace from the client to the worker that executes it. An OTLP collector receives the spans from the
+//! cluster's processes.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use tonic::transport::{Channel, Endpoint};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const COORDINATOR: &str = "stevedore-coordinator";
 const WORKER: &str = "stevedore-worker";
-/// Each in a slice of its own.
+/// Each file gets its own slice.
 const FILES: usize = 3;
 
-/// What a client that traces its calls sends along.
+/// The trace context that a client sends with its calls.
 struct Trace {
     id: String,
-    /// The client's own span, which no collector of ours ever sees.
+    /// The client's own span, which our collector never receives.
     span: String,
 }
 
@@ -76,8 +76,7 @@ async fn run(channel: &Channel, sql: &str, trace: Option<&Trace>) {
     timeout(TIMEOUT, running).await.expect("the statement ends");
 }
 
-/// The spans of a trace, once as many with this name have come as there should be, and `above`, which they
-/// are below.
+/// Waits until `count` spans named `name` and their ancestor `above` have arrived. Returns the spans of the trace.
 async fn spans_of(collector: &Collector, trace: &str, above: &str, name: &str, count: usize) -> Vec<Span> {
     let in_trace = |spans: &[Span]| -> Vec<Span> {
         spans.iter().filter(|span| span.trace_id == trace).cloned().collect()
@@ -93,8 +92,8 @@ async fn spans_of(collector: &Collector, trace: &str, above: &str, name: &str, c
     in_trace(&collector.spans())
 }
 
-/// Asserts that all spans with a name came from a service, and that the spans above each of them lead to
-/// the one named `above`, a coordinator's, and on to the client's own.
+/// Asserts that all spans named `name` came from `service`, and that their ancestors include the coordinator's span `above` and
+/// then the client's span.
 fn assert_lead_up(spans: &[Span], trace: &Trace, above: &str, service: &str, name: &str) {
     for span in spans.iter().filter(|span| span.name == name) {
         assert_eq!(span.service, service, "{span:?}");
@@ -116,7 +115,7 @@ async fn a_statements_trace_leads_from_the_client_to_the_workers() {
     let collector = Collector::start().await;
     let (_cluster, channel) = cluster_that_exports(&collector).await;
 
-    // A load: every slice is below its statement.
+    // A load: every slice's span descends from the statement's.
     let trace = Trace::new(0x11);
     run(&channel, "COPY INTO t FROM @s/in/", Some(&trace)).await;
     let spans = spans_of(&collector, &trace.id, "statement", "slice", FILES).await;
@@ -137,7 +136,7 @@ async fn a_statements_trace_leads_from_the_client_to_the_workers() {
     let spans = spans_of(&collector, &trace.id, "submit", "slice", FILES).await;
     assert_lead_up(&spans, &trace, "submit", WORKER, "slice");
 
-    // A client that sends no trace: then the statement begins one, and its slices are in it all the same.
+    // If the client sends no trace, the statement starts one, which still includes its slices.
     run(&channel, "COPY INTO t FROM @s/in/ FORCE = true", None).await;
     let known = ["11", "22", "33"].map(|digits| digits.repeat(16));
     let own = |span: &&Span| span.name == "slice" && !known.contains(&span.trace_id);

@@ -1,5 +1,5 @@
-//! Transactions as Flight SQL clients have them, and what becomes of them when clients, coordinators and leaders go.
-//! What the statements do is in `slt/transactions`.
+//! Transactions through Flight SQL, and what happens to them when clients, coordinators and leaders fail. `slt/transactions`
+//! covers the behavior of the statements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Commits that a leader is killed beside.
+/// The number of commits during which a leader is killed.
 const ROUNDS: i64 = 4;
 
 type Client = FlightSqlServiceClient<Channel>;
@@ -30,7 +30,7 @@ async fn open(url: &str) -> Option<Client> {
     Some(FlightSqlServiceClient::new(channel))
 }
 
-/// A client with a session of its own.
+/// A client with its own session.
 async fn connect(url: &str) -> Client {
     let mut client = open(url).await.expect("the coordinator answers");
     client.handshake("somebody", "anything").await.unwrap();
@@ -95,12 +95,12 @@ async fn a_transaction_that_its_client_names_is_seen_by_whoever_names_it() {
     assert_eq!(ingest(&mut one, "t", false, &id).await.unwrap(), 5);
     let count = "SELECT count(*) FROM t";
     assert_eq!(run(&mut one, count, Some(&id)).await, [["6"]]);
-    // Neither the same session nor another one sees it; another one that names it does.
+    // The change is invisible outside the transaction, even in the same session. Any session that passes the id sees it.
     assert_eq!(run(&mut one, count, None).await, [["0"]]);
     assert_eq!(run(&mut two, count, Some(&id)).await, [["6"]]);
     two.end_transaction(id.clone(), EndTransaction::Commit).await.unwrap();
     assert_eq!(run(&mut two, count, None).await, [["6"]]);
-    // The answer may have been lost.
+    // The commit can be repeated, since its response may have been lost.
     one.end_transaction(id.clone(), EndTransaction::Commit).await.unwrap();
     let error = one.end_transaction(id.clone(), EndTransaction::Rollback).await.unwrap_err().to_string();
     assert!(error.contains("has committed"), "{error}");
@@ -112,7 +112,7 @@ async fn a_transaction_that_its_client_names_is_seen_by_whoever_names_it() {
     assert_eq!(run(&mut one, count, None).await, [["6"]]);
     assert!(refused(&mut one, count, Some(&id)).await.contains("current transaction is aborted"));
 
-    // A commit of what has failed is no success, whatever was said before.
+    // Committing a failed transaction is an error, even if earlier statements succeeded.
     let id = one.begin_transaction().await.unwrap();
     one.execute_update("INSERT INTO t VALUES (7)".into(), Some(id.clone())).await.unwrap();
     assert!(refused(&mut one, "SELECT nothing FROM t", Some(&id)).await.contains("nothing"));
@@ -142,7 +142,7 @@ async fn a_drivers_transaction_stands_in_the_way_of_ddl_once_it_has_changed_some
     );
     let error = ingest(&mut client, "another", true, &id).await.unwrap_err().to_string();
     assert!(error.contains("cannot run inside a transaction"), "{error}");
-    // Refused is not failed: it goes on.
+    // A rejected statement does not fail the transaction, which continues.
     assert_eq!(run(&mut client, "SELECT count(*) FROM made", Some(&id)).await, [["5"]]);
     assert_eq!(run(&mut client, "SELECT count(*) FROM made", None).await, [["0"]]);
     client.end_transaction(id, EndTransaction::Commit).await.unwrap();
@@ -161,13 +161,13 @@ async fn a_transaction_ends_with_its_session() {
         format!("CREATE STAGE s URL = 'fs://{}/in/' FILE_FORMAT = (TYPE = CSV)", instance.files().display());
     run(&mut other, &stage, None).await;
 
-    // A client without a session would never come back to its transaction.
+    // A client without a session could never return to its transaction.
     let mut nobody = open(instance.url()).await.unwrap();
     assert!(refused(&mut nobody, "BEGIN", None).await.contains("BEGIN needs a session"));
     let error = nobody.execute_update("BEGIN".into(), None).await.unwrap_err().to_string();
     assert!(error.contains("BEGIN needs a session"), "{error}");
 
-    // One that says goodbye.
+    // A client that closes its session.
     let mut client = connect(instance.url()).await;
     run(&mut client, "BEGIN", None).await;
     assert_eq!(run(&mut client, "COPY INTO t FROM @s", None).await.len(), 1);
@@ -177,7 +177,7 @@ async fn a_transaction_ends_with_its_session() {
     close.metadata_mut().insert("authorization", token.parse().unwrap());
     client.inner_mut().do_action(close).await.unwrap();
 
-    // And one that is not heard of any more.
+    // A client that goes silent.
     let mut client = connect(instance.url()).await;
     run(&mut client, "SET transaction_idle_timeout = 1", None).await;
     run(&mut client, "BEGIN", None).await;
@@ -193,7 +193,7 @@ async fn a_transaction_ends_with_its_session() {
     let phases = "SELECT phase, count(*) FROM system.transactions GROUP BY phase ORDER BY phase";
     assert_eq!(run(&mut other, phases, None).await, [["failed", "1"], ["rolled back", "1"]]);
 
-    // A driver's transaction that only read goes on, with what is there by then.
+    // A driver's read-only transaction survives the idle timeout, and then sees the latest data.
     let mut reader = connect(instance.url()).await;
     let id = reader.begin_transaction().await.unwrap();
     run(&mut reader, "SET transaction_idle_timeout = 1", Some(&id)).await;
@@ -209,7 +209,7 @@ async fn a_transaction_ends_with_its_session() {
     timeout(TIMEOUT, anew).await.unwrap();
     assert_eq!(run(&mut reader, "SELECT count(*) FROM t", Some(&id)).await, [["3"]]);
 
-    // What they had written is removed; what was committed stays.
+    // Their uncommitted files are removed, and committed data stays.
     let table =
         std::fs::read_dir(instance.data().join("warehouse/default")).unwrap().next().unwrap().unwrap();
     let metadata = || std::fs::read_dir(table.path().join("metadata")).unwrap().count();
@@ -257,7 +257,8 @@ async fn a_session_finds_its_transaction_after_its_coordinator_and_leader_was_ki
     run(&mut client, "COMMIT", None).await;
     assert_eq!(run(&mut other, "SELECT a.id, b.id FROM a, b", None).await, [["10", "2"]]);
 
-    // Killed beside the commit: the client asks until it knows, and both tables have the row, or would have neither.
+    // Kill the leader during the commit. The client retries until it knows the outcome, and both tables have the row or neither
+    // does.
     for round in 100..100 + ROUNDS {
         for coordinator in [leader, second] {
             wait::until("the coordinator is back", || async { cluster.status(coordinator).await.is_some() })

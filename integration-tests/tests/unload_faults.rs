@@ -1,5 +1,5 @@
-//! COPY INTO a location that is killed, refused and cancelled half-way: in the end all of its files are there
-//! or none, and nothing else.
+//! COPY INTO a location that is killed, denied or cancelled midway. Afterwards either all of its files exist or none, and there
+//! are no other files.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const ROWS: usize = 2_000;
 const KEY: &str = "the-unload";
 const UNLOAD: &str =
     "COPY INTO @out FROM t FILE_FORMAT = (TYPE = CSV COMPRESSION = NONE) MAX_FILE_SIZE = 65536";
-/// For an unload to end, whatever was done to the cluster.
+/// How long an unload may take, even after a fault.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
@@ -42,7 +42,8 @@ async fn cluster_with_rows() -> (Cluster, S3Server) {
     (cluster, s3)
 }
 
-/// The same, its leader, and an unload whose writes of such names are held but for the first three.
+/// Like `cluster_with_rows`, but also starts an unload and holds all but the first three writes that match `part`. Also returns
+/// the leader and the job.
 async fn held_unload(part: &str) -> (Cluster, S3Server, usize, String) {
     let (cluster, s3) = cluster_with_rows().await;
     let (leader, _) = cluster.leader().await;
@@ -52,7 +53,7 @@ async fn held_unload(part: &str) -> (Cluster, S3Server, usize, String) {
     (cluster, s3, leader, job)
 }
 
-/// The names of the files in the bucket, but somebody else's; hidden ones apart.
+/// The visible and the hidden file names in the bucket, excluding the unrelated `kept.txt`.
 fn names(s3: &S3Server) -> (Vec<String>, Vec<String>) {
     let entries = std::fs::read_dir(s3.folder("bucket/x")).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().to_str().unwrap().to_owned());
@@ -160,7 +161,7 @@ async fn an_unload_that_is_cancelled_leaves_nothing() {
     assert!(s3.folder("bucket/x/kept.txt").exists());
 }
 
-/// The store lets some files have their names and refuses the others: it is all or none.
+/// The store lets some files get their final names and rejects the others. The unload must still be atomic.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn an_unload_whose_files_cannot_all_get_their_names_leaves_none() {
@@ -174,7 +175,7 @@ async fn an_unload_whose_files_cannot_all_get_their_names_leaves_none() {
     assert!(error.contains("the session token has expired"), "{error}");
     until_swept(&s3, "nothing is left", |visible, hidden| visible.is_empty() && hidden.is_empty()).await;
     assert!(s3.folder("bucket/x/kept.txt").exists());
-    // With the keys that it needs, the same statement runs.
+    // With the required permissions, the same statement succeeds.
     s3.forgive();
     let client = cluster.client(leader).await;
     assert_eq!(run(&client, UNLOAD).await[0][0], (FILES * ROWS).to_string());
@@ -223,7 +224,7 @@ async fn the_files_of_a_table_are_shared_out_to_slices_for_unloads_and_changes()
         run(&client, "SELECT b, count(*), count(DISTINCT a) FROM t GROUP BY b ORDER BY b").await,
         [["x", "27", "27"], ["y", "19", "19"], ["z", "3", "3"]]
     );
-    // Rows that match nothing are inserted once, whatever share of the target a slice looks at.
+    // Unmatched rows are inserted once, whichever part of the target a slice scans.
     let merge = "MERGE INTO t USING (SELECT value AS a FROM range(50, 70)) AS u ON t.a = u.a
                  WHEN MATCHED THEN UPDATE SET b = 'm' WHEN NOT MATCHED THEN INSERT (a, b) VALUES (u.a, 'new')";
     assert_eq!(run(&client, merge).await, [["11", "9"]]);
@@ -234,7 +235,7 @@ async fn the_files_of_a_table_are_shared_out_to_slices_for_unloads_and_changes()
         [["60", "60", "20"]]
     );
 
-    // Each slice writes the rows of its own share.
+    // Each slice writes the rows of its own part.
     let written =
         "SELECT added_files FROM system.snapshots('t') WHERE operation = 'overwrite' ORDER BY timestamp";
     assert_eq!(run(&client, written).await[..3], [["3"], ["6"], ["1"]]);

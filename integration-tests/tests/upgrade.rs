@@ -1,7 +1,7 @@
-//! A cluster of a release goes to the version under test, one process at a time, while clients work: nothing is
-//! lost, nothing is done twice, nobody is kept waiting for longer than a new leader takes.
+//! A rolling upgrade from a released version to the version under test, while clients are active. Nothing may be lost or done
+//! twice, and no client may wait longer than a leader change takes.
 //!
-//! The program of the release is not in the repository:
+//! The released binary is not in the repository:
 //!
 //! ```sh
 //! STEVEDORE_RELEASED=/path/to/stevedore cargo test --workspace --test integration upgrade:: -- --ignored
@@ -24,7 +24,7 @@ use stevedore_types::secret::Secret;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// How long one piece of work may take, with all that is tried again: many times what a change of leader takes.
+/// How long one operation may take, including retries. This is many times the duration of a leader change.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS: usize = 3;
 
@@ -38,7 +38,7 @@ async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-/// A statement under a key, through whichever coordinator answers, until it has ended well.
+/// Retries a statement with an idempotency key, through any coordinator that responds, until it succeeds.
 async fn once(urls: &[String], sql: &str, key: &str) {
     let start = Instant::now();
     let mut try_number = 0;
@@ -76,7 +76,7 @@ async fn once(urls: &[String], sql: &str, key: &str) {
     }
 }
 
-/// Clients that go on until they are told to stop.
+/// Clients that run until they are stopped.
 struct Work {
     stop: Arc<AtomicBool>,
     done: Vec<Arc<AtomicUsize>>,
@@ -111,7 +111,7 @@ impl Work {
         }));
     }
 
-    /// Waits until every client has begun and ended something.
+    /// Waits until every client has started and completed another operation.
     async fn goes_on(&self) {
         for (name, done) in self.done.iter().enumerate() {
             let (start, wanted) = (Instant::now(), done.load(Ordering::Relaxed) + 2);
@@ -123,7 +123,7 @@ impl Work {
         }
     }
 
-    /// How much each client has done.
+    /// Stops the clients and returns the number of operations that each completed.
     async fn end(self) -> Vec<usize> {
         self.stop.store(true, Ordering::Relaxed);
         for client in self.clients {
@@ -138,7 +138,7 @@ async fn members(cluster: &Cluster, i: usize) -> v1::ClusterStatusResponse {
     client.admin().cluster_status(v1::ClusterStatusRequest::default()).await.unwrap().into_inner()
 }
 
-/// Whether every row is there once, in what was loaded, inserted, consumed, updated and done by the task.
+/// Checks that every row appears once in the results of the loads, inserts, stream consumption, updates and the task.
 async fn check(client: &Client, done: &[usize]) {
     let loaded = "SELECT count(*), count(DISTINCT file * 100 + row) FROM loaded";
     let rows = (done[0] * ROWS).to_string();
@@ -198,7 +198,7 @@ async fn end(cluster: &Cluster, work: Work) {
     println!("done by the clients: {done:?}");
     check(&client, &done).await;
 
-    // The warehouse says now whose it is.
+    // The warehouse now records its cluster.
     let file = cluster.warehouse().join("_stevedore/cluster.json");
     let start = Instant::now();
     while !std::fs::read_to_string(&file).is_ok_and(|text| text.contains(r#""cluster_id": "test""#)) {
@@ -206,7 +206,7 @@ async fn end(cluster: &Cluster, work: Work) {
         sleep(Duration::from_millis(100)).await;
     }
 
-    // The cluster has no accounts until somebody makes the first.
+    // The cluster has no accounts until the first user is created.
     assert!(run(&client, "SHOW USERS").await.is_empty());
     let stranger = cluster.client(cluster.leader().await.0).await;
     run(&client, "CREATE USER ada IDENTIFIED BY 'a password' WITH DEFAULT_ROLE = 'account_admin'").await;
@@ -215,7 +215,7 @@ async fn end(cluster: &Cluster, work: Work) {
     assert_eq!(run(&ada, "SELECT times FROM updated").await, [[done[3].to_string()]]);
 }
 
-/// The leader goes first, and back again; then whoever leads goes each time, workers between.
+/// Upgrades the leader first and rolls it back. Then upgrades the current leader each time, with the workers in between.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn leaders_first_and_back_again() {
@@ -228,7 +228,7 @@ async fn leaders_first_and_back_again() {
     work.goes_on().await;
     cluster.change_worker(0, None).await;
     work.goes_on().await;
-    // Nothing is written yet that the release does not know.
+    // Nothing that the release cannot read has been written yet.
     assert_eq!(cluster.leader().await.1.feature_level, released_level);
     // These options belong to level 1.
     for option in ["LOSSLESS", "HIVE_PARTITIONING"] {
@@ -251,13 +251,13 @@ async fn leaders_first_and_back_again() {
         let place = waiting.iter().position(|i| *i == leader).unwrap_or_default();
         cluster.change_coordinator(waiting.remove(place), None).await;
         if waiting.len() == 1 {
-            // A new one leads old ones, and the other way round.
+            // A new coordinator leads old ones, and vice versa.
             cluster.change_worker(1, None).await;
         }
         work.goes_on().await;
     }
     cluster.raised().await;
-    // An old worker is still there.
+    // An old worker is still running.
     work.goes_on().await;
     cluster.change_worker(0, None).await;
     cluster.ready().await;
@@ -269,7 +269,7 @@ async fn leaders_first_and_back_again() {
     end(&cluster, work).await;
 }
 
-/// Workers first, then the coordinators that follow, the leader last, as was advised for the release.
+/// Upgrades the workers first, then the followers, then the leader, as recommended for the release.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of a release: STEVEDORE_RELEASED"]
 async fn workers_first_and_the_leader_last() {

@@ -1,4 +1,4 @@
-//! Tables that many clients write to, and that look after themselves meanwhile.
+//! Automatic maintenance of tables that many clients write to.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ async fn number(client: &Client, sql: &str) -> i64 {
     run(client, sql).await[0][0].parse().unwrap()
 }
 
-/// Clients that write at the same time, a row a statement; some rows are changed meanwhile.
+/// Runs concurrent clients that each write one row per statement, while some rows are updated.
 async fn write(instance: &TestInstance) {
     let writers = (0..CLIENTS).map(|writer| async move {
         let client = instance.client().await;
@@ -65,14 +65,14 @@ async fn many_small_inserts_end_in_few_files_with_every_row_once() {
     assert_eq!(number(&client, "SELECT count(*) FROM s").await, CLIENTS * INSERTS);
     assert_eq!(number(&client, "SELECT sum(row) FROM t").await, CLIENTS);
 
-    // By a reader other than ours, from the folder alone.
+    // Check with an independent reader, using only the files.
     let rows = Oracle::new(instance.url()).numbered_rows("t").await;
     let changed = |id| i64::from(id % INSERTS == INSERTS / 2);
     assert_eq!(rows, (0..CLIENTS * INSERTS).map(|id| ((id, changed(id)), 1)).collect());
     instance.stop().await;
 }
 
-/// More clients than the runs that a statement has where others change the same rows.
+/// There are more clients than a statement has attempts when it conflicts on the same rows.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn statements_that_change_the_same_row_have_it_in_turn() {
@@ -87,7 +87,7 @@ async fn statements_that_change_the_same_row_have_it_in_turn() {
     join_all(clients).await;
     let client = instance.client().await;
     assert_eq!(number(&client, "SELECT n FROM t").await, 36);
-    // No run was in vain: each one has its snapshot, after that of the table's first row.
+    // No run was wasted: each has a snapshot, after the one for the table's first row.
     let all = "SELECT count(*) FROM system.snapshots('t') WHERE operation <> 'replace'";
     assert_eq!(number(&client, all).await, 37);
     instance.stop().await;
@@ -121,7 +121,7 @@ async fn nothing_starves_at_a_table_that_clients_of_all_coordinators_never_leave
         }
         run(&client, "ALTER TABLE t SET OPTIONS (DATA_RETENTION_PERIOD_IN_HOURS = 1)").await;
         run(&client, "BEGIN").await;
-        // Its commit takes several times as long as those that it races.
+        // Its commit takes several times as long as the competing commits.
         for _ in 0..5 {
             run(&client, "INSERT INTO t VALUES (2, 0)").await;
         }
@@ -174,7 +174,7 @@ async fn the_folder_of_a_table_leads_to_its_current_version() {
     instance.stop().await;
 }
 
-/// The files in a folder whose names contain `part`.
+/// The files in a directory whose names contain `part`.
 fn files_in(folder: &Path, part: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
     entries

@@ -1,9 +1,9 @@
-//! Worker groups: statements and tasks run on the workers of their warehouse, whoever of the others has time, over the
-//! death of leaders and of workers.
+//! Worker groups: statements and tasks run only on the workers of their warehouse, even if other workers are idle and even
+//! after leaders or workers die.
 //!
-//! Events: workers of one group or of the other are killed and come back, in the same group or in another; the leader is
-//! killed with a load of a group without workers in its state. Who ran a load is told by who was alive meanwhile, and by
-//! the slices that the leader counts for each worker while the store holds their files.
+//! The tests kill workers of either group and restart them in the same or another group. They also kill the leader while a load
+//! waits for a group without workers. To determine which worker ran a load, they check which workers were alive, and the
+//! leader's per-worker slice counts while the store blocks the reads.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ const ROWS: usize = 50;
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Statements that the default group runs to show that the scheduler has had the chance to lease its worker other slices.
 const PROBES: usize = 10;
-/// The workers by number.
+/// Worker indexes.
 const DEFAULT: usize = 0;
 const ETL: usize = 1;
 
@@ -44,7 +44,7 @@ async fn refused(client: &Client, sql: &str) -> String {
     }
 }
 
-/// Three coordinators, a worker that names no group and one of `etl`; files to load, and tables for them.
+/// Three coordinators, one worker without a group and one in `etl`, plus input files and tables for them.
 async fn cluster_of_two_groups() -> (Cluster, S3Server) {
     let s3 = S3Server::start(&["bucket"]).await;
     for file in 0..FILES {
@@ -61,7 +61,7 @@ async fn cluster_of_two_groups() -> (Cluster, S3Server) {
     (cluster, s3)
 }
 
-/// Submits a COPY in a session of `etl`, by the gRPC service: its settings are those of a session.
+/// Submits a COPY for `etl` through the gRPC service, which takes the same settings as a session.
 async fn submit_copy(cluster: &Cluster, key: &str) {
     let client = cluster.client(cluster.leader().await.0).await;
     let request = v1::SubmitJobRequest {
@@ -80,7 +80,7 @@ async fn ended(cluster: &Cluster, key: &str) -> v1::Job {
     job
 }
 
-/// Waits until the leader counts so many workers.
+/// Waits until the leader reports `count` workers.
 async fn until_workers(cluster: &Cluster, count: usize) {
     let start = Instant::now();
     while cluster.leader().await.1.workers.len() != count {
@@ -89,7 +89,7 @@ async fn until_workers(cluster: &Cluster, count: usize) {
     }
 }
 
-/// The runs of a task, newest first, once so many have ended.
+/// Waits until `runs` runs of a task have ended, and returns its runs, newest first.
 async fn task_ended(client: &Client, task: &str, runs: usize) -> Vec<Vec<String>> {
     let start = Instant::now();
     loop {
@@ -105,7 +105,7 @@ async fn task_ended(client: &Client, task: &str, runs: usize) -> Vec<Vec<String>
     }
 }
 
-/// Some rows into a table by bulk ingestion, in a session of the warehouse.
+/// Bulk-ingests some rows into a table, in a session that uses `warehouse`.
 async fn ingest(cluster: &Cluster, coordinator: usize, warehouse: &str) -> Result<i64, String> {
     let channel =
         Endpoint::from_shared(cluster.url(coordinator).to_owned()).unwrap().connect().await.unwrap();
@@ -151,7 +151,7 @@ async fn a_load_of_a_group_waits_for_its_workers_over_a_change_of_leaders() {
     let job = cluster.find_job_until("waits", TIMEOUT, "running", running).await;
     assert_eq!(job.warehouse, "etl");
 
-    // The worker of the default group has nothing to do, and gets none of it: not from this leader, not from the next.
+    // The default group's worker is idle, but gets no slices from this leader or the next.
     let never_leased = async |cluster: &Cluster| {
         run_probes(cluster).await;
         let is_idle = || async { cluster.leader().await.1.workers.iter().all(|worker| worker.running == 0) };
@@ -168,12 +168,12 @@ async fn a_load_of_a_group_waits_for_its_workers_over_a_change_of_leaders() {
     until_workers(&cluster, 1).await;
     never_leased(&cluster).await;
 
-    // Meanwhile the default group works as ever.
+    // Meanwhile the default group works normally.
     let client = cluster.client(next).await;
     run(&client, "INSERT INTO u VALUES (1, 1, 'x')").await;
     assert_eq!(run(&client, "SELECT count(*) FROM u").await, [["1"]]);
 
-    // Its own worker comes back and does all of it, while no other lives.
+    // The group's own worker returns and runs the whole load while no other worker is alive.
     cluster.kill_worker(DEFAULT);
     cluster.restart_worker(ETL);
     ended(&cluster, "waits").await;
@@ -214,7 +214,7 @@ async fn sessions_and_tasks_run_on_the_workers_of_their_warehouse_alone() {
     assert_eq!(task_ended(&plain, "k", 1).await, [["SUCCEEDED", "etl", "NULL"]]);
     Oracle::new(cluster.url(leader)).assert_exactly_once("t", FILES, ROWS).await;
 
-    // Without the default worker the etl session reads and writes, and the default one waits in vain.
+    // Without the default worker, the etl session can read and write, but the default session cannot get a worker.
     cluster.kill_worker(DEFAULT);
     until_workers(&cluster, 1).await;
     assert_eq!(run(&etl, "SELECT count(*) FROM t").await, [[(FILES * ROWS).to_string()]]);
@@ -225,7 +225,7 @@ async fn sessions_and_tasks_run_on_the_workers_of_their_warehouse_alone() {
     run(&etl, "MERGE INTO u USING (SELECT 100 AS file) AS n ON u.file = n.file WHEN MATCHED THEN DELETE")
         .await;
     assert_eq!(run(&etl, "SELECT count(*) FROM u").await, [[(FILES * ROWS).to_string()]]);
-    // Whatever else is asked of a worker.
+    // The same applies to all other work that needs a worker.
     assert_eq!(run(&etl, "SELECT $1 FROM @s/in/ (FILES => ('0000.csv')) LIMIT 1").await, [["0"]]);
     assert_eq!(run(&etl, "SELECT count(*) FROM infer_schema(location => '@s/in/0000.csv')").await, [["3"]]);
     run(&etl, "COPY INTO u FROM @s/in/ FORCE = TRUE VALIDATION_MODE = RETURN_1_ROWS").await;
@@ -264,7 +264,7 @@ async fn sessions_and_tasks_run_on_the_workers_of_their_warehouse_alone() {
     assert!(error.contains("no worker of warehouse 'etl' is connected"), "{error}");
     run(&plain, "EXECUTE TASK d").await;
     assert_eq!(task_ended(&plain, "d", 1).await, [["SUCCEEDED", "default", "NULL"]]);
-    // A group whose workers are away is there all the same.
+    // A group still exists while its workers are down.
     run(&plain, "SET warehouse = 'etl'").await;
     run(&plain, "UNSET warehouse").await;
     assert_eq!(
@@ -293,7 +293,7 @@ async fn a_group_that_nobody_names_is_not_found_and_one_that_is_gone_can_be_drop
     let error = client.jobs().submit_job(request).await.unwrap_err();
     assert!(error.message().contains("warehouse 'elt' does not exist"), "{error}");
 
-    // It is in use as long as it has workers or a task; on any coordinator.
+    // Every coordinator treats a warehouse as in use while it has workers or a task.
     let follower = cluster.client((leader + 1) % cluster.coordinators()).await;
     let error = refused(&follower, "DROP WAREHOUSE etl").await;
     assert!(error.contains("worker 'worker-2' is in it"), "{error}");
@@ -310,7 +310,7 @@ async fn a_group_that_nobody_names_is_not_found_and_one_that_is_gone_can_be_drop
     let error = refused(&client, "DROP WAREHOUSE default").await;
     assert!(error.contains("always exists"), "{error}");
 
-    // A worker of it makes it anew.
+    // A worker that registers in the group recreates it.
     cluster.restart_worker(ETL);
     until_workers(&cluster, 2).await;
     run(&client, "USE WAREHOUSE etl").await;

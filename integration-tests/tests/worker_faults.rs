@@ -1,5 +1,5 @@
-//! Workers that are lost while a client's rows are ingested through any coordinator, workers whose reports the
-//! coordinator refuses or that it has given up, and callers that a worker refuses.
+//! Worker faults: workers lost during bulk ingestion through any coordinator, workers whose reports are rejected or that the
+//! coordinator considers dead, and callers that a worker rejects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request};
 
-/// Rows of a batch.
+/// Rows per batch.
 const ROWS: usize = 1_000;
 const TABLE: &str = "CREATE TABLE t (file INT, row INT, payload STRING)";
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -38,7 +38,7 @@ async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     show::rows(&client.query(sql).await.unwrap_or_else(|error| panic!("{error}\n{sql}")))
 }
 
-/// The batch of a number, as the file of that number would have its rows.
+/// A batch with the same rows as the numbered file `file`.
 fn batch(file: usize) -> RecordBatch {
     let files: ArrayRef = Arc::new(Int32Array::from(vec![file as i32; ROWS]));
     let rows: ArrayRef = Arc::new(Int32Array::from_iter_values(0..ROWS as i32));
@@ -93,7 +93,7 @@ async fn every_coordinator_takes_rows_to_be_ingested() {
     for (turn, coordinator) in followers.into_iter().chain([leader]).enumerate() {
         let rows = ingest_all(&cluster, coordinator, appending(), turn * 10..turn * 10 + 10).await;
         assert_eq!(rows, Ok(10 * ROWS as i64));
-        // Who has the answer sees the rows, wherever it asks.
+        // Once the client has the response, the rows are visible through any coordinator.
         let counted = run(&cluster.client(coordinator).await, "SELECT count(*) FROM t").await;
         assert_eq!(counted, [[((turn + 1) * 10 * ROWS).to_string()]]);
     }
@@ -122,7 +122,7 @@ impl Sending {
 
     async fn send(&self, batches: std::ops::Range<usize>) {
         for number in batches {
-            // A call that has ended takes no more.
+            // A call that has ended accepts no more batches.
             if self.batches.send(Ok(batch(number))).await.is_err() {
                 return;
             }
@@ -145,12 +145,12 @@ async fn a_worker_that_is_killed_while_it_takes_rows_loads_all_of_them_or_none()
     let client = cluster.client(leader).await;
     run(&client, TABLE).await;
     let mut loaded = 0;
-    // Killed before any row comes, in the middle of them, and when all of them are sent.
+    // Kill the worker before the first row, midway, and after all rows are sent.
     for (turn, sent_before) in [0, BATCHES / 2, BATCHES].into_iter().enumerate() {
         let coordinator = (leader + turn) % 3;
         let first = loaded * BATCHES;
         let sending = Sending::start(&cluster, coordinator).await;
-        // The first message has the schema with it.
+        // The first message includes the schema.
         sending.send(first..first + 1).await;
         let busy = cluster.busy_worker().await;
         sending.send(first + 1..first + sent_before.max(1)).await;
@@ -167,7 +167,7 @@ async fn a_worker_that_is_killed_while_it_takes_rows_loads_all_of_them_or_none()
         }
         assert_eq!(counted, [[(loaded * BATCHES * ROWS).to_string()]], "{answer:?}");
         assert!(turn == 2 || answer.is_err(), "rows were sent to a worker that was dead");
-        // The same rows again, to the worker that is left; those that were answered are not doubled.
+        // Resend the rows to the remaining worker, unless they were acknowledged, so that none is duplicated.
         if answer.is_err() {
             let again = ingest_all(&cluster, coordinator, appending(), first..first + BATCHES).await;
             assert_eq!(again, Ok((BATCHES * ROWS) as i64));
@@ -210,7 +210,7 @@ async fn a_worker_takes_calls_of_its_own_cluster_only() {
     assert_eq!(run(&cluster.client(0).await, "SELECT 1 AS a").await, [["1"]]);
 }
 
-/// A worker that the test plays.
+/// A fake worker driven by the test.
 struct Played {
     outbox: mpsc::Sender<v1::WorkerMessage>,
     inbox: tonic::Streaming<v1::CoordinatorMessage>,
@@ -257,7 +257,7 @@ impl Played {
         message.unwrap().unwrap().message.unwrap()
     }
 
-    /// The next slice that it is to run.
+    /// Waits for the next slice assignment.
     async fn assigned(&mut self) -> v1::SliceRef {
         loop {
             if let coordinator_message::Message::Assign(spec) = self.next().await {
@@ -266,7 +266,7 @@ impl Played {
         }
     }
 
-    /// Sends a report; the error that it is refused with.
+    /// Sends a report and returns the error with which it is rejected.
     async fn refused(&mut self, report: v1::ReportChunk) -> v1::ErrorInfo {
         let slice = report.slice.clone();
         let message = Some(worker_message::Message::Report(report));
@@ -295,15 +295,15 @@ async fn a_worker_that_speaks_after_its_lease_ran_out_is_made_to_register_again(
     until_no_worker_is_registered(&cluster).await;
     let message = Some(worker_message::Message::Heartbeat(v1::Heartbeat::default()));
     worker.outbox.send(v1::WorkerMessage { message }).await.unwrap();
-    // An answer would keep it in a session that gets no work.
+    // A response would keep the worker in a session that gets no work.
     let answer = timeout(TIMEOUT, worker.inbox.message()).await.expect("the session ends");
     assert_eq!(answer.unwrap(), None);
 }
 
-/// What is done to a report.
+/// A way to corrupt a report.
 type Break = fn(&mut v1::ReportChunk);
 
-/// A report of one file of two rows that would be accepted.
+/// A valid report for one file of two rows.
 fn report(slice: &v1::SliceRef) -> v1::ReportChunk {
     let file = v1::FileReport {
         file: 0,
@@ -349,13 +349,13 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
 
     let slice = worker.assigned().await;
     assert_eq!((slice.job_id.as_str(), slice.slice, slice.attempt), (job.as_str(), 0, 1));
-    // Of another attempt: stale, and no failure of the one that runs.
+    // A report for another attempt is stale, and does not fail the running attempt.
     for attempt in [0, 2] {
         let stale = v1::SliceRef { attempt, ..slice.clone() };
         let error = worker.refused(report(&stale)).await;
         assert!(error.message.contains("attempt"), "{error:?}");
     }
-    // What cannot be recorded, one thing after the other; each costs the attempt.
+    // Send each invalid report in turn. Each one fails its attempt.
     let broken: [(&str, Break); 5] = [
         ("is no JSON object", |report| report.data_files = vec!["{\"file_path\":".to_owned()]),
         ("is described in", |report| {
@@ -378,14 +378,14 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
             slice = worker.assigned().await;
         }
     }
-    // The fifth failure of a slice of one file is the load's.
+    // The fifth failure of a single-file slice fails the load.
     let ended = cluster.find_job_until("refused", TIMEOUT, "ended", has_ended).await;
     assert_eq!(ended.phase(), JobPhase::Aborted, "{ended:?}");
     let error = ended.error.unwrap();
     assert!(error.message.contains("no outcome"), "{error:?}");
     assert_eq!(run(&client, "SHOW TABLES").await.len(), 1);
 
-    // Nothing of it is held any longer.
+    // The load's claims are released.
     drop(worker);
     until_no_worker_is_registered(&cluster).await;
     cluster.restart_worker(0);
@@ -394,7 +394,7 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
     Oracle::new(cluster.url(0)).assert_exactly_once("t", 1, 2).await;
 }
 
-/// A worker whose disk cannot be used gets what no other one can do, and what fails there says why.
+/// A worker with an unusable disk gets work only if no other worker can take it, and failures there state the cause.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn work_that_needs_a_disk_goes_to_workers_that_have_one() {
@@ -415,13 +415,13 @@ async fn work_that_needs_a_disk_goes_to_workers_that_have_one() {
     })
     .await
     .expect("the worker tells its trouble");
-    // Two workers would take turns.
+    // Two healthy workers would alternate.
     for _ in 0..3 {
         assert_eq!(run(&client, SPILLS).await, [["200000"]]);
     }
 
     cluster.kill_worker(1);
-    // What needs no disk runs all the same.
+    // Work that needs no disk still runs.
     run(&client, "INSERT INTO t VALUES (1, 1, 'x')").await;
     let error = client.query(SPILLS).await.unwrap_err().to_string();
     assert!(error.contains("worker 'worker-1'") && error.contains(folder.to_str().unwrap()), "{error}");

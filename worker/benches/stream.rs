@@ -1,6 +1,6 @@
-//! What it costs to plan and read a stream over a table of many files and over one of few, with three new files
-//! each: the first time, when no manifest is known, and again. Only the new files exist: whoever opens another one
-//! fails. The cost is the same: it is that of what changed.
+//! Measures planning and reading a stream on a table with many files and on one with few, each with three new files. It runs
+//! once with no manifests cached and then again. Only the new files exist, so opening any other file fails. The cost should be
+//! the same for both tables, because it depends only on what changed.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use std::collections::HashMap;
@@ -52,7 +52,7 @@ impl Bench {
         self.runtime.block_on(async { QueryEngine::new(config).unwrap() })
     }
 
-    /// A table of so many files and three new ones: what a stream reads of it.
+    /// Creates a table with `files` old files and three new ones, and returns the query that reads its stream.
     fn stream(&self, name: &str, files: usize) -> QuerySpec {
         let root = self.folder.path().canonicalize().unwrap();
         let warehouse =

@@ -1,11 +1,12 @@
-//! The Flight service of a worker: query results out, a client's rows in.
+//! The worker's Flight service, which serves query results and receives a client's rows.
 //!
-//! Comes in: a `QuerySpec` (a query, a question about what a COPY would do, or a portion of another worker's slice)
-//! as the bytes of a ticket (run it, stream the rows) or of a descriptor's command (only say what its columns
-//! are). Goes out: Arrow batches in messages of bounded size, produced as fast
-//! as the reader takes them; a reader that goes away stops the query. Rows that are put go to the attempt that their
-//! descriptor names, undecoded, as fast as it takes them ([`crate::inbox`]). Anything else is unimplemented.
-//! Only coordinators and workers are meant to call: specs hold credentials, so nothing of them is ever logged.
+//! Takes a `QuerySpec`: a query, a check of what a COPY would do, or a portion of another worker's slice. In a ticket, the spec
+//! is run and its rows are streamed; in a descriptor's command, only its schema is returned. Results are Arrow batches in
+//! messages of bounded size, produced at the reader's pace. The query stops if the reader disconnects. Rows from DoPut are
+//! passed undecoded, with backpressure, to the attempt named in their descriptor ([`crate::inbox`]). All other calls are
+//! unimplemented.
+//!
+//! Only coordinators and workers are meant to call this service. Specs contain credentials and are never logged.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ use crate::messages::TARGET_MESSAGE_BYTES;
 use crate::query::{QueryEngine, ScanProgress};
 use crate::slice::{SliceRunner, attempt_key};
 
-/// Between two messages about the progress of a query.
+/// The interval between progress messages for a query.
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
@@ -49,7 +50,7 @@ pub struct WorkerFlight {
 }
 
 impl WorkerFlight {
-    /// A service over an engine for queries, and a runner for what a COPY would do.
+    /// `engine` runs queries, and `runner` runs checks of what a COPY would do.
     pub fn new(engine: Arc<QueryEngine>, runner: Arc<SliceRunner>) -> Self {
         Self { engine, runner }
     }
@@ -61,7 +62,7 @@ impl WorkerFlight {
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// The columns of a query, and those that its parameters are.
+    /// Returns the result schema and the parameter schema of a query.
     async fn described(&self, descriptor: &FlightDescriptor) -> Result<(SchemaRef, Schema), Status> {
         let spec = spec(&descriptor.cmd)?;
         if let Some(check) = &spec.check {
@@ -80,7 +81,7 @@ fn spec(bytes: &[u8]) -> Result<QuerySpec, Status> {
     })
 }
 
-/// The messages of a result, and now and then one that says how far its query is.
+/// Adds periodic progress messages to the messages of a result.
 fn with_progress(
     mut data: ResponseStream<FlightData>,
     progress: Arc<ScanProgress>,

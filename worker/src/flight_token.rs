@@ -1,7 +1,7 @@
-//! The token that opens this worker's Flight service, which the leader hands out with the registration.
+//! The token that protects this worker's Flight service. The leader issues it at registration.
 //!
-//! Comes in: the token, and calls. Goes out: calls that show it; all others are refused before anything of them is
-//! read. A worker that is not registered yet takes no calls. Must never be logged.
+//! Calls that do not present the token are rejected before any of their content is read. A worker that is not registered yet
+//! accepts no calls. The token must never be logged.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// See the module. A clone is another handle to the same token.
+/// A shared handle to the token. Clones refer to the same token.
 #[derive(Clone, Default)]
 pub struct FlightToken(Arc<RwLock<Option<Secret<String>>>>);
 
@@ -24,17 +24,17 @@ impl std::fmt::Debug for FlightToken {
 }
 
 impl FlightToken {
-    /// Takes what the leader handed out.
+    /// Stores the token issued by the leader.
     pub fn set(&self, token: String) {
         *self.0.write() = Some(Secret::new(token)).filter(|token| !token.expose().is_empty());
     }
 
-    /// Refuses calls that do not show the token.
+    /// Returns a guard that rejects calls without the token.
     pub fn guard(&self) -> Guard {
         Guard(self.clone())
     }
 
-    /// Shows the token with each call to another worker, where all have the same.
+    /// The token to present in calls to other workers. All workers share the same one.
     ///
     /// # Errors
     /// Unavailable, before the worker is registered.
@@ -48,7 +48,7 @@ impl FlightToken {
         }
         Err(Error::denied("a worker accepts calls only from the coordinators and workers of its cluster")
             .hint("connect to a coordinator")
-            // Whoever knows an older process of this worker hears of this one soon.
+            // A caller that only knows an earlier process of this worker will soon learn of this one.
             .retryable(true))
     }
 }
@@ -57,7 +57,7 @@ fn not_registered() -> Error {
     Error::unavailable("this worker is not registered with the leader of its cluster yet")
 }
 
-/// See [`FlightToken::guard`].
+/// Rejects calls without the token. Created by [`FlightToken::guard`].
 #[derive(Debug, Clone)]
 pub struct Guard(FlightToken);
 

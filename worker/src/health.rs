@@ -1,9 +1,8 @@
-//! How a worker finds its disk and memory, so that it gets only work that it can do.
+//! Monitors the worker's disk and memory, so that it gets only work that it can do.
 //!
-//! Owns: the folder to which slices and queries write what their memory does not hold, and what was last found of it.
-//! Goes out: [`WorkerHealth`], with each heartbeat, and the errors of that folder. The leader gives work to workers
-//! without a trouble first; a worker decides nothing itself. A disk that does not answer must never be in the way of
-//! the session: it is looked at by a thread of its own.
+//! Owns the directory to which slices and queries spill, and the result of the last check. Provides the [`WorkerHealth`] sent
+//! with each heartbeat, and the errors for that directory. The leader prefers healthy workers; the worker makes no decision
+//! itself. An unresponsive disk must never block the session, so checks run on a separate thread.
 
 use std::fs::{File, TryLockError};
 use std::io::{Error as IoError, ErrorKind as IoKind, Write};
@@ -17,49 +16,48 @@ use stevedore_server::container;
 use stevedore_server::container::number_behind;
 use stevedore_types::{Error, Result};
 
-/// Between two looks.
+/// The interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// A disk that takes longer is said not to answer.
+/// A disk whose check takes longer is reported as unresponsive.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// With less space than this a slice that holds rows on disk is likely to fail, bytes.
+/// With fewer free bytes than this, a slice that spills is likely to fail.
 const MIN_DISK: u64 = 256 << 20;
-/// How the folders begin that DataFusion spills to.
+/// The name prefix of DataFusion's spill directories.
 const OF_QUERIES: &str = "datafusion-";
-/// With less than this the system is about to end processes, bytes.
+/// With fewer free bytes than this, the operating system is about to kill processes.
 const MIN_MEMORY: u64 = 64 << 20;
 
-/// What a worker works with, as it finds it.
+/// The result of checking a worker's disk and memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WorkerHealth {
-    /// Bytes that it can still write to its folder; `None` where that is not known.
+    /// Free bytes in the spill directory, if known.
     pub disk_free: Option<u64>,
-    /// Bytes that the machine, or the worker's container, has left.
+    /// Free bytes of memory on the machine or in the worker's container.
     pub memory_free: Option<u64>,
-    /// Why work had better go to other workers.
+    /// Why other workers should be preferred, if there is a reason.
     pub trouble: Option<String>,
 }
 
-/// The folder, and the last look at it.
+/// The spill directory and the result of its last check.
 #[derive(Debug)]
 pub struct WorkFolder {
     path: PathBuf,
     found: Mutex<WorkerHealth>,
-    /// Held as long as the process lives.
+    /// Held for the lifetime of the process.
     lock: Mutex<Option<File>>,
 }
 
 impl WorkFolder {
-    /// A folder that was not looked at yet.
+    /// The directory is not checked yet.
     pub fn new(path: PathBuf) -> Arc<Self> {
         Arc::new(Self { path, found: Mutex::default(), lock: Mutex::default() })
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Takes the folder for this process, and removes the files of queries that one which was killed has left there.
+    /// Locks the directory for this process, and removes the query spill files left by a killed process.
     pub async fn take(&self) {
         let path = self.path.clone();
         let taken = tokio::task::spawn_blocking(move || take(&path)).await;
@@ -73,12 +71,12 @@ impl WorkFolder {
         }
     }
 
-    /// What the last look found.
+    /// The result of the last check.
     pub fn condition(&self) -> WorkerHealth {
         self.found.lock().clone()
     }
 
-    /// Looks again and again, until it is dropped.
+    /// Checks periodically until the future is dropped.
     pub async fn watch(self: Arc<Self>) {
         loop {
             self.look().await;
@@ -86,7 +84,7 @@ impl WorkFolder {
         }
     }
 
-    /// Looks once. While a look has no answer there is no second one.
+    /// Runs one check. No second check starts while one is outstanding.
     pub async fn look(&self) {
         let path = self.path.clone();
         let mut looking = tokio::task::spawn_blocking(move || look(&path));
@@ -98,7 +96,7 @@ impl WorkFolder {
                 looking.await
             }
         };
-        // A look that panicked has found nothing.
+        // A check that panicked yields no findings.
         self.note(found.unwrap_or_default());
     }
 
@@ -113,7 +111,7 @@ impl WorkFolder {
     }
 }
 
-/// The lock of the folder; `None` where somebody has it.
+/// Locks the directory. Returns `None` if another process holds the lock.
 fn take(folder: &Path) -> Result<Option<File>, IoError> {
     std::fs::create_dir_all(folder)?;
     let lock = File::create(folder.join("lock"))?;
@@ -144,7 +142,7 @@ fn look(folder: &Path) -> WorkerHealth {
     WorkerHealth { disk_free: disk_free.ok(), memory_free, trouble }
 }
 
-/// What clears old files away may have taken the folder as well: it is made again.
+/// Recreates the directory first, because a cleaner of old files may have removed it.
 fn try_to_write(folder: &Path) -> Result<(), IoError> {
     std::fs::create_dir_all(folder)?;
     tempfile::tempfile_in(folder)?.write_all(&[0; 4096])
@@ -169,7 +167,7 @@ fn scarce(folder: &Path, disk: u64, memory: Option<u64>) -> Option<String> {
     ))
 }
 
-/// What went wrong as rows were written to a worker's folder.
+/// Converts a failure to write spilled rows into an error that names the directory.
 pub(crate) fn unwritable(folder: &Path, error: &IoError) -> Error {
     let folder = folder.display();
     match error.kind() {
@@ -184,7 +182,7 @@ pub(crate) fn unwritable(folder: &Path, error: &IoError) -> Error {
     }
 }
 
-/// Works with a file of the folder, off the core threads.
+/// Runs file I/O in the spill directory, off the core threads.
 pub(crate) async fn on_disk<T: Send + 'static>(
     folder: &Path,
     work: impl FnOnce(&Path) -> Result<T, ArrowError> + Send + 'static,
@@ -201,7 +199,7 @@ pub(crate) async fn on_disk<T: Send + 'static>(
         .map_err(|e| Error::internal(format!("spilling rows failed: {e}")))?
 }
 
-/// What the machine has left, or the container if that is less.
+/// The free memory of the machine, or of the container if that is less.
 #[cfg(target_os = "linux")]
 fn free_memory() -> Option<u64> {
     let machine = std::fs::read_to_string("/proc/meminfo").ok();
@@ -210,7 +208,7 @@ fn free_memory() -> Option<u64> {
     machine.into_iter().chain(container::memory().map(|memory| memory.free)).min()
 }
 
-/// Other systems do not say.
+/// Not available on other operating systems.
 #[cfg(not(target_os = "linux"))]
 fn free_memory() -> Option<u64> {
     None

@@ -1,8 +1,8 @@
-//! Where rows that are put on this worker meet the attempt that they are for.
+//! Pairs rows sent to this worker with the attempt that they belong to.
 //!
-//! Comes in: streams of Flight messages, each under the name of an attempt, from the Flight service. Goes out: the
-//! same, to the slice that runs that attempt. Either may come first, and waits a while for the other. Rows for an
-//! attempt that does not run here are refused; so is a second stream for one attempt. Nothing is decoded here.
+//! Takes streams of Flight messages from the Flight service, each keyed by an attempt, and passes them undecoded to the slice
+//! that runs that attempt. Either side may arrive first, and waits a limited time for the other. Rows for an attempt that is
+//! not running here are rejected, as is a second stream for the same attempt.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,9 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Rows on their way to an attempt.
 pub struct Delivery {
-    /// Arrow messages, the schema first, up to the one that ends them.
+    /// Arrow messages, from the schema up to the end marker.
     pub messages: BoxStream<'static, Result<FlightData>>,
-    /// Told once they were taken to their end, or why they were not.
+    /// Signalled when the rows have been fully consumed, or with the error that prevented it.
     pub taken: oneshot::Sender<Result<()>>,
 }
 
@@ -32,7 +32,7 @@ impl std::fmt::Debug for Delivery {
     }
 }
 
-/// The meeting place.
+/// The rendezvous point for rows and attempts.
 #[derive(Debug)]
 pub struct Inbox {
     waiting: Mutex<HashMap<AttemptKey, Waiting>>,
@@ -53,7 +53,7 @@ enum Waiting {
     Rows(Delivery, oneshot::Sender<()>),
 }
 
-/// An entry, for as long as somebody waits under it; who meets them takes it away.
+/// Keeps an entry in the inbox while one side waits. The other side removes the entry when it arrives.
 struct InboxEntry<'a> {
     inbox: &'a Inbox,
     attempt: AttemptKey,
@@ -69,10 +69,10 @@ impl Drop for InboxEntry<'_> {
 }
 
 impl Inbox {
-    /// Hands rows to their attempt. Answers once they were taken to their end.
+    /// Passes rows to their attempt, and returns once they have been fully consumed.
     ///
     /// # Errors
-    /// Why they were not taken; not found, where the attempt does not run here; conflict, where it has its rows.
+    /// The error that stopped consumption; not found, if the attempt is not running here; conflict, if it already has its rows.
     pub async fn put(
         &self,
         attempt: AttemptKey,
@@ -85,7 +85,7 @@ impl Inbox {
         }
     }
 
-    /// Hands rows to an attempt that waits for them; else they wait, and what is answered says when they are met.
+    /// Passes rows to a waiting attempt. If none is waiting, stores them and returns a receiver that fires when it arrives.
     fn offer(&self, attempt: AttemptKey, delivery: Delivery) -> Result<Option<oneshot::Receiver<()>>> {
         let mut waiting = self.waiting.lock();
         match waiting.remove(&attempt) {
@@ -119,16 +119,16 @@ impl Inbox {
         Err(Error::not_found(format!("attempt {attempt} is not running on this worker")).retryable(true))
     }
 
-    /// The rows of an attempt that runs here, once they come.
+    /// Waits for the rows of an attempt that is running here.
     ///
     /// # Errors
-    /// Unavailable, where none do.
+    /// Unavailable, if no rows arrive.
     pub async fn rows_of(&self, attempt: AttemptKey) -> Result<Delivery> {
         let coming = {
             let mut waiting = self.waiting.lock();
             match waiting.remove(&attempt) {
                 Some(Waiting::Rows(delivery, met)) => {
-                    // Whoever sends them may have given up this moment: then the stream says so.
+                    // The sender may have just given up. In that case the stream reports it.
                     let _ = met.send(());
                     return Ok(delivery);
                 }

@@ -1,9 +1,8 @@
-//! The worker: reads files, decodes, transforms, casts, writes data files; runs queries.
+//! The worker: reads, decodes, transforms and casts files, writes data files, and runs queries.
 //!
-//! Comes in: slices over the [`session`] that the worker opens to the leading coordinator, queries over its
-//! [`flight`] service. Goes out: reports with Iceberg data files, and rows. A worker decides nothing about
-//! what is loaded: its report counts only once the replicated state has accepted it. Memory is bounded by its
-//! configuration, and nothing here knows the catalog.
+//! It receives slices over the [`session`] that it opens to the leading coordinator, and queries over its [`flight`] service.
+//! It returns reports with Iceberg data files, and rows. A worker never decides what is loaded: a report takes effect only once
+//! the replicated state has accepted it. Memory use is bounded by the configuration. This crate knows nothing of the catalog.
 
 mod compat;
 pub mod flight;
@@ -28,6 +27,6 @@ pub use spare_memory::set_up_allocator;
 
 pub use crate::compat::in_root::*;
 
-/// The stack for each thread of a worker, those of its runtime included. Expressions are evaluated recursively, and may be 1,000
-/// operators deep. Only the part that is used takes memory.
+/// The stack size of every worker thread, including the runtime's. Expressions are evaluated recursively and may be 1,000
+/// operators deep. Only the used part of a stack takes memory.
 pub const THREAD_STACK_BYTES: usize = 32 << 20;

@@ -1,7 +1,7 @@
-//! Streams of Flight messages that say when they are complete.
+//! Streams of Flight messages with an explicit end marker.
 //!
-//! A stream that is cut off may end as if nothing more were to come. So the sender adds a message without a header,
-//! which carries no Arrow data; only what came before it, and only with it, counts.
+//! A truncated stream can look like a complete one. The sender therefore appends a message without a header, which carries no
+//! Arrow data. Only the messages before this marker count, and only if the marker arrives.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt};
 use stevedore_status::{error_of_status, status_of};
 use stevedore_types::{Error, Result};
 
-/// The size at which a batch is cut into several messages. Rows larger than this travel alone.
+/// Batches are split into messages of about this size. A larger row is sent in its own message.
 pub(crate) const TARGET_MESSAGE_BYTES: usize = 2 << 20;
 
 /// The message that ends a stream.
@@ -28,13 +28,13 @@ pub(crate) fn end_message(metadata: Vec<u8>) -> FlightData {
 pub(crate) struct Completion(Arc<OnceLock<Bytes>>);
 
 impl Completion {
-    /// What came with the last message; `None`: the stream was cut off.
+    /// The metadata of the end marker; `None` if the stream was truncated.
     pub(crate) fn metadata(&self) -> Option<Bytes> {
         self.0.get().cloned()
     }
 }
 
-/// The batches of a stream up to the message that ends it.
+/// Decodes the batches of a stream, up to its end marker.
 pub(crate) fn batches(
     messages: BoxStream<'static, Result<FlightData>>,
 ) -> (FlightRecordBatchStream, Completion) {
@@ -43,7 +43,7 @@ pub(crate) fn batches(
     let data = messages.try_take_while(move |message| {
         let goes_on = !message.data_header.is_empty();
         if !goes_on {
-            // The first one is the end.
+            // Only the first end marker counts.
             let _ = end.0.set(message.app_metadata.clone());
         }
         futures::future::ready(Ok(goes_on))
@@ -52,7 +52,8 @@ pub(crate) fn batches(
     (FlightRecordBatchStream::new_from_flight_data(data), completion)
 }
 
-/// A copy that shares no memory: the arrays of a message all hold on to all of it, and each would be counted as that.
+/// Returns a copy that shares no memory. Every array of a message keeps the whole message alive, so each would be accounted at
+/// the message's full size.
 pub(crate) fn owned(batch: &RecordBatch) -> Result<RecordBatch> {
     let copy = |column: &ArrayRef| {
         let data = column.to_data();
@@ -65,7 +66,7 @@ pub(crate) fn owned(batch: &RecordBatch) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new_with_options(batch.schema(), columns, &options)?)
 }
 
-/// What went wrong with a stream; `what` names it.
+/// Converts a stream error. `what` names the stream.
 pub(crate) fn failure(error: FlightError, what: &str) -> Error {
     match error {
         FlightError::Tonic(status) => error_of_status(&status),
@@ -104,7 +105,7 @@ mod tests {
         assert_eq!((rows, completion.metadata()), (vec![batch()], None));
         let mut complete = messages().await;
         complete.push(end_message(b"told".to_vec()));
-        // Nothing that comes after the end counts.
+        // Messages after the end marker are ignored.
         complete.extend(messages().await);
         let (rows, completion) = read(complete).await;
         assert_eq!((rows, completion.metadata().unwrap().as_ref()), (vec![batch()], b"told".as_slice()));

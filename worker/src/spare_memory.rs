@@ -1,34 +1,34 @@
-//! Gives memory that is free back to the system.
+//! Returns free memory to the operating system.
 //!
-//! The C library's allocator keeps what was freed for what is asked for next: a worker that once read a file of large
-//! values would take as much memory for good, which operators see and other programs lack. Large blocks are given back
-//! as they are freed, the rest once files were read. Must never be in the way of work: while files are read the rest
-//! stays, and it is not given back more than once a second.
+//! The C library's allocator keeps freed memory for reuse. A worker that once read a file with large values would keep that
+//! memory forever, which operators notice and other programs cannot use. Large blocks are returned as soon as they are freed,
+//! and the rest after reading has stopped. This must never slow down work, so the rest is kept while files are being read, and
+//! is returned at most once per second.
 
 use std::time::Duration;
 
 use crate::read::MemoryBudget;
 
-/// How long no file must have been read; and how often to look.
+/// How long reading must have been idle; also the polling interval.
 const SETTLED: Duration = Duration::from_millis(100);
-/// The time between two rounds, at least.
+/// The minimum time between two releases.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Blocks of this size and more are no part of what the allocator keeps, bytes. It would raise the bound by itself with
-/// each block that is freed; then batches of 8 MiB lie scattered over what it keeps for each thread, several times what
-/// is in use. Much less costs time: the system clears what it hands out.
+/// The allocator does not retain blocks of this many bytes or more. By default it raises this threshold as blocks are freed.
+/// Batches of 8 MiB then fragment its per-thread heaps, which grow to several times the memory in use. A much lower threshold
+/// costs time, because the operating system zeroes every page that it hands out.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const LARGE_BLOCK: libc::c_int = 2 << 20;
-/// What the allocator may keep at the end of each of its heaps, bytes. Without it, a bound of its own for large blocks
-/// makes it give back and ask again all the time. New heaps begin with as much room: else each page that they grow by is a
-/// system call, which holds up the page faults of all threads.
+/// The bytes that the allocator may keep at the top of each heap. Without this, a fixed threshold for large blocks makes it
+/// release and request memory constantly. New heaps start with the same padding. Otherwise each page of growth needs a system
+/// call, which blocks the page faults of all threads.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const KEPT: libc::c_int = 16 << 20;
-/// Where operators set the allocator up themselves.
+/// Environment variables with which operators configure the allocator themselves.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const SET_BY: [&str; 2] = ["GLIBC_TUNABLES", "MALLOC_MMAP_THRESHOLD_"];
 
-/// Sets the allocator of this process up; best before it has threads, whose heaps keep the room that they began with.
+/// Configures this process's allocator. Call it before starting threads, because their heaps keep their initial padding.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub fn set_up_allocator() {
     if SET_BY.iter().any(|variable| std::env::var_os(variable).is_some()) {
@@ -41,7 +41,7 @@ pub fn set_up_allocator() {
             unsafe_code,
             reason = "a call into the C library, which takes numbers and may be made by any thread"
         )]
-        // SAFETY: mallopt(3) sets a number, which the allocator reads when it is asked for memory.
+        // SAFETY: mallopt(3) only sets a parameter, which the allocator reads during allocation.
         let set = unsafe { libc::mallopt(parameter, bytes) };
         if set == 0 {
             tracing::debug!(parameter, bytes, "the allocator rejected a setting");
@@ -49,11 +49,11 @@ pub fn set_up_allocator() {
     }
 }
 
-/// Other allocators do without.
+/// Other allocators need no configuration.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn set_up_allocator() {}
 
-/// Runs until it is dropped.
+/// Runs until the future is dropped.
 pub(crate) async fn give_back(memory: MemoryBudget) -> ! {
     loop {
         memory.reserved().await;
@@ -70,7 +70,7 @@ pub(crate) async fn give_back(memory: MemoryBudget) -> ! {
 
 /// Returns free memory to the system now.
 pub(crate) async fn release() {
-    // It walks through all that was allocated.
+    // Trimming walks the entire heap.
     let _ = tokio::task::spawn_blocking(trim).await;
 }
 
@@ -80,12 +80,12 @@ fn trim() {
         unsafe_code,
         reason = "a call into the C library, which takes a number and may be made by any thread"
     )]
-    // SAFETY: malloc_trim(3) touches free memory only, and locks what it looks at.
+    // SAFETY: malloc_trim(3) touches only free memory, and locks the structures that it inspects.
     unsafe {
         libc::malloc_trim(0);
     }
 }
 
-/// Other allocators give memory back by themselves.
+/// Other allocators return memory automatically.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 fn trim() {}

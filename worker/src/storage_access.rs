@@ -1,7 +1,5 @@
-//! What a spec says about reaching a store, as `common` wants it.
-//!
-//! Comes in: `StorageAccess` of a message. Goes out: a [`StorageSpec`] with its secrets wrapped. The policy
-//! is the operator's, as the coordinator sent it.
+//! Converts the `StorageAccess` of a message to a [`StorageSpec`], with its secrets wrapped. The access policy is the
+//! operator's, as sent by the coordinator.
 
 use std::path::PathBuf;
 
@@ -10,10 +8,10 @@ use stevedore_storage::{StoragePolicy, StorageSpec};
 use stevedore_types::Result;
 use stevedore_types::secret::Secret;
 
-/// The spec of a store.
+/// Builds the spec of a store.
 ///
 /// # Errors
-/// Where the root is no folder.
+/// Fails if the root is not a directory.
 pub fn storage_spec(access: &StorageAccess) -> Result<StorageSpec> {
     let policy = StoragePolicy {
         allow_private_network: access.allow_private_network,

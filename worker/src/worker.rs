@@ -1,4 +1,4 @@
-//! A worker as a whole: one engine, one set of threads and memory, the Flight service and the session.
+//! Assembles a worker: the query engine, the threads and memory, the Flight service and the session.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -31,43 +31,41 @@ use crate::slice::{LaneResources, SliceRunner, StageFiles};
 use crate::write::Encoders;
 use crate::{spare_memory, worker_metrics};
 
-/// The most that queries spill to disk.
+/// The limit on what queries spill to disk.
 const SPILL_BYTES: u64 = 64 << 30;
 
-/// How long calls get to end after the time for what runs.
+/// How long calls have to finish after the grace period ends.
 const CLOSING: Duration = Duration::from_secs(1);
 
-/// How a worker is set up.
 #[derive(Debug, Clone)]
 pub struct WorkerConfig {
-    /// Its name, unique in the cluster.
+    /// The worker's name, unique in the cluster.
     pub id: String,
     /// Cluster addresses of coordinators, `host:port` or URLs.
     pub coordinators: Vec<String>,
-    /// Where the Flight service listens; port 0 takes a free one.
+    /// The listen address of the Flight service. Port 0 picks a free port.
     pub flight_listen: SocketAddr,
-    /// The URL under which coordinators reach it (`http://host:port`); by default the address it
-    /// listens on.
+    /// The URL at which coordinators reach the Flight service (`http://host:port`). Defaults to the listen address.
     pub flight_advertise: Option<String>,
-    /// Threads that compute; 0: as many as the machine has cores.
+    /// The number of compute threads; 0 means one per core.
     pub cores: usize,
-    /// Bytes of memory that slices and queries share; 0: 2 GiB.
+    /// Bytes of memory shared by slices and queries; 0 means 2 GiB.
     pub memory_budget: u64,
-    /// Slices at a time; 0: as many as cores.
+    /// The number of concurrent slices; 0 means one per core.
     pub slots: usize,
-    /// What one text file may ask for.
+    /// Per-file read limits.
     pub limits: ReadLimits,
-    /// A folder of its own, for spills.
+    /// The worker's private directory for spill files.
     pub data_dir: PathBuf,
-    /// Its group: it gets the work of statements that name it.
+    /// The worker's group. It runs the statements that name this group.
     pub group: WorkerGroup,
-    /// What secures its Flight service, and calls to other processes of the cluster.
+    /// TLS for the Flight service and for calls to other processes of the cluster.
     pub tls: Option<ClusterTls>,
-    /// Asked to stop, it finishes what runs for so long, and gives the rest back.
+    /// On shutdown, how long running work may continue. Unfinished slices are then given back.
     pub stop_grace: Duration,
 }
 
-/// A worker that listens and is not in a session yet.
+/// A worker that is listening but has no session yet.
 pub struct Worker {
     listener: TcpListener,
     engine: Arc<QueryEngine>,
@@ -86,7 +84,7 @@ impl Worker {
     /// Binds the Flight address and starts the threads.
     ///
     /// # Errors
-    /// Where the address, the folder or the threads cannot be had.
+    /// Fails if the address, the directory or the threads are unavailable.
     pub async fn bind(config: WorkerConfig) -> Result<Self> {
         spare_memory::set_up_allocator();
         let cores = match config.cores {
@@ -102,7 +100,7 @@ impl Worker {
         let dialer = Dialer::new(config.tls.as_ref())?;
         let tls = config.tls.as_ref().map(ClusterTls::server).transpose()?;
         let stores = Arc::new(Stores::default());
-        // A quarter for reading, a half for queries; what is left is for the files being written.
+        // A quarter for reading, half for queries, and the rest for the files being written.
         let mut resources = WorkerResources::new(cores, memory / 4)?;
         resources.settings.limits = config.limits;
         let stages = Arc::new(StageFiles::new(stores.clone(), resources.clone()));
@@ -153,21 +151,21 @@ impl Worker {
         Ok(Self { listener, engine, runner, session, tls })
     }
 
-    /// The same worker, which shows this token when it registers.
+    /// Sets the token that the worker presents when it registers.
     ///
     /// # Errors
-    /// Internal, for a token that no header can hold.
+    /// Internal, if the token is not a valid header value.
     pub fn with_cluster_token(mut self, token: &Secret<String>) -> Result<Self> {
         self.session.dialer = self.session.dialer.with_token(BearerToken::new(token)?);
         Ok(self)
     }
 
-    /// The URL of its Flight service as others are told.
+    /// The advertised URL of the Flight service.
     pub fn flight_address(&self) -> &str {
         &self.session.register.flight_address
     }
 
-    /// What whoever runs the process asks over HTTP. It is ready from its first registration until it is to stop.
+    /// The HTTP health probes. The worker is ready from its first registration until shutdown begins.
     pub fn probes(&self, shutdown: &CancellationToken) -> Probes {
         let (standing, shutdown) = (self.session.standing.clone(), shutdown.clone());
         Probes {
@@ -181,17 +179,17 @@ impl Worker {
         }
     }
 
-    /// Serves until `shutdown`, and then what runs, for the time that the configuration gives it.
+    /// Serves until `shutdown`, and then lets running work continue for the configured grace period.
     ///
     /// # Errors
-    /// Where the Flight service ends by itself, or the session cannot begin.
+    /// Fails if the Flight service stops unexpectedly or the session cannot start.
     pub fn serve(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
-        // Else the services would be compiled in the caller's crate, which waits for all others.
+        // Without boxing, the services would be compiled in the caller's crate, which is built after all others.
         Box::pin(self.served(shutdown))
     }
 
     async fn served(self, shutdown: CancellationToken) -> Result<()> {
-        // Slices that are to finish take rows from there, and others' queries go on.
+        // Keep the Flight service up during the grace period: finishing slices receive rows through it, and queries continue.
         let closing = CancellationToken::new();
         let grace = self.session.stop_grace;
         let flight = tonic::transport::Server::builder()
@@ -211,7 +209,7 @@ impl Worker {
         let measured =
             worker_metrics::keep(session.register.clone(), session.standing.clone(), self.runner.clone());
         let _measured = AbortOnDropHandle::new(tokio::spawn(measured));
-        // What it is like is known before it gets work.
+        // Check the worker's health before it gets any work.
         self.runner.folder.look().await;
         let _folder = AbortOnDropHandle::new(tokio::spawn(self.runner.folder.clone().watch()));
         let session = async {

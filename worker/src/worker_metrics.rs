@@ -1,5 +1,5 @@
-//! The metrics of a worker that nobody's work sets in passing: whether it has a coordinator, what it runs, and how its
-//! memory and disk are.
+//! Worker metrics that must be sampled because no operation updates them: the connection to a coordinator, running work, and
+//! memory and disk state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::slice::SliceExecutor;
 
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Sets them until it is dropped.
+/// Updates the metrics until the future is dropped.
 pub(crate) async fn keep(register: Register, standing: Arc<SessionStatus>, executor: Arc<dyn SliceExecutor>) {
     counter!("stevedore_worker_lost_sessions_total").increment(0);
     for phase in ["reading", "decoding", "writing"] {

@@ -1,11 +1,11 @@
-//! `seeds [FOLDER]` writes the first inputs of each target to `FOLDER/<target>/` (default: `corpus`).
+//! `seeds [FOLDER]` writes the seed inputs of each target to `FOLDER/<target>/` (default: `corpus`).
 
-/// What instrumented code calls; in the targets these come with the fuzzer.
+/// Stubs for the functions that instrumented code calls. In the fuzz targets, libFuzzer provides them.
 #[allow(unsafe_code, reason = "exports symbols by name")]
 mod instrumentation {
     macro_rules! nothing {
         ($($name:ident($($argument:ty),*)),*) => {$(
-            // SAFETY: it does nothing with what it is given, and no other symbol of this program has the name.
+            // SAFETY: the function ignores its arguments, and no other symbol in this program has the same name.
             #[unsafe(no_mangle)]
             extern "C" fn $name($(_: $argument),*) {}
         )*};

@@ -1,4 +1,4 @@
-//! The block cutter: blocks put together are the file, and so are those of the parts of a file.
+//! The block splitter: concatenating the blocks reproduces the file, also when the file is read in parts.
 
 use arbitrary::Unstructured;
 use stevedore_decode::blocks::{BlockSplitter, TextBlock};
@@ -49,7 +49,7 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
     check_blocks(&format, &blocks);
     let bytes: Vec<u8> = blocks.into_iter().flat_map(|block| block.bytes).collect();
     let end = file.strip_prefix(&bytes[..]).expect("the blocks are the file");
-    // Empty lines at the end of a TSV file may be no records.
+    // Empty lines at the end of a TSV file may not count as records.
     let is_blank = |byte: &u8| *byte == b'\r' || format.record_delimiter.as_bytes().contains(byte);
     assert!(end.is_empty() || kind == FormatKind::Tsv && end.iter().all(is_blank));
     if !BlockSplitter::is_splittable(&format) {
@@ -67,7 +67,7 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
         together.extend(blocks.into_iter().flat_map(|block| block.bytes));
         start = end;
     }
-    // Parts leave the mark of byte order out.
+    // Parts omit the byte order mark.
     assert_eq!(together, bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes));
     Ok(())
 }

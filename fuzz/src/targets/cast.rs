@@ -1,5 +1,5 @@
-//! Text to every type: the cast of a query and the decoder of a file agree on what a text means, and what a
-//! value's own text means is the value.
+//! Casts from string to every type: a query's cast and a file decoder must agree on a string's value, and a value must
+//! round-trip through its string form.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::{knobs, split};
 
 const ZONES: [&str; 4] = ["UTC", "Europe/Berlin", "-03:30", "America/St_Johns"];
 
-/// The value that a CSV file's decoder makes of a field, NULL where it is refused.
+/// Decodes a string as a CSV field. Returns whether it was rejected, and the value if there is one.
 fn decoded(spec: DecodeSpec, text: &str) -> (bool, Option<ArrayRef>) {
     let decoder = text_decoder(Arc::new(spec)).expect("the specification is sound");
     let bytes = format!("\"{}\"\n", text.replace('"', "\"\"")).into_bytes();
@@ -63,7 +63,8 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
     let refused = result.rejects.is_some();
     assert!(!refused || result.values.is_null(0));
 
-    // BINARY in files is digits, in casts the text itself; composite values of files are read more strictly.
+    // BINARY is encoded as digits in files, but a cast takes the string's bytes. Composite values are parsed more strictly in
+    // files.
     let alike = ty.is_numeric()
         || matches!(ty, SqlType::Boolean | SqlType::Date | SqlType::Timestamp | SqlType::String);
     let options = spec.cast.clone();
@@ -82,7 +83,7 @@ fn target(input: &[u8]) -> arbitrary::Result<()> {
         let Ok(shown) = to_text(&result.values) else { return Ok(()) };
         if matches!(ty, SqlType::Date | SqlType::Timestamp) || ty.is_numeric() || ty == SqlType::Boolean {
             let back = cast(&shown, &field, &ty, &options, &context).expect("text casts to everything");
-            // An hour that clocks repeat is told apart by nobody, and years have four digits.
+            // The hour repeated at a clock change is ambiguous, and years are limited to four digits.
             let ambiguous = ty == SqlType::Timestamp && zone != "UTC";
             assert!(
                 ambiguous || back.rejects.is_some() || back.values == result.values,

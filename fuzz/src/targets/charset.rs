@@ -1,4 +1,4 @@
-//! Text in any encoding: the same UTF-8 in whatever pieces it comes, and what encoding_rs makes of the whole.
+//! Text in any encoding: the UTF-8 output does not depend on how the input is split, and matches encoding_rs on the whole input.
 
 use stevedore_decode::charset::Transcoder;
 use stevedore_types::file_format::EncodingErrorMode;
@@ -55,7 +55,7 @@ pub fn check(input: &[u8]) {
         return;
     }
     let (expected, _, damaged) = encoding.decode(data);
-    // Under STRICT what is no text is no UTF-8 either, so that it costs its row.
+    // Under STRICT, invalid input becomes invalid UTF-8, so that its row is rejected.
     assert_eq!(String::from_utf8_lossy(&whole.0), expected);
     assert_eq!(std::str::from_utf8(&whole.0).is_err(), strict && damaged);
 }

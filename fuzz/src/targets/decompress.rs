@@ -1,5 +1,5 @@
-//! Compressed streams: the same output in whatever pieces they come, within the limits; what our own
-//! encoders wrote comes back.
+//! Compressed streams: the output does not depend on how the input is split and stays within the limits. The output of our own
+//! encoders round-trips.
 
 use std::io::{Cursor, Write};
 
@@ -19,7 +19,7 @@ const CODECS: [Compression; 8] = [
 ];
 const LIMITS: DecompressLimits = DecompressLimits { max_output_bytes: 1 << 20, max_ratio: 1000 };
 
-/// The output, and the failure without the offset at which it showed.
+/// Returns the output and whether decompression failed, regardless of the offset of the failure.
 fn decompress(codec: Compression, input: &[u8], piece: usize) -> (Vec<u8>, bool) {
     let mut output = Vec::new();
     let Ok(mut decompressor) = Decompressor::new(codec, LIMITS) else { return (output, true) };
@@ -75,7 +75,7 @@ pub fn check(input: &[u8]) {
     if choice & 8 == 0 {
         let whole = decompress(codec, data, data.len().max(1));
         let pieces = decompress(codec, data, piece);
-        // The library for Brotli notices damage at the end of a stream or not, depending on the pieces.
+        // Whether the Brotli library detects corruption at the end of a stream depends on how the input is split.
         let alike = codec != Compression::Brotli;
         assert!(!alike || pieces.1 == whole.1);
         if !whole.1 && !pieces.1 {

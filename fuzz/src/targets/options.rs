@@ -1,4 +1,4 @@
-//! File format options: any names and values are answered, and a format's text gives the format again.
+//! File format options: any names and values yield a result or an error, and a format round-trips through its text form.
 
 use arbitrary::Unstructured;
 use stevedore_sql::Statement;
@@ -18,7 +18,7 @@ const KINDS: [FormatKind; 9] = [
     FormatKind::ArrowStream,
 ];
 
-/// The names of all options, and some that are none.
+/// All option names, plus some invalid ones.
 fn names() -> Vec<&'static str> {
     let all = KINDS.iter().flat_map(|kind| FileFormat::allowed_options(*kind)).copied();
     let mut names: Vec<&str> = all.chain(["TYPE", "other"]).collect();

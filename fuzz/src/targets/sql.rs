@@ -1,4 +1,4 @@
-//! Statements: any text is answered.
+//! SQL statements: any text yields a result or an error.
 
 use stevedore_sql::script::{completeness, split_script};
 

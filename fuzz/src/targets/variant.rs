@@ -1,4 +1,4 @@
-//! JSON: what is JSON to another parser is JSON to us and means the same; its canonical form is canonical.
+//! JSON: we accept what another parser accepts, with the same meaning, and canonicalization is idempotent.
 
 use arrow::array::{Array, StringArray};
 use serde_json::Value;
@@ -7,7 +7,7 @@ use stevedore_decode::variant::{MAX_NESTING, PathStep, canonical_into, compare, 
 
 /// Checks one input.
 pub fn check(input: &[u8]) {
-    // The scanners are lenient: they see text that nobody checked.
+    // The scanners must be lenient, because they run on unvalidated text.
     let lossy = String::from_utf8_lossy(input);
     let _ = elements(&lossy).count();
     let _ = members(&lossy).count();
@@ -24,14 +24,14 @@ pub fn check(input: &[u8]) {
     let theirs = serde_json::from_str::<Value>(text);
     if let Err(error) = ours {
         assert!(canonical.is_empty());
-        // They count nesting otherwise, by one.
+        // The other parser's nesting limit differs by one.
         assert!(theirs.is_err() || error.reason.contains("nest"), "{text:?}: {error}");
         return;
     }
     let mut again = String::new();
     assert!(canonical_into(&canonical, MAX_NESTING, &mut again).is_ok());
     assert_eq!(again, canonical);
-    // They refuse numbers beyond a double, and lone surrogates.
+    // The other parser rejects lone surrogates and numbers outside the range of a double.
     if let Ok(theirs) = theirs {
         assert_eq!(serde_json::from_str::<Value>(&canonical).ok(), Some(theirs), "{text:?}");
     }

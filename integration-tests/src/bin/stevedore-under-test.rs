@@ -1,5 +1,5 @@
-//! `stevedore` as the tests start it: the same command line, built together with the tests, so that a
-//! test never runs an older binary than the sources it stands for.
+//! The `stevedore` binary that the tests start. It has the same command line but is built with the tests, so a test never runs
+//! a stale binary.
 
 use std::io::Write;
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! Accounts as their users meet them: every door wants a sign-in from the first user on, and each does and sees what he may.
+//! Accounts from the user's side: once the first user exists, every endpoint requires authentication, and users can do and see
+//! only what they are allowed to.
 
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ fn has_csv_file(path: &std::path::Path) -> bool {
     }
 }
 
-/// An instance whose administrator is ada, and ada.
+/// Returns an instance whose administrator is ada, and a client signed in as ada.
 pub(super) async fn with_ada() -> (TestInstance, Client) {
     let instance = TestInstance::start().await;
     let anybody = instance.client().await;
@@ -71,7 +72,7 @@ async fn from_the_first_user_on_every_door_wants_a_sign_in() {
     rows(&anybody, &format!("CREATE USER ada IDENTIFIED BY '{ADA}' WITH DEFAULT_ROLE = 'account_admin'"))
         .await;
 
-    // Every service of the client port, but the questions that show no data.
+    // Every service on the client port requires authentication, except calls that reveal no data.
     let wants_sign_in = |error: Error| assert_eq!(error.kind(), ErrorKind::Unauthenticated, "{error}");
     wants_sign_in(refused(&anybody, "SELECT 1").await);
     let of = |status: tonic::Status| error_of_status(&status);
@@ -88,7 +89,7 @@ async fn from_the_first_user_on_every_door_wants_a_sign_in() {
         assert_eq!(reqwest::get(page(path)).await.unwrap().status(), 200, "{path}");
     }
 
-    // The protocol's own handshake, and the password with each call.
+    // Both the protocol's handshake and a password on each call work.
     let mut driver = FlightSqlServiceClient::new(channel.clone());
     let wrong = driver.handshake("ada", "a wrong password").await.unwrap_err().to_string();
     assert!(wrong.contains("no user 'ada' with this password"), "{wrong}");
@@ -102,7 +103,7 @@ async fn from_the_first_user_on_every_door_wants_a_sign_in() {
     each_time.set_header("authorization", format!("Basic {basic}"));
     each_time.execute("SELECT * FROM t".into(), None).await.unwrap();
 
-    // A token ends with its session, wherever it is shown again; others go on.
+    // A token becomes invalid everywhere when its session ends. Other sessions continue.
     let token = driver.token().unwrap().clone();
     let other = signed_in(instance.url(), "ada", ADA).await;
     other.close().await;
@@ -147,20 +148,20 @@ async fn each_does_and_sees_what_was_granted() {
     assert!(error.to_string().contains("user 'bob' has no DELETE on table 'shop.orders'"), "{error}");
     assert!(error.position().is_some(), "{error}");
 
-    // What one may not touch is not there.
+    // An object without privileges appears not to exist.
     let nothing = refused(&eve, "SELECT * FROM shop.orders").await.to_string();
     assert_eq!(nothing.replace("shop", "nope"), refused(&eve, "SELECT * FROM nope.orders").await.to_string());
     rows(&eve, "DROP TABLE IF EXISTS shop.orders").await;
     let tables = "SELECT name FROM system.tables ORDER BY name";
     assert_eq!(rows(&ada, tables).await, ["orders", "wages"]);
-    // CREATE on the database is a privilege on its tables too; none of theirs.
+    // CREATE on a database grants no privilege on its tables.
     assert_eq!(rows(&bob, tables).await, ["orders"]);
     assert!(rows(&eve, tables).await.is_empty());
     assert_eq!(rows(&eve, "SHOW DATABASES").await, ["default", "information_schema", "system"]);
     assert!(rows(&bob, "SHOW STAGES").await.is_empty());
     assert!(rows(&eve, "SELECT * FROM system.members").await.is_empty());
 
-    // What one creates is one's own, by a job too.
+    // Users own what they create, also through a job.
     rows(&bob, "CREATE TABLE shop.mine AS SELECT * FROM shop.orders").await;
     rows(&bob, "DELETE FROM shop.mine WHERE id = 1").await;
     rows(&bob, "GRANT SELECT ON shop.mine TO eve").await;
@@ -172,7 +173,7 @@ async fn each_does_and_sees_what_was_granted() {
         "{grants:?}"
     );
 
-    // Jobs are seen by who asked for them.
+    // Jobs are visible to the user who submitted them.
     let list = |client: Client| async move {
         let listed = client.jobs().list_jobs(v1::ListJobsRequest::default()).await.unwrap().into_inner().jobs;
         listed.into_iter().map(|job| job.job_id).collect::<Vec<_>>()
@@ -210,7 +211,7 @@ async fn each_does_and_sees_what_was_granted() {
     let (killed, ()) = tokio::time::timeout(super::TIMEOUT, both).await.unwrap();
     assert_eq!(killed.kind(), ErrorKind::Cancelled, "{killed}");
 
-    // A load that may bring columns changes the table.
+    // A load that may add columns counts as altering the table.
     for sql in [
         "CREATE TABLE shop.growing (id BIGINT) ENABLE_SCHEMA_EVOLUTION = true",
         "COPY INTO @landing FROM (SELECT 1 AS id, 2 AS more) FILE_FORMAT = (TYPE = NDJSON)",
@@ -226,12 +227,12 @@ async fn each_does_and_sees_what_was_granted() {
     rows(&bob, load).await;
     assert_eq!(rows(&ada, "SELECT * FROM shop.growing").await, ["1 | 2"]);
 
-    // A ticket is its user's, and so is a transaction.
+    // Tickets and transactions belong to their user.
     let statement = bob.prepare("SELECT * FROM shop.orders").await.unwrap();
     let Err(error) = eve.run(&statement).await else { panic!("a ticket serves others") };
     assert!(error.to_string().contains("belongs to another user"), "{error}");
 
-    // Nobody helps himself, and the last administrator stays.
+    // Users cannot grant themselves privileges, and the last administrator cannot be removed.
     for (client, sql, text) in [
         (&bob, "GRANT ROLE account_admin TO bob", "has no GRANT"),
         (&bob, "ALTER USER ada IDENTIFIED BY 'a new password'", "only an administrator"),
@@ -250,7 +251,7 @@ async fn each_does_and_sees_what_was_granted() {
     rows(&ada, "DROP USER bob").await;
     assert_eq!(refused(&bob, "SELECT 1").await.kind(), ErrorKind::Unauthenticated);
 
-    // A user's files go with her, and the next one of the name does not read her records.
+    // A user's files are deleted with the user, and a new user of the same name cannot read the old audit records.
     let unloads = "SELECT count(*) FROM system.audit_log WHERE statement LIKE 'COPY INTO @~%'";
     let warehouse = instance.data().join("warehouse");
     for sql in ["CREATE OR REPLACE USER eve IDENTIFIED BY 'the password of eve'", "DROP USER eve"] {
@@ -266,7 +267,7 @@ async fn each_does_and_sees_what_was_granted() {
     instance.stop().await;
 }
 
-/// The runs of tasks by name, once so many have ended.
+/// Waits until `count` task runs have ended, and returns them ordered by task name.
 async fn ended_runs(client: &Client, count: usize) -> Vec<String> {
     let runs = "SELECT name, state, exception_text FROM system.task_history WHERE completed_time IS NOT NULL ORDER BY name";
     let start = std::time::Instant::now();
@@ -280,7 +281,7 @@ async fn ended_runs(client: &Client, count: usize) -> Vec<String> {
     }
 }
 
-/// Passes a connection that was kept waiting on to a server, and all later ones.
+/// Forwards a waiting connection, and all later ones, to a server.
 async fn open_gate(gate: TcpListener, mut waiting: TcpStream, server: String) {
     loop {
         let mut behind = TcpStream::connect(server.trim_start_matches("http://")).await.unwrap();
@@ -305,7 +306,7 @@ async fn a_task_may_do_what_its_owner_may() {
     let bob = signed_in(instance.url(), "bob", "the password of bob").await;
     rows(&bob, "CREATE TASK good AS INSERT INTO t VALUES (1)").await;
     rows(&bob, "CREATE TASK bad AS INSERT INTO hidden VALUES (1)").await;
-    // Whoever runs it, it is the owner's.
+    // A task runs with its owner's privileges, no matter who starts it.
     for task in ["good", "bad"] {
         rows(&ada, &format!("EXECUTE TASK {task}")).await;
     }
@@ -313,7 +314,8 @@ async fn a_task_may_do_what_its_owner_may() {
     assert!(found[0].starts_with("bad | FAILED | table 'default.hidden' does not exist"), "{found:?}");
     assert_eq!(found[1], "good | SUCCEEDED | NULL");
 
-    // While a run waits for its file, its owner cannot be dropped. A role of the owner can: the next statement lacks it.
+    // While a run waits for its file, its owner cannot be dropped. One of the owner's roles can be, and the next statement runs
+    // without it.
     for sql in ["CREATE ROLE extra", "GRANT INSERT ON hidden TO ROLE extra", "GRANT ROLE extra TO ROLE etl"] {
         rows(&ada, sql).await;
     }
@@ -360,7 +362,7 @@ async fn a_cluster_with_a_first_password_is_never_open_and_all_coordinators_know
     driver.handshake("admin", "the first password").await.unwrap();
     super::query(&mut driver, "CREATE TABLE t AS SELECT 1 AS a").await;
     for i in 1..cluster.coordinators() {
-        // Followers ask the leader for its workers, in their own name.
+        // Followers ask the leader for its workers using their own identity.
         let mut elsewhere = self::driver(cluster.url(i)).await;
         elsewhere.set_token(driver.token().unwrap().clone());
         assert_eq!(super::query(&mut elsewhere, "SELECT * FROM t").await, [["1"]]);
@@ -409,13 +411,13 @@ async fn users_of_an_issuer_sign_in_with_its_tokens() {
         async move { shown.await.map(drop).unwrap_err().to_string() }
     };
 
-    // Who exists at the issuer only is told what to do.
+    // A user who exists only at the issuer gets an error that explains the fix.
     let way_out = "CREATE USER 'Ada@example.com' IDENTIFIED WITH jwt";
     let unknown = refusal(good.clone()).await;
     assert!(unknown.contains(way_out), "{unknown}");
     rows(&admin, way_out).await;
 
-    // Groups give roles while the session lasts, and what is made belongs to the role that is current.
+    // Groups grant roles for the duration of the session, and new objects belong to the current role.
     let with_group = shown(&good).await.unwrap();
     assert_eq!(rows(&with_group, "SELECT * FROM t").await, ["1"]);
     let without_group = shown(&token(600, "stevedore", &["/others"])).await.unwrap();
@@ -425,12 +427,12 @@ async fn users_of_an_issuer_sign_in_with_its_tokens() {
     let error = refused(&with_group, "ALTER USER USER() IDENTIFIED BY 'a password'").await.to_string();
     assert!(error.contains("only an administrator"), "{error}");
 
-    // As bearer, with each call.
+    // As a bearer token on each call.
     let mut driver = driver(url).await;
     driver.set_header("authorization", format!("Bearer {good}"));
     assert_eq!(super::query(&mut driver, "SELECT * FROM t").await, [["1"]]);
 
-    // A session ends with the token that it began with. Clocks may differ by half a minute.
+    // A session ends when the token that opened it expires. Clocks may differ by half a minute.
     let short = shown(&token(-27, "stevedore", &[])).await.unwrap();
     for (token, text) in [
         (token(-60, "stevedore", &[]), "the token has expired"),
@@ -441,7 +443,7 @@ async fn users_of_an_issuer_sign_in_with_its_tokens() {
         assert!(error.contains(text), "{text}: {error}");
     }
 
-    // The issuer signs with another key, and then it is away.
+    // The issuer rotates its key, and then becomes unavailable.
     issuer.change_key();
     let newer = token(600, "stevedore", &["/data/analysts"]);
     let start = std::time::Instant::now();

@@ -1,4 +1,4 @@
-//! Access tokens as programs use them, and `stevedore login`, which keeps one.
+//! Access tokens as programs use them, and `stevedore login`, which stores one.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::accounts::{ADA, driver, refused, rows, secret, signed_in, with_ada};
 
 const BOB: &str = "the password of bob";
 
-/// The text of a new token of whoever asks.
+/// Creates a token for the client's user and returns its text.
 async fn new_token(client: &Client, sql: &str) -> String {
     let made = rows(client, sql).await;
     assert_eq!(made.len(), 1, "{made:?}");
@@ -27,7 +27,7 @@ async fn with_token(url: &str, token: &str) -> stevedore_types::Result<Client> {
     Client::connect(url).await.unwrap().sign_in_with_token(&secret(token)).await
 }
 
-/// Why a token is not taken.
+/// Returns the error with which a token is rejected.
 async fn why_not(url: &str, token: &str) -> String {
     match with_token(url, token).await {
         Err(error) => {
@@ -53,7 +53,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
     let token = new_token(&bob, "CREATE TOKEN etl WITH COMMENT = 'nightly'").await;
     assert!(rows(&bob, "CREATE TOKEN IF NOT EXISTS etl").await.is_empty());
 
-    // Alone with each call, as the password of each call, and at the beginning of a session.
+    // A token works as a bearer token, as the password on each call, and for opening a session.
     let channel = Endpoint::from_shared(url.to_owned()).unwrap().connect().await.unwrap();
     let basic = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, format!("bob:{token}"));
     for shown in [format!("Bearer {token}"), format!("Basic {basic}")] {
@@ -67,7 +67,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
     let program = with_token(url, &token).await.unwrap();
     program.jobs().list_jobs(v1::ListJobsRequest::default()).await.unwrap();
 
-    // A program does what its user may, but for what he signs in with.
+    // A token has its user's privileges, except for managing the user's credentials.
     for (sql, why) in [
         ("CREATE TOKEN more", "an access token cannot make tokens"),
         ("ALTER USER USER() IDENTIFIED BY 'a new password'", "cannot change the password"),
@@ -81,7 +81,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
     assert!(rows(&program, tokens).await[0].starts_with("etl | bob | ACTIVE | "));
     assert_eq!(rows(&ada, tokens).await.len(), 1);
 
-    // Passwords come and go; a user who is disabled has no program that works.
+    // Tokens survive a password change, but do not work while the user is disabled.
     rows(&ada, "ALTER USER bob IDENTIFIED BY 'another password'").await;
     rows(&program, "SELECT 1").await;
     rows(&ada, "ALTER USER bob WITH DISABLED = TRUE").await;
@@ -89,7 +89,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
     rows(&ada, "ALTER USER bob WITH DISABLED = FALSE").await;
     rows(&program, "SELECT 1").await;
 
-    // Another one of the name does not let the old one in again.
+    // A new token of the same name does not make the old one valid again.
     rows(&ada, "DROP TOKEN etl FOR USER bob").await;
     assert_eq!(refused(&program, "SELECT 1").await.kind(), ErrorKind::Unauthenticated);
     let bob = signed_in(url, "bob", "another password").await;
@@ -102,7 +102,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
     let as_ada = Client::connect(url).await.unwrap().sign_in("ada", &secret(&newest)).await;
     assert!(as_ada.unwrap_err().to_string().contains("that of user 'bob', not of the one named"));
 
-    // Whoever guesses waits, and whoever knows does not.
+    // Wrong tokens are throttled; a valid token is not.
     let guess = |i: usize| format!("stevedore_token_1_{i:064}");
     let mut told = String::new();
     for i in 0..8 {
@@ -121,7 +121,7 @@ async fn a_client_whose_session_has_ended_signs_in_again_and_says_so() {
     rows(&ada, "CREATE DATABASE shop").await;
     rows(&ada, "USE shop").await;
     ada.close().await;
-    // What follows would be done in another database.
+    // The next statement would run in a different database.
     let error = refused(&ada, "CREATE TABLE t (a INT)").await;
     assert!(error.to_string().contains("signed in again") && error.to_string().contains("USE"), "{error}");
     rows(&ada, "CREATE TABLE shop.t (a INT)").await;
@@ -136,7 +136,7 @@ async fn files_of_a_user_are_not_those_of_the_next_of_his_name() {
     rows(&anybody, unload).await;
     rows(&anybody, &format!("CREATE USER root IDENTIFIED BY '{ADA}' WITH DEFAULT_ROLE = 'account_admin'"))
         .await;
-    // What was there before there were users is found under the name.
+    // Objects created before there were users are available to the user of this name.
     let root = signed_in(instance.url(), "root", ADA).await;
     assert_eq!(rows(&root, "LIST @~").await.len(), 1);
     for _ in 0..2 {
@@ -149,7 +149,7 @@ async fn files_of_a_user_are_not_those_of_the_next_of_his_name() {
     instance.stop().await;
 }
 
-/// A command of somebody whose home is this folder. Answers what it printed, and whether it succeeded.
+/// Runs a command with `home` as the home directory. Returns whether it succeeded, and its output.
 async fn stevedore(home: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
     let mut command = Command::new(server::binary());
     command.args(arguments).env_clear().env("HOME", home).env("USER", "somebody").stdin(Stdio::null());
@@ -177,7 +177,7 @@ async fn a_login_is_kept_for_the_commands_that_follow_and_a_logout_ends_it() {
     assert!(text.contains("stevedore_token_") && !text.contains(ADA), "{text}");
     let (done, said) = run(&["sql", "-e", "SHOW TOKENS", "--format", "csv"], &[]).await;
     assert!(done && said.contains("somebody@"), "{said}");
-    // A server that is named gets no token that is not for it.
+    // An explicitly specified server never receives a token that is meant for another.
     let (done, said) = run(&["sql", "-e", "SELECT 1"], &address).await;
     assert!(!done && said.contains("nobody has signed in"), "{said}");
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();

@@ -1,4 +1,4 @@
-//! Views where scripts do not reach: whose rights they read with, how drivers list them, how many may rest on each other.
+//! Aspects of views that scripts cannot test: whose privileges they use, how drivers list them, and how deeply they may nest.
 
 use arrow_flight::sql::CommandGetTables;
 use stevedore_integration_tests::instance::TestInstance;

@@ -1,4 +1,4 @@
-//! Statements that change rows of several data files, and what streams tell of them.
+//! Statements that change rows in several data files, and how streams report them.
 
 use stevedore::client::Client;
 use stevedore_integration_tests::instance::TestInstance;
@@ -14,7 +14,7 @@ async fn six_files(client: &Client, name: &str) {
     }
 }
 
-/// A source that comes out differently each time it is read would be another one for each slice.
+/// If each slice evaluated a non-deterministic source separately, each would see different rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_comes_by_chance_is_one_source_for_all_files_of_the_target() {
     // Each data file is a slice.
@@ -48,7 +48,7 @@ async fn a_source_that_comes_by_chance_is_one_source_for_all_files_of_the_target
     run(&client, "DELETE FROM t WHERE a IN (SELECT value FROM range(600) ORDER BY random() LIMIT 1)").await;
     assert_eq!(rows().await, [["599"]]);
 
-    // All slices have one time, and each row a value of its own.
+    // All slices use the same current time, and each row gets its own UUID.
     six_files(&client, "own").await;
     run(&client, "UPDATE own SET at = now(), day = current_date(), b = uuid()").await;
     assert_eq!(
@@ -83,7 +83,7 @@ async fn explain_says_which_files_would_be_looked_at_and_changes_nothing() {
         run(&client, "SELECT count(*), sum(CASE WHEN b = 'x' THEN 1 ELSE 0 END) FROM own").await,
         [["54", "0"]]
     );
-    // It consumes nothing either, and fails where the statement would.
+    // EXPLAIN does not consume a stream either, and fails if the statement would.
     run(&client, "CREATE STREAM changed ON TABLE own").await;
     run(&client, "INSERT INTO own (a) VALUES (77)").await;
     let merge = "MERGE INTO own USING changed ON own.a = changed.a WHEN MATCHED THEN UPDATE SET b = 'seen'";
@@ -94,7 +94,7 @@ async fn explain_says_which_files_would_be_looked_at_and_changes_nothing() {
     instance.stop().await;
 }
 
-/// What a stream compares takes a bit a row: a table of the keys that changed would not fit.
+/// A stream's comparison needs one bit per row. A table of the changed keys would not fit in memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_tells_more_changes_than_their_keys_have_memory() {
     let instance = TestInstance::start_with(|config| config.memory_budget = 16 << 20).await;

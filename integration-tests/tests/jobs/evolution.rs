@@ -1,8 +1,8 @@
-//! Loads that bring columns, at the same time as others do or as somebody alters the table.
+//! Loads that add columns, concurrently with other such loads or with ALTER TABLE.
 
 use super::*;
 
-/// An instance whose table `t` takes new columns, and NDJSON files for it that can be held.
+/// An instance whose table `t` has schema evolution enabled, and a server for its NDJSON files that can block reads.
 async fn evolving_table() -> (TestInstance, Client, S3Server) {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
@@ -11,10 +11,10 @@ async fn evolving_table() -> (TestInstance, Client, S3Server) {
     (instance, client, s3)
 }
 
-/// Submits a COPY of the file of a folder, and returns once it is looked into and a slice is held while it reads it.
+/// Submits a COPY of the file in a directory. Returns once the file has been sampled and a slice is blocked reading it.
 async fn held_load(client: &Client, s3: &S3Server, folder: &str, records: &str) -> String {
     files::write(&s3.folder(&format!("bucket/{folder}/a.ndjson")), records);
-    // The first reader looks for columns.
+    // The first read samples the columns.
     s3.hold(Operation::Read, &format!("/bucket/{folder}/"), 1);
     let job = submit(client, &copy(folder), folder).await.job_id;
     s3.wait_until_held(1).await;
@@ -40,7 +40,7 @@ async fn assert_committed(client: &Client, job: &str, rows: u64) {
 async fn two_loads_that_bring_the_same_column_make_one_of_it() {
     let (instance, client, s3) = evolving_table().await;
     let first = held_load(&client, &s3, "a", "{\"id\":1,\"x\":10,\"only_a\":true}\n").await;
-    // The second one is done while the first one waits.
+    // The second load finishes while the first is blocked.
     files::write(&s3.folder("bucket/b/b.ndjson"), "{\"id\":2,\"only_b\":\"b\",\"x\":20}\n");
     run(&client, &copy("b")).await;
     assert_eq!(columns(&client).await, ["id INT", "only_b VARCHAR", "x BIGINT"]);
@@ -52,7 +52,7 @@ async fn two_loads_that_bring_the_same_column_make_one_of_it() {
     instance.stop().await;
 }
 
-/// Each builds on what the other has prepared, which nobody else sees.
+/// Each load builds on the other's uncommitted changes, which are invisible outside the transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_loads_of_one_transaction_at_once_agree_on_their_columns() {
     let (instance, client, s3) = evolving_table().await;
@@ -82,7 +82,7 @@ async fn two_loads_of_one_transaction_at_once_agree_on_their_columns() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_load_that_finds_its_column_with_another_type_loads_into_that_one() {
     let (instance, client, s3) = evolving_table().await;
-    // What it writes before the other one commits is a DOUBLE under an id of its own.
+    // Before the other load commits, this one writes a DOUBLE under its own field id.
     let first =
         held_load(&client, &s3, "a", "{\"id\":1,\"x\":10.0,\"y\":\"a\"}\n{\"id\":3,\"y\":\"c\"}\n").await;
     files::write(&s3.folder("bucket/b/b.ndjson"), "{\"id\":2,\"X\":20}\n");
@@ -121,7 +121,7 @@ async fn a_load_that_does_not_fit_the_column_that_came_first_says_so() {
 async fn columns_that_somebody_adds_during_a_load_are_the_ones_it_loads_into() {
     let (instance, client, s3) = evolving_table().await;
     let job = held_load(&client, &s3, "a", "{\"id\":1,\"x\":10,\"y\":\"a\"}\n").await;
-    // Neither of them takes the field id that the load writes its values under.
+    // Neither statement reuses the field id that the load writes its values under.
     run(&client, "ALTER TABLE t ADD COLUMN theirs INT").await;
     run(&client, "ALTER TABLE t ADD COLUMN X VARCHAR").await;
     run(&client, "INSERT INTO t (id, theirs, x) VALUES (2, 7, 'seven')").await;
@@ -153,7 +153,7 @@ async fn loads_that_all_bring_columns_at_once_load_each_file_once() {
     let (instance, client, s3) = evolving_table().await;
     let mut jobs = Vec::new();
     for load in 0..LOADS {
-        // One name for all, with a type that depends on the load, and one of its own.
+        // Each load adds a shared column, whose type depends on the load, and a column of its own.
         let value = if load % 2 == 0 { "1" } else { "1.0" };
         let records: String = (0..50)
             .map(|row| format!("{{\"id\":{},\"shared\":{value},\"own_{load}\":{row}}}\n", load * 50 + row))

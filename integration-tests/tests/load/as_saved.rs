@@ -1,12 +1,12 @@
-//! Text files as people, spreadsheets and programs save them: without a word about their format they become the table
-//! that a reader sees in them.
+//! Text files as people, spreadsheets and programs save them. With no format options, they must load as the table that a person
+//! would expect.
 
 use stevedore_integration_tests::files;
 use stevedore_integration_tests::instance::TestInstance;
 
 use super::{assert_tidy, load, loaded, rows};
 
-/// A name, its bytes, and the table: columns with their types, then the rows.
+/// A file name, its bytes, and the expected table: columns with their types, then the rows.
 type Case = (&'static str, Vec<u8>, &'static [&'static str]);
 
 fn text(name: &'static str, text: &str, table: &'static [&'static str]) -> Case {
@@ -17,7 +17,7 @@ fn utf16(text: &str) -> Vec<u8> {
     format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
-/// So many records that no sample reaches the last one.
+/// A file with so many records that the last one is beyond any sample.
 fn behind_the_sample(header: &str, record: &str, last: &str) -> Vec<u8> {
     format!("{header}{}{last}", record.repeat(1500)).into_bytes()
 }
@@ -127,7 +127,7 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-/// What differs from the table that a case has.
+/// Loads a case and returns how the result differs from the expected table.
 async fn difference(instance: &TestInstance, place: usize, (name, bytes, expected): Case) -> Option<String> {
     let client = instance.client().await;
     let path = instance.files().join(format!("{place}/{name}"));
@@ -189,7 +189,7 @@ async fn values_behind_the_sample_stay_what_they_are() {
         assert_eq!(rows(&client, &format!("SELECT * FROM {table} WHERE {last}")).await, [expected]);
         assert_eq!(rows(&client, &format!("SELECT count(*) FROM {table}")).await, ["1501"]);
     }
-    // Into a table of the user's types nothing is changed either.
+    // Values are not altered when the user chose the table's types either.
     rows(&client, "CREATE TABLE whole (price BIGINT, zip BIGINT)").await;
     let path = instance.files().join("a.csv").display().to_string();
     let error = loaded(&client, &load(&path, "whole")).await.unwrap_err().to_string();
@@ -208,7 +208,7 @@ async fn each_header_says_where_the_columns_of_its_file_go() {
         rows(&client, "SELECT id, first_name, last_name, email FROM people ORDER BY id").await,
         ["1 | Ada | Lovelace | NULL", "2 | Grace | Hopper | NULL", "3 | Edsger | Dijkstra | e@x.org"]
     );
-    // A quote within a quoted field is written twice: where it is not, the row is an error.
+    // A quote inside a quoted field must be doubled; otherwise the row is an error.
     files::write(&folder.join("inner.csv"), "id,title,city\n1,\"The \"Big\" Apple\",NYC\n2,\"ok\",Ulm\n");
     let inner = load(&folder.join("inner.csv").display().to_string(), "inner_quotes");
     let error = loaded(&client, &inner).await.unwrap_err().to_string();

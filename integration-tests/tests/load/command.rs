@@ -1,4 +1,4 @@
-//! `stevedore load` as it is typed: a process with a folder, an environment, pipes and signals of its own.
+//! `stevedore load` as a real process, with its own working directory, environment, pipes and signals.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -13,7 +13,7 @@ use stevedore_integration_tests::server::{self, Process};
 
 use super::{assert_tidy, rows};
 
-/// What a command has come to.
+/// The result of a command.
 #[derive(Debug)]
 struct Ran {
     code: Option<i32>,
@@ -22,20 +22,20 @@ struct Ran {
 }
 
 impl Ran {
-    /// What it printed, of one that succeeded.
+    /// The output of a command that must have succeeded.
     fn said(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
         self.out + &self.err
     }
 
-    /// The error, of one that failed.
+    /// The error of a command that must have failed.
     fn failed(self) -> String {
         assert_eq!(self.code, Some(1), "{self:?}");
         self.err
     }
 }
 
-/// `stevedore load <arguments>` in a folder, against a server.
+/// `stevedore load <arguments>` in a directory, against a server.
 fn command(address: &str, folder: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(server::binary());
     command
@@ -84,11 +84,11 @@ async fn a_file_that_the_server_may_not_read_is_sent_and_loaded_once() {
     files::write(&home.join("my.csv"), "id,name\n1,Ada\n2,Bob\n");
     let said = load(&instance, home, &["my.csv", "--into", "t"]).await.said();
     assert!(said.contains("loaded 2 rows from 1 file into t") && said.contains(" my.csv "), "{said}");
-    // From wherever it is named, it is the same file.
+    // The file is recognized as the same from any working directory.
     std::fs::create_dir(home.join("sub")).unwrap();
     let said = load(&instance, &home.join("sub"), &["../my.csv", "--into", "t"]).await.said();
     assert!(said.contains("nothing new") && said.contains("1 file already loaded"), "{said}");
-    // Another content is another file, and the others of a load are not sent again.
+    // Changed content makes a new file. The load's other files are not uploaded again.
     files::write(&home.join("my.csv"), "id,name\n3,Cyd\n");
     files::write(&home.join("new.csv"), "id,name\n4,Dan\n");
     let said = load(&instance, home, &["my.csv", "new.csv", "--into", "t"]).await.said();
@@ -102,14 +102,14 @@ async fn a_file_that_the_server_may_not_read_is_sent_and_loaded_once() {
         rows(&client, "SELECT id, name FROM t ORDER BY id").await,
         ["1 | Ada", "2 | Bob", "3 | Cyd", "4 | Dan"]
     );
-    // Errors call the file as the user does.
+    // Errors use the file name that the user typed.
     files::write(&home.join("bad.csv"), "id,name\nx,Eve\n");
     let error = load(&instance, home, &["bad.csv", "--into", "t"]).await.failed();
     assert!(error.contains("bad.csv") && !error.contains("stevedore-load/"), "{error}");
     files::write(&home.join("other.ndjson"), "{\"id\":1}\n");
     let error = load(&instance, home, &["my.csv", "other.ndjson", "--into", "t"]).await.failed();
     assert!(error.contains("'my.csv' is CSV and 'other.ndjson' is NDJSON"), "{error}");
-    // TRUNCATE forgets what was loaded.
+    // TRUNCATE clears the load history.
     client.query("TRUNCATE TABLE t").await.unwrap();
     load(&instance, home, &["my.csv", "--into", "t"]).await.said();
     assert_eq!(rows(&client, "SELECT id FROM t").await, ["3"]);
@@ -140,7 +140,7 @@ async fn names_are_names_before_they_are_globs() {
     let instance = TestInstance::start().await;
     let client = instance.client().await;
     let outside = tempfile::tempdir().unwrap();
-    // Where the server reads them, and where they are sent.
+    // Both for files that the server reads in place and for uploaded files.
     for (number, folder) in [instance.files(), outside.path()].into_iter().enumerate() {
         let table = format!("t{number}");
         for (row, name) in ["orders [2024].csv", "sales{1}.csv", "a*b?.csv", "[x]/y.csv"].iter().enumerate() {
@@ -208,7 +208,7 @@ async fn a_closed_pipe_never_undoes_a_load() {
     let client = instance.client().await;
     files::write(&instance.files().join("a.csv"), "id,name\n1,Ada\n");
     let mut child = command(instance.url(), instance.files(), &["a.csv", "--into", "t"]).spawn().unwrap();
-    // As `| head` with all that it reads read already.
+    // Close the pipe, as `| head` does when it has read enough.
     drop(child.stdout.take());
     drop(child.stderr.take());
     let code = tokio::task::spawn_blocking(move || child.wait()).await.unwrap().unwrap().code();
@@ -217,7 +217,7 @@ async fn a_closed_pipe_never_undoes_a_load() {
     assert_tidy(&client).await;
 }
 
-/// A load of a bucket whose files cannot be read for now.
+/// Starts a load from a bucket whose reads are blocked.
 async fn held_load(s3: &S3Server, address: &str) -> Child {
     files::write(&s3.root().join("bucket/in/a.ndjson"), "{\"id\":1}\n");
     let client = Client::connect(address).await.unwrap();

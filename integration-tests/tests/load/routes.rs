@@ -7,7 +7,7 @@ use stevedore_integration_tests::instance::TestInstance;
 
 use super::{load, loaded, rows};
 
-/// A server on a data folder that outlives it, which may read `allowed` in place.
+/// Starts a server with a persistent data directory. It may read `allowed` in place.
 async fn start(root: &Path, allowed: &[PathBuf]) -> TestInstance {
     TestInstance::start_with(|config| {
         config.data_dir = root.join("data");

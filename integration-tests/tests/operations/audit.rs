@@ -1,4 +1,4 @@
-//! The audit log of a cluster: each coordinator writes its own, any of them shows all.
+//! The audit log of a cluster: each coordinator writes its own records, and any coordinator can show all of them.
 
 use std::time::Instant;
 
@@ -37,13 +37,13 @@ async fn any_coordinator_tells_who_did_what_and_which_records_are_missing() {
     rows(&admin, &format!("CREATE USER bob IDENTIFIED BY '{BOB}'")).await;
     rows(&admin, "CREATE TABLE wages AS SELECT 1 AS a").await;
 
-    // At another coordinator, somebody tries.
+    // A failed sign-in at another coordinator.
     assert!(sign_in(cluster.url(1), "bob", "a wrong password").await.is_err());
     let bob = sign_in(cluster.url(1), "bob", BOB).await.unwrap();
     assert!(bob.query("SELECT a FROM wages").await.is_err());
     assert!(bob.query("DROP USER admin").await.is_err());
 
-    // At the third one everything is seen by who looks after the cluster, and by others what is theirs.
+    // At the third coordinator, an administrator sees all records, and other users see their own.
     let of_bob = "SELECT coordinator, action, objects, outcome, error FROM system.audit_log \
                   WHERE \"user\" = 'bob' AND action <> 'SELECT' OR objects LIKE '%wages' ORDER BY time, action DESC";
     let seen = rows(&cluster.client(2).await, of_bob).await;
@@ -57,7 +57,7 @@ async fn any_coordinator_tells_who_did_what_and_which_records_are_missing() {
             "coordinator-2 | DROP USER | user admin | refused | permission_denied",
         ]
     );
-    // What he was told is not there is not there in his records either.
+    // A table that was reported to the user as missing is also shown as missing in the user's own records.
     let seen = rows(&sign_in(cluster.url(2), "bob", BOB).await.unwrap(), of_bob).await;
     assert_eq!(seen.len(), 5, "{seen:?}");
     assert_eq!(seen[2], "coordinator-2 | SELECT | table default.wages | failed | not_found");
@@ -72,7 +72,7 @@ async fn any_coordinator_tells_who_did_what_and_which_records_are_missing() {
     }
     assert!(lines > 5);
 
-    // No process logs a password, even one that was typed as the name, nor a token.
+    // No process logs a token or a password, even one typed as the user name.
     assert!(sign_in(cluster.url(1), BOB, "bob").await.is_err());
     let made = rows(&bob, "CREATE TOKEN etl").await;
     let token = made[0].split(" | ").nth(2).unwrap();
@@ -87,13 +87,13 @@ async fn any_coordinator_tells_who_did_what_and_which_records_are_missing() {
         }
     }
 
-    // One that is away is named, and the query does not hang.
+    // An unreachable coordinator is reported, and the query does not hang.
     let admin = cluster.client(2).await;
     cluster.kill_coordinator(1);
     let missing = "SELECT coordinator, error FROM system.audit_log WHERE outcome = 'missing'";
     let start = Instant::now();
     loop {
-        // Until another one leads, if it was the leader.
+        // If it was the leader, retry until another one is elected.
         if let Ok(found) = tokio::time::timeout(TIMEOUT, admin.query(missing)).await.expect("the query ends")
         {
             assert_eq!(show::lines(&found), ["coordinator-2 | unavailable"]);

@@ -1,4 +1,4 @@
-//! Servers with TLS, as their users and their operators meet them.
+//! Servers with TLS, from the side of users and operators.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -58,7 +58,7 @@ impl Server {
         Some((answer.status().as_u16(), answer.text().await.ok()?))
     }
 
-    /// The rest of the line in which it prints this, once it has.
+    /// Waits until the server prints `words`, and returns the rest of that line.
     async fn printed_after(&self, words: &str) -> String {
         let start = Instant::now();
         loop {
@@ -71,7 +71,7 @@ impl Server {
         }
     }
 
-    /// `stevedore sql`; `ca` is a file among the certificates.
+    /// Runs `stevedore sql`. `ca` names a file in the certificate directory.
     async fn ask(&self, scheme: &str, ca: Option<&str>, password: Option<&str>) -> Output {
         let address = format!("{scheme}localhost:{}", self.client_port);
         let mut command = Command::new(server::binary());
@@ -100,7 +100,7 @@ fn text(path: &Path) -> &str {
 #[ignore = "slow"]
 async fn a_server_with_a_certificate_takes_tls_only_and_says_so() {
     let server = Server::start(tempfile::tempdir().unwrap()).await;
-    // It is new and others can reach it, so it is never open.
+    // A new server that is reachable from other hosts always requires authentication.
     let error = server.error("grpc+tls://", Some("ca.crt")).await;
     assert!(error.contains("nobody has signed in"), "{error}");
     let password = server.printed_after("shown only this once: ").await;
@@ -117,7 +117,7 @@ async fn a_server_with_a_certificate_takes_tls_only_and_says_so() {
     let (status, answer) = server.get("http", "/ready").await.unwrap();
     assert_eq!((status, answer.as_str()), (400, "this port takes TLS only: write https://...\n"));
 
-    // A broken pair is told, and the one before stays until there is a better one.
+    // An invalid certificate and key pair is reported, and the previous pair stays in use until a valid one appears.
     let certificates = server.root.path().join("certs");
     std::fs::write(certificates.join("here/tls.key"), "no key").unwrap();
     server.until_metrics_say("stevedore_certificate_refused", " 1").await;
@@ -155,9 +155,9 @@ impl Server {
     }
 }
 
-/// A client that puts numbers into a table, one after the other, each under a key of its own. It prefers TLS.
+/// A client that inserts consecutive numbers into a table, each with its own idempotency key. It prefers TLS.
 struct Writer {
-    /// Of all coordinators, without schemes.
+    /// The addresses of all coordinators, without schemes.
     hosts: Vec<String>,
     ca: PathBuf,
     written: AtomicUsize,
@@ -220,7 +220,7 @@ impl Writer {
         }
     }
 
-    /// Waits until it has written something that it began from now on.
+    /// Waits until a write that started after this call has completed.
     async fn goes_on(&self) {
         let wanted = self.written.load(Ordering::Relaxed) + 2;
         wait::until("the client writes again", || async { self.written.load(Ordering::Relaxed) >= wanted })
@@ -239,7 +239,7 @@ async fn a_cluster_goes_to_tls_process_by_process_while_it_works() {
         let writer = writer.clone();
         async move { writer.write().await }
     });
-    // First all processes take and prefer TLS, then they take nothing else.
+    // First all processes accept and prefer TLS, then they require it.
     for is_optional in [true, false] {
         cluster.secure(is_optional);
         for i in 0..cluster.coordinators() {
@@ -261,12 +261,12 @@ async fn a_cluster_goes_to_tls_process_by_process_while_it_works() {
         assert_eq!(rows, [[written.to_string(), (0..written).sum::<usize>().to_string()]]);
     }
 
-    // Whoever has no certificate of the cluster is told nothing.
+    // A caller without a cluster certificate gets no information.
     let plain = cluster.cluster_url(0).to_owned();
     let mut stranger = WorkerServiceClient::connect(plain).await.unwrap();
     let refused = stranger.session(futures::stream::pending()).await.unwrap_err();
     assert!(refused.message().contains("calls with TLS only"), "{refused}");
-    // Nor is a worker let in where coordinators speak to each other.
+    // A worker's certificate is not accepted for calls between coordinators either.
     let as_worker = cluster.certificates().join("worker-1");
     let files = CertificateFiles {
         certificate: as_worker.join("tls.crt"),
@@ -281,7 +281,7 @@ async fn a_cluster_goes_to_tls_process_by_process_while_it_works() {
     let refused = refused.unwrap_err();
     assert!(refused.message().contains("stevedore://test/coordinator"), "{refused}");
 
-    // A revoked worker loses its session, although that began with an earlier certificate. The other one goes on.
+    // A revoked worker loses its session, even though the session began with an earlier certificate. The other worker continues.
     certs::make(&cluster.certificates(), &[], &["worker-1".to_owned()]);
     for (name, is_known) in [("worker-9", false), ("worker-1", true)] {
         let mut command = Command::new(server::binary());

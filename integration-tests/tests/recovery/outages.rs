@@ -81,7 +81,7 @@ async fn denied_access_ends_no_coordinator_and_the_failed_backup_is_reported() {
         );
     }
 
-    // Nor does one end that starts with an empty disk and has to ask the warehouse for its cluster.
+    // A coordinator that starts with an empty disk and must find its cluster in the warehouse does not exit either.
     site.cluster.kill_all();
     site.cluster.lose_coordinator(0);
     site.cluster.restart_coordinator(0);

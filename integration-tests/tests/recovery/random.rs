@@ -1,6 +1,6 @@
-//! Random loads, consumptions, failed commits and store faults, with a backup at a random moment and a task running beside
-//! them; then a total loss and a restore, twice over. `STEVEDORE_SEED` changes the choices, and
-//! `STEVEDORE_RESTORES` their number.
+//! Runs random loads, stream consumptions, failed commits and store faults alongside a task, with a backup at a random moment.
+//! A total loss and a restore follow, and the cycle runs twice. `STEVEDORE_SEED` changes the choices, and `STEVEDORE_RESTORES`
+//! the number of restores.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use super::{BROKEN, COPY, ROWS, Site};
 const STEPS: usize = 14;
 const FEED: &str = "INSERT INTO dst_manual SELECT file, row FROM s_manual";
 
-/// What the statements' results promise.
+/// The expected state, according to the statements' results.
 #[derive(Default)]
 struct Model {
     /// Files whose rows were consumed from `s_manual` without reaching `dst_manual`.
@@ -101,7 +101,7 @@ async fn every_row_appears_once_after_each_restore() {
     let when = "WHEN (SELECT count(*) FROM s_task) > 0";
     site.run(&format!("CREATE TASK feed SCHEDULE = 1 SECOND {when} AS {feed}; ALTER TASK feed RESUME")).await;
     for round in 0..number("STEVEDORE_RESTORES", 2) {
-        // A later round may make none, and restore the same backup again.
+        // A later round may take no backup, and restore the same backup again.
         let backup_at = random.random_range(0..if round == 0 { STEPS } else { 2 * STEPS });
         for number in 0..STEPS {
             if number == backup_at {

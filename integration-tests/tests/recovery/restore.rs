@@ -1,4 +1,4 @@
-//! What a restore makes of commits and streams, case by case.
+//! How a restore handles commits and streams, case by case.
 
 use stevedore_integration_tests::objectstore::Operation;
 use stevedore_integration_tests::wait;
@@ -125,7 +125,7 @@ async fn without_a_checkpoint_streams_move_past_gaps_and_those_in_doubt_are_name
     site.load_file().await;
     site.run(&FEEDS[0].replace("{}", "fed")).await;
     site.lose();
-    // As the warehouse of an earlier release.
+    // Simulate the warehouse of an earlier release.
     std::fs::remove_dir_all(site.s3.folder("lake/wh/_stevedore/checkpoints")).unwrap();
     let refusal = site.restore(&[]).unwrap_err();
     assert!(refusal.contains("stream 'default.skipped'") && !refusal.contains("s_fed"), "{refusal}");

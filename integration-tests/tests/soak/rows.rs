@@ -1,17 +1,17 @@
-//! What a writer knows of its rows: for each, the values that it may have.
+//! A writer's model of its rows: the set of possible values of each.
 //!
-//! A statement that was answered took effect once. One that was not may have or may not, or may do so later: its row is
-//! left alone from then on.
+//! An acknowledged statement took effect once. An unacknowledged one may or may not have, or may still do so later, so its row
+//! is never touched again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// What a statement makes of a value; `None`: the row is not there.
+/// A statement's effect on a value. `None` means that the row does not exist.
 type Effect = fn(Option<i64>) -> Option<i64>;
 
-/// A statement about one row, or a few new ones.
+/// A statement that affects one row or inserts a few.
 pub enum Step {
     Insert(Vec<i64>),
     Change(i64),
@@ -33,17 +33,17 @@ impl Step {
     }
 }
 
-/// The rows of one writer, later of all.
+/// The rows of one writer; at the end, those of all writers.
 pub struct Rows {
     next: i64,
-    /// By id; `None` among the values: it may not be there.
+    /// The possible values by id. `None` means that the row may not exist.
     possible: BTreeMap<i64, BTreeSet<Option<i64>>>,
     /// Rows whose value is known.
     certain: Vec<i64>,
 }
 
 impl Rows {
-    /// Ids from `first` on.
+    /// Allocates ids starting at `first`.
     pub fn new(first: i64) -> Self {
         Self { next: first, possible: BTreeMap::new(), certain: Vec::new() }
     }
@@ -63,7 +63,7 @@ impl Rows {
         }
     }
 
-    /// Takes note of a step that was answered, or was not.
+    /// Records a step and whether it was acknowledged.
     pub fn done(&mut self, step: &Step, answered: bool) {
         let (ids, effect): (&[i64], Effect) = match step {
             Step::Insert(ids) => (ids, |_| Some(0)),
@@ -87,7 +87,7 @@ impl Rows {
         }
     }
 
-    /// Checks the answer about a row that nobody else writes.
+    /// Checks the result of reading a row that no other client writes.
     pub fn check_read(&self, id: i64, found: &[Vec<String>]) {
         let found: Vec<Option<i64>> = found.iter().map(|row| Some(row[0].parse().unwrap())).collect();
         let expected: Vec<Option<i64>> = self.possible[&id].iter().copied().collect();
@@ -98,7 +98,7 @@ impl Rows {
         self.possible.extend(others.possible);
     }
 
-    /// Checks what a table holds: how often it has each (id, value).
+    /// Checks a table's contents, given the count of each (id, value) pair.
     pub fn check(&self, found: &BTreeMap<(i64, i64), usize>) {
         let mut values: BTreeMap<i64, Option<i64>> = self.possible.keys().map(|id| (*id, None)).collect();
         for ((id, value), times) in found {

@@ -1,11 +1,11 @@
-//! The type of a column, as its values are seen one by one.
+//! Infers a column's type incrementally from its values.
 
 use stevedore_decode::parse::inference::Numbers;
 use stevedore_types::merged_type::merged;
 use stevedore_types::sql_type::SqlType;
 
-/// The values of a column so far. Numbers in text get their type only at the end, since it depends on all of them: 0.5
-/// and 9007199254740993 need a DECIMAL together, though neither does alone.
+/// A summary of a column's values so far. Numbers in text are typed only at the end, because the type depends on all of them:
+/// 0.5 and 9007199254740993 together need a DECIMAL, though neither does alone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ColumnType {
     numbers: Option<Numbers>,
@@ -18,7 +18,7 @@ impl ColumnType {
         self.others = merged(self.others.take(), other.others);
     }
 
-    /// Whether no field of CSV can change the type any more.
+    /// Whether the type is final: no further CSV field can change it.
     pub(super) fn is_string(&self) -> bool {
         self.others == Some(SqlType::String)
     }

@@ -1,4 +1,4 @@
-//! Columns of files merged: one type for all files, and which files have it.
+//! Merges the columns of several files, tracking a common type for each column and the files that contain it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -6,7 +6,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::column_type::ColumnType;
 
-/// Files of a column that are named; of the others only the number is told.
+/// The maximum number of file names listed per column. Further files are only counted.
 const MAX_NAMES: usize = 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,20 +16,20 @@ pub(super) struct FileColumn {
     pub(super) nullable: bool,
 }
 
-/// A column of files.
+/// A column inferred from one or more files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InferredColumn {
     pub name: String,
-    /// The type that holds its values in all files.
+    /// A type that can represent its values in all files.
     pub ty: SqlType,
     /// Whether it may be NULL, or is missing in some file.
     pub nullable: bool,
-    /// The files that have it, for people to read.
+    /// A human-readable list of the files that contain it.
     pub filenames: String,
 }
 
 impl InferredColumn {
-    /// A column that some of so many files have.
+    /// `having` names the files that contain the column, out of `files` in total.
     pub(crate) fn new<'f>(
         name: String,
         ty: SqlType,
@@ -52,7 +52,7 @@ impl InferredColumn {
     }
 }
 
-/// The first names of files, and how many there are if that is not all.
+/// Formats the first file names, followed by the total if the list is incomplete.
 fn shown_names(names: &str, shown: usize, files: usize) -> String {
     if files > shown { format!("{names}, … ({files} files)") } else { names.to_owned() }
 }
@@ -67,14 +67,14 @@ struct Merged {
 /// The columns of the files so far.
 #[derive(Debug)]
 pub(super) struct Merge {
-    /// CSV and TSV load by place: the names are those of the first file.
+    /// CSV and TSV columns match by position, and take their names from the first file.
     by_place: bool,
-    /// Names that differ in case only are those of different columns.
+    /// Whether names that differ only in case are different columns.
     case_sensitive: bool,
     columns: Vec<Merged>,
-    /// By the name as it is.
+    /// Column index by exact name.
     places: HashMap<String, usize>,
-    /// The first of each name in lower case.
+    /// The index of the first column with each lowercased name.
     folded: HashMap<String, usize>,
     files: usize,
 }
@@ -91,8 +91,8 @@ impl Merge {
         }
     }
 
-    /// The place of a column of a file that has `of_file`, as loads match names: the exact one first. Two columns of
-    /// one file are never the same.
+    /// Returns the index for a column of a file whose names are `of_file`. As in loads, an exact match is preferred. Two
+    /// columns of one file never share an index.
     fn place(&mut self, name: &str, of_file: &HashSet<&str>, used: &HashSet<usize>) -> usize {
         if let Some(place) = self.places.get(name) {
             return *place;

@@ -1,4 +1,4 @@
-//! The look at stage files: their first bytes, and what [`stevedore_decode::sniff`] makes of them.
+//! Format detection for stage files: fetches their first bytes and runs [`stevedore_decode::sniff`] on them.
 
 use futures::{StreamExt, TryStreamExt};
 use stevedore_decode::sniff::{
@@ -12,24 +12,23 @@ use stevedore_types::file_format::FileFormat;
 
 use crate::read::{WorkerResources, version_of};
 
-/// Files whose first bytes are fetched at a time.
+/// The number of files whose first bytes are fetched concurrently.
 const FILE_CONCURRENCY: usize = 32;
 /// Files that are examined in full. Later ones are only checked against the format that is given, if one is.
 const FULLY_EXAMINED_FILES: usize = 16;
 
-/// What was found in a file.
+/// The detected format of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FormatDetection {
-    /// The file, as users name it.
+    /// The user-facing file name.
     pub name: String,
-    /// What it looks like.
     pub look: SniffResult,
 }
 
-/// Looks at the first bytes of a file. What `asked` has set stays as it is.
+/// Detects a file's format from its first bytes. Options set in `asked` are kept.
 ///
 /// # Errors
-/// A file that cannot be read, or is no table, by its name.
+/// Fails, naming the file, if it cannot be read or is not tabular.
 pub async fn detect_format_of(
     task: &FileTask,
     store: &Store,
@@ -42,9 +41,8 @@ pub async fn detect_format_of(
 /// A [`FormatDetection`], with what is needed to compare the file with others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileDetection {
-    /// The file, as users name it.
+    /// The user-facing file name.
     pub name: String,
-    /// What it looks like.
     pub detection: Detection,
 }
 
@@ -54,7 +52,7 @@ impl From<FileDetection> for FormatDetection {
     }
 }
 
-/// As [`detect_format_of`], for many files, in their order.
+/// Like [`detect_format_of`], for many files. The results are in input order.
 pub(crate) async fn detect_all(
     tasks: Vec<FileTask>,
     store: Store,

@@ -1,5 +1,5 @@
-//! An encoding that was detected for one file must not be applied to the UTF-8 files beside it: most legacy encodings
-//! accept any bytes, and would garble them without an error.
+//! An encoding detected for one file must not be applied to UTF-8 files in the same set. Most legacy encodings accept any
+//! bytes, and would garble them without an error.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Keeps the first line of a README, a checksum file or a part without a header from becoming columns, where the
-//! headers of several CSV or TSV files are merged.
+//! When the headers of several CSV or TSV files are merged, prevents the first line of a README, a checksum file or a
+//! headerless part from becoming columns.
 
 use std::collections::HashSet;
 

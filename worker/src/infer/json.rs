@@ -1,6 +1,8 @@
-//! Which columns JSON objects have, in order of appearance: the first of BIGINT, DOUBLE and DECIMAL that holds all
-//! numbers, BOOLEAN, VARCHAR where scalars differ or no type holds a number, VARIANT where a value is nested, and on
-//! request DATE and TIMESTAMP. Keys that differ only in case are one column, unless some record has two of them.
+//! Infers the columns of JSON objects, in order of appearance.
+//!
+//! Numbers get the first of BIGINT, DOUBLE and DECIMAL that can represent them all, and booleans get BOOLEAN. A column is
+//! VARCHAR if its scalars are of mixed types or no type can represent one of its numbers, and VARIANT if any value is nested.
+//! DATE and TIMESTAMP are inferred on request. Keys that differ only in case are one column, unless a record has two of them.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -18,37 +20,37 @@ use stevedore_types::{Error, Result as AnyResult};
 use super::column_type::ColumnType;
 use super::columns::FileColumn;
 
-/// The most columns of a file.
+/// The maximum number of columns in a file.
 const MAX_COLUMNS: usize = 10_000;
 
 /// The columns of the objects so far.
 #[derive(Debug)]
 pub(crate) struct Objects {
-    /// Strings that are NULL.
+    /// Strings that are treated as NULL.
     null_if: Vec<String>,
     case_sensitive: bool,
-    /// One more than these are kept.
+    /// The column limit. One extra column is kept, to detect that it was exceeded.
     most_columns: usize,
-    /// Whether strings may be dates and timestamps.
+    /// Whether to infer dates and timestamps from strings.
     finds_times: bool,
     records: u64,
     spellings: Vec<Spelling>,
     /// Indexes of `spellings` by name.
     places: HashMap<String, usize>,
-    /// The first spelling of each name in lower case.
+    /// The first spelling of each lowercased name.
     folded: HashMap<String, usize>,
 }
 
-/// A key as it is written.
+/// A key in its exact case.
 #[derive(Debug)]
 struct Spelling {
     name: String,
     ty: ColumnType,
-    /// The first spelling that differs from it in case at most. The fields below are kept there.
+    /// The index of the first spelling of this key, ignoring case. The fields below are maintained only on that entry.
     first: usize,
-    /// The last record that had one of these spellings, and which.
+    /// The last record that contained any spelling of this key, and which spelling it used.
     last_seen: (u64, usize),
-    /// Some record had two of them.
+    /// Whether any record contained two spellings of this key.
     are_distinct: bool,
 }
 
@@ -66,12 +68,12 @@ impl Objects {
         }
     }
 
-    /// The same for records that are refused where they have too many columns.
+    /// Enables the column limit: records with too many columns are rejected.
     pub(super) fn bounded(self) -> Self {
         Self { most_columns: MAX_COLUMNS, ..self }
     }
 
-    /// The same with DATE and TIMESTAMP for strings that are such, or without.
+    /// Sets whether DATE and TIMESTAMP are inferred from strings.
     pub(super) fn with_times(self, finds_times: bool) -> Self {
         Self { finds_times, ..self }
     }
@@ -79,13 +81,13 @@ impl Objects {
     /// Adds a record.
     ///
     /// # Errors
-    /// Why it is no JSON object.
+    /// The reason why the record is not a JSON object.
     pub(crate) fn add(&mut self, record: &str) -> Result<(), String> {
         let with_numbers;
         let mut has_float_words = false;
         let parsed = match serde_json::from_str(record) {
             Ok(members) => Ok(members),
-            // Python writes NaN and Infinity without quotes: values of a DOUBLE.
+            // Python writes NaN and Infinity unquoted. Treat them as DOUBLE values.
             Err(error) => match with_numbers_for_floats(record) {
                 Some(record) => {
                     (with_numbers, has_float_words) = (record, true);
@@ -131,7 +133,7 @@ impl Objects {
         place
     }
 
-    /// The type of a value as it is written.
+    /// The type of a raw JSON value.
     fn type_of(&self, value: &str) -> ColumnType {
         match value.as_bytes() {
             [b'n', ..] | [] => ColumnType::default(),
@@ -151,7 +153,7 @@ impl Objects {
                 .is_ok_and(|text| self.null_if.iter().any(|null| *null == text))
     }
 
-    /// The columns with their types; without one where only nulls were seen.
+    /// The columns and their types. The type is `None` if only nulls were seen.
     pub(crate) fn types(self) -> Vec<(String, Option<SqlType>)> {
         self.columns().into_iter().map(|column| (column.name, column.ty.sql_type())).collect()
     }
@@ -171,10 +173,10 @@ impl Objects {
         columns
     }
 
-    /// The columns.
+    /// Returns the columns.
     ///
     /// # Errors
-    /// Invalid input for names that are data rather than columns.
+    /// Invalid input if there are so many keys that they are data rather than column names.
     pub(super) fn finish(self) -> AnyResult<Vec<FileColumn>> {
         if self.spellings.len() > MAX_COLUMNS {
             return Err(Error::invalid(format!(
@@ -186,7 +188,7 @@ impl Objects {
     }
 }
 
-/// The members of an object with their values as they are written.
+/// The members of an object, with unparsed values.
 struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
 
 impl<'de> Deserialize<'de> for Members<'de> {
@@ -209,7 +211,7 @@ impl<'de> Deserialize<'de> for Members<'de> {
     }
 }
 
-/// A name, borrowed where it has no escapes.
+/// A key, borrowed if it has no escapes.
 struct Name<'a>(Cow<'a, str>);
 
 impl<'de> Deserialize<'de> for Name<'de> {

@@ -1,12 +1,12 @@
-//! What files are like: the columns of files, and the facts of a Parquet file.
+//! Schema inference for files, and Parquet file inspection.
 //!
-//! Comes in: a stage scan. Goes out: columns with their types, merged over the files, and who has them;
-//! or what a Parquet footer says. Parquet is told by footers, text by the first records of each file, read
-//! as a load would read them (decompressed, in their charset). `columns` merges, `text` says which type a
-//! field's text has, `json` which one a JSON value has.
+//! Takes a stage scan. Returns the columns and their types, merged over all files, along with the files that contain each; or a
+//! summary of a Parquet footer. Parquet schemas come from footers. Text schemas come from the first records of each file, read
+//! as a load would read them (decompressed, in their charset). `columns` merges schemas, `text` infers the type of a text
+//! field, and `json` that of a JSON value.
 //!
-//! Must never: read more of a text file than its first records need, guess a type that would change a
-//! value (`007` is text). Fails with the name of the file that cannot be read.
+//! Never reads more of a text file than its first records need, and never infers a type that would change a value (`007` is a
+//! string). Errors name the file that cannot be read.
 
 mod column_type;
 mod columns;
@@ -39,34 +39,34 @@ use text::{FieldTypes, Matching};
 pub use crate::compat::in_infer::*;
 use crate::read::{WorkerResources, file_columns, is_fault_of_file, parquet_footer, read_file};
 
-/// Files that are looked at at once.
+/// The number of files examined concurrently.
 const FILE_CONCURRENCY: usize = 8;
-/// Records that are decoded at once, at most.
+/// The maximum number of records decoded in one batch.
 const BATCH_RECORDS: usize = 1000;
 
-/// The facts of a Parquet file.
+/// A summary of a Parquet file's footer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ParquetInfo {
-    /// Who wrote it, where it says so.
+    /// The writer, if the file records it.
     pub created_by: Option<String>,
-    /// Leaf columns.
+    /// The number of leaf columns.
     pub num_columns: u64,
     pub num_rows: u64,
     pub num_row_groups: u64,
-    /// Bytes of the footer.
+    /// The footer size in bytes.
     pub serialized_size: u64,
-    /// Bytes of the largest row group as stored.
+    /// The stored size of the largest row group, in bytes.
     pub max_row_groups_size_compressed: u64,
-    /// Bytes of the largest row group once decompressed.
+    /// The decompressed size of the largest row group, in bytes.
     pub max_row_groups_size_uncompressed: u64,
 }
 
-/// The columns of files in order of appearance, merged over all of them; of text files from the first
-/// `max_records` of each. Names that differ in case only are one column, unless they are `case_sensitive` or of
-/// one file; two keys of one JSON record are numbered as in a CSV header.
+/// Infers the columns of files, merged in order of appearance. Text files are sampled up to `max_records` each. Names that
+/// differ only in case are one column, unless `case_sensitive` is set or they occur in the same file. Two such keys in one JSON
+/// record are numbered, as in a CSV header.
 ///
 /// # Errors
-/// A file that cannot be read, by its name.
+/// Fails, naming the file, if one cannot be read.
 pub async fn infer_columns(
     files: &[FileTask],
     store: &Store,
@@ -99,21 +99,20 @@ pub async fn infer_columns(
     Ok(columns)
 }
 
-/// How much of text files is looked at.
+/// The sample size for text files.
 #[derive(Debug, Clone, Copy)]
 pub struct Sample {
-    /// Records of each file.
     pub records_per_file: usize,
-    /// Records of all files together.
+    /// The limit for all files together.
     pub records: usize,
 }
 
-/// The names of the columns of files in order of appearance, with a type for all files that can be read; without one
-/// where only NULLs were seen. CSV and TSV have those of their headers, all VARCHAR. Files that cannot be read are passed
-/// over: whoever loads them judges them.
+/// Returns the column names of files in order of appearance, each with a common type for all readable files, or none if only
+/// NULLs were seen. CSV and TSV columns come from the headers and are all VARCHAR. Unreadable files are skipped; the load
+/// handles their errors.
 ///
 /// # Errors
-/// A column of a type that SQL lacks, by file; a store that cannot be reached.
+/// Fails if the store is unreachable, or if a file (which is named) has a column with no SQL type.
 pub async fn columns_in_order(
     files: &[FileTask],
     store: &Store,
@@ -127,7 +126,8 @@ pub async fn columns_in_order(
     let mut left = sample.records;
     let mut files = files;
     while !files.is_empty() && left > 0 {
-        // As many at once as cannot have too many records together: the last ones of a sample one by one.
+        // Read only as many files concurrently as cannot exceed the record limit together. The last files of a sample are read
+        // one by one.
         let at_once = match format.kind.is_text() {
             true => (left / sample.records_per_file.max(1)).clamp(1, FILE_CONCURRENCY),
             false => files.len(),
@@ -172,14 +172,14 @@ pub async fn columns_in_order(
 #[derive(Debug, Clone, Copy)]
 struct Depth {
     records: usize,
-    /// Whether strings in JSON may be dates and timestamps.
+    /// Whether to infer dates and timestamps from JSON strings.
     finds_times: bool,
 }
 
-/// What was found in one file.
+/// The result of sampling one file.
 struct FileSample {
     columns: Vec<FileColumn>,
-    /// Records looked at, where the format does not say its columns.
+    /// The number of records sampled, for formats without an embedded schema.
     records: usize,
 }
 
@@ -199,7 +199,7 @@ async fn columns_of(
     Ok(FileSample { columns: columns.into_iter().map(column).collect(), records: 0 })
 }
 
-/// The columns that the header of a CSV or TSV file names; none where it holds nothing.
+/// The columns named by the header of a CSV or TSV file; none if the file is empty.
 async fn header_columns(
     task: &FileTask,
     store: &Store,
@@ -212,7 +212,7 @@ async fn header_columns(
     Ok(FileSample { columns: names.into_iter().map(column).collect(), records: 0 })
 }
 
-/// The names that the header of a CSV or TSV file gives its columns; none where it holds nothing.
+/// The column names in the header of a CSV or TSV file; none if the file is empty.
 ///
 /// # Errors
 /// The file or its header cannot be read.
@@ -225,7 +225,7 @@ pub async fn header_names(
 ) -> Result<Vec<String>> {
     let mut spec = DecodeSpec::new(format.clone(), Vec::new());
     (spec.raw_records, spec.batch_rows) = (true, 1);
-    // Dropping the batches stops the reading of the file.
+    // Dropping the stream stops the read.
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
     let Some(batch) = batches.try_next().await? else { return Ok(Vec::new()) };
     let names = batch.batch.column(0).as_list::<i32>().iter().flatten().next().map_or(Vec::new(), texts_of);
@@ -233,15 +233,15 @@ pub async fn header_names(
     Ok(columns.into_iter().map(|column| column.name).collect())
 }
 
-/// The texts of a record; NULL is an empty one.
+/// The fields of a record as strings. NULL becomes the empty string.
 fn texts_of(record: ArrayRef) -> Vec<String> {
     record.as_string::<i32>().iter().map(|text| text.unwrap_or_default().to_owned()).collect()
 }
 
-/// What the footer of a Parquet file says.
+/// Summarizes the footer of a Parquet file.
 ///
 /// # Errors
-/// The file cannot be read, or is no Parquet file.
+/// The file cannot be read, or is not a Parquet file.
 pub async fn inspect_parquet(
     task: &FileTask,
     store: &Store,
@@ -264,8 +264,7 @@ pub async fn inspect_parquet(
     })
 }
 
-/// The number of fields in the first record of the first CSV or TSV file that has one; files that cannot be read are
-/// passed over.
+/// The number of fields in the first record of the first CSV or TSV file that has a record. Unreadable files are skipped.
 pub(crate) async fn first_record_fields(
     files: &[FileTask],
     store: &Store,
@@ -277,7 +276,7 @@ pub(crate) async fn first_record_fields(
     spec.batch_rows = 1;
     let spec = Arc::new(spec);
     for task in files.iter().filter(|task| task.size > 0).take(FILE_CONCURRENCY) {
-        // Dropping the batches stops the reading of the file.
+        // Dropping the stream stops the read.
         let mut batches = read_file(task.clone(), store.clone(), Arc::clone(&spec), resources.clone());
         while let Some(Ok(batch)) = batches.next().await {
             if let Some(record) = batch.batch.column(0).as_list::<i32>().iter().flatten().next() {
@@ -288,7 +287,7 @@ pub(crate) async fn first_record_fields(
     None
 }
 
-/// The columns that the first records of a text file show.
+/// Infers the columns of a text file from its first records.
 async fn text_columns(
     task: &FileTask,
     store: &Store,
@@ -303,7 +302,7 @@ async fn text_columns(
         false => Matching::ByName { case_sensitive },
     };
     let mut format = format.clone();
-    // The one line that is skipped has the names, if it holds anything.
+    // If exactly one line is skipped, it provides the column names, unless it is empty.
     let is_line_skipped = format.is_positional() && format.skip_header == 1;
     if is_line_skipped {
         (format.skip_header, format.parse_header) = (0, true);
@@ -321,7 +320,7 @@ async fn text_columns(
     let mut is_header = has_header;
     let mut unread = None;
     let mut batches = read_file(task.clone(), store.clone(), Arc::new(spec), resources.clone());
-    // Dropping the batches stops the reading of the file.
+    // Dropping the stream stops the read.
     while left > 0
         && let Some(batch) = batches.try_next().await?
     {
@@ -354,7 +353,7 @@ async fn text_columns(
         }
     }
     drop(batches);
-    // A record that is longer than its header is broken, and no column more.
+    // A record with more fields than the header is malformed, and adds no column.
     if has_header && !is_line_skipped && !names.is_empty() {
         fields.truncate(names.len());
     }

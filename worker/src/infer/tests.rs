@@ -1,4 +1,4 @@
-//! Files in a store, and what is found out about them.
+//! Tests schema inference on files in a store.
 #![allow(clippy::unwrap_used)]
 
 use std::io::Write as _;
@@ -75,7 +75,7 @@ async fn headers_name_the_columns_of_their_files_which_merge_by_name() {
     let found = columns_in_order(&[a, b], store, &format, false, sample, &files.resources).await.unwrap();
     let text = |name: &str| (name.to_owned(), Some(SqlType::String));
     assert_eq!(found, [text("NA"), text("id"), text("late")]);
-    // One line is skipped, and holds nothing: the next one is no header.
+    // The skipped line is empty, and the next line must not be used as a header.
     let blank = files.put("c.csv", b"\n1,x\n2,y\n".to_vec()).await;
     let format = FileFormat { skip_header: 1, ..FileFormat::defaults(FormatKind::Csv) };
     let found = files.infer(&[blank], &format, 1000).await.unwrap();

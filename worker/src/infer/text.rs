@@ -1,7 +1,7 @@
-//! Which types the text of a field has.
+//! Infers the type of a text field.
 //!
-//! A type is only said where every value of the column reads as that type and means the same: digits with
-//! leading zeros, integers beyond 64 bits, codes such as `12E3`, times with nanoseconds and `t` or `f` stay text.
+//! A type is inferred only if every value in the column parses as that type without changing its meaning. Digits with leading
+//! zeros, integers beyond 64 bits, codes such as `12E3`, times with nanoseconds, and `t` or `f` remain strings.
 
 use stevedore_decode::header::column_names;
 use stevedore_decode::parse::inference::{Numbers, time_type};
@@ -11,9 +11,9 @@ use stevedore_types::sql_type::SqlType;
 use super::column_type::ColumnType;
 use super::columns::FileColumn;
 
-/// The longest text that may be something else than text.
+/// Longer values are always strings.
 const MAX_TYPED_LENGTH: usize = 64;
-/// Digits of a whole number, at most.
+/// The maximum number of digits in an integer.
 const MAX_DIGITS: usize = 18;
 
 /// The type of the values of a field so far.
@@ -23,7 +23,7 @@ pub(super) struct FieldTypes {
 }
 
 impl FieldTypes {
-    /// Adds a value; an empty one says nothing.
+    /// Adds a value. Empty values are ignored.
     pub(super) fn add(&mut self, text: &str, nan: &str, notation: Notation) {
         if !text.is_empty() && !self.ty.is_string() {
             self.ty.add(type_of(text, nan, notation).unwrap_or_else(|| SqlType::String.into()));
@@ -31,7 +31,7 @@ impl FieldTypes {
     }
 }
 
-/// `None` for text.
+/// Returns `None` for a string.
 fn type_of(text: &str, nan: &str, notation: Notation) -> Option<ColumnType> {
     let text = text.trim_ascii();
     let bytes = text.as_bytes();
@@ -41,9 +41,9 @@ fn type_of(text: &str, nan: &str, notation: Notation) -> Option<ColumnType> {
     let time = || time_type(bytes, notation).map(ColumnType::from);
     let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
     match digits {
-        // No number begins with 0, and many days do.
+        // A leading zero rules out a number, but many dates have one.
         [b'0', b'0'..=b'9', ..] => time(),
-        // Numbers of accounts and the like.
+        // Account numbers and similar identifiers.
         _ if digits.len() > MAX_DIGITS && digits.iter().all(u8::is_ascii_digit) => None,
         [b'0'..=b'9' | b'.', ..] => {
             Numbers::of_field(bytes, notation.separator).map(ColumnType::from).or_else(time)
@@ -56,21 +56,21 @@ fn type_of(text: &str, nan: &str, notation: Notation) -> Option<ColumnType> {
     }
 }
 
-/// How the columns of text files are found when they are loaded.
+/// How a load matches the columns of text files.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Matching {
     ByPlace,
     ByName { case_sensitive: bool },
 }
 
-/// The columns of records: by the header's names, else `c1`, `c2`, …
+/// Builds the columns, named from the header if there is one and otherwise `c1`, `c2`, …
 pub(super) fn columns(names: &[String], fields: &[FieldTypes], matching: Matching) -> Vec<FileColumn> {
     let ty = |place: usize| fields.get(place).map(|field| field.ty.clone()).unwrap_or_default();
     let mut count = names.len().max(fields.len());
     let case_sensitive = match matching {
         Matching::ByPlace => false,
         Matching::ByName { case_sensitive } => {
-            // A delimiter at the end of lines makes no column.
+            // A trailing delimiter does not add a column.
             let is_open_end = |place: usize| {
                 names.get(place).is_none_or(String::is_empty) && ty(place).sql_type().is_none()
             };

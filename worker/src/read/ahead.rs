@@ -1,8 +1,8 @@
-//! How far reading runs ahead of the consumer, by what the store is like.
+//! Chooses how far to read ahead of the consumer, depending on the kind of store.
 //!
-//! A disk answers at once, and what is read long before it is wanted has left the CPU's caches by then. An object store takes
-//! tens of milliseconds for each request: there more files are opened ahead, and requests grow as a file goes on. They begin
-//! small, since a preview wants its first rows only.
+//! A local disk responds immediately, and data read too early has left the CPU caches by the time it is needed. An object store
+//! takes tens of milliseconds per request, so more files are opened ahead and requests grow as a file is read. Requests start
+//! small because a preview needs only the first rows.
 
 use std::ops::Range;
 
@@ -18,30 +18,30 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::WorkerResources;
 
-/// So much of files keeps a thread busy while the next ones are opened.
+/// Enough input to keep a thread busy while the next files are opened.
 const THREAD_BYTES: u64 = 8 << 20;
-/// By how much more is under way from an object store: files, and bytes a request.
+/// Read-ahead multipliers for object stores: one for files, and one for bytes per request.
 const REMOTE_FILES: u64 = 4;
 const REMOTE_CHUNKS: u64 = 8;
-/// A request takes no more than this part of the memory for reading.
+/// A request may use at most 1/N of the read memory.
 const MEMORY_PART: u64 = 64;
 
 fn is_local(store: &Store) -> bool {
     store.root().storage_type() == StorageType::Fs
 }
 
-/// No more files are opened once those under way have this [`estimate_size`] together.
+/// No more files are opened once the [`estimate_size`] of those in flight adds up to this.
 pub(super) fn max_size(store: &Store, resources: &WorkerResources) -> u64 {
     THREAD_BYTES * resources.cpu.threads() as u64 * if is_local(store) { 1 } else { REMOTE_FILES }
 }
 
-/// However large it is, a file counts as work for two threads; for one, if that has to decompress it.
+/// A file counts as at most two threads' worth of work, or one if it must be decompressed.
 pub(super) fn estimate_size(task: &FileTask, format: &FileFormat) -> u64 {
     let threads = if format.compression.resolve(&task.path) == Compression::None { 2 } else { 1 };
     task.size.min(threads * THREAD_BYTES)
 }
 
-/// Reads a file from front to back.
+/// Reads a file sequentially.
 pub(super) struct Sequential {
     first: ReadAhead,
     most_chunk_bytes: u64,
@@ -61,12 +61,12 @@ impl Sequential {
         Self { first: ReadAhead { chunk_bytes, ahead }, most_chunk_bytes }
     }
 
-    /// What requests in flight and the chunks with the consumer take.
+    /// The memory used by requests in flight and by the chunks that the consumer holds.
     pub(super) fn memory_bytes(&self) -> u64 {
         self.most_chunk_bytes * (self.first.ahead as u64 + 3)
     }
 
-    /// The bytes of a range in order. The consumer will stop soon after `wanted_end`.
+    /// Streams the bytes of a range in order. The consumer will stop soon after `wanted_end`.
     pub(super) fn chunks(
         self,
         file: PinnedFile,
@@ -80,7 +80,7 @@ impl Sequential {
         futures::stream::iter(self.requests(range, wanted_end))
             .map(move |request| {
                 let file = file.clone();
-                // A task, so that the answer arrives while the consumer is busy.
+                // Spawn a task, so that the response arrives while the consumer is busy.
                 AbortOnDropHandle::new(tokio::spawn(async move { file.read_range(request).await }))
             })
             .buffered(ahead)

@@ -1,8 +1,7 @@
-//! Arrow IPC. A file: its footer, its dictionaries, then record batches fetched and decoded at the same
-//! time, given in order. A stream: read from its beginning to its end, cut into record batches.
+//! Reads Arrow IPC. For the file format, reads the footer and the dictionaries, then fetches and decodes record batches
+//! concurrently and yields them in order. The stream format is read sequentially and split into record batches.
 //!
-//! A record batch is one piece, and is refused where it takes more than half of the worker's memory, a
-//! quarter in a stream.
+//! A record batch is one piece. It is rejected if it needs more than half of the worker's memory, or a quarter in a stream.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,15 +29,15 @@ type Chunks = BoxStream<'static, Result<Bytes>>;
 
 /// Files up to this size are read in one piece.
 const SMALL_FILE: u64 = 1 << 20;
-/// Messages whose metadata is fetched at once.
+/// The number of messages whose metadata is fetched concurrently.
 const HEAD_CONCURRENCY: usize = 64;
-/// Bytes that are fetched at once to find the schema of a stream.
+/// The fetch size when searching for a stream's schema.
 const SCHEMA_BYTES: u64 = 64 << 10;
 
-/// The footer at the end of a file of `size` bytes.
+/// Reads the footer at the end of a file of `size` bytes.
 async fn layout(ranges: &Ranges, size: u64, cpu: &CpuPool) -> Result<FileLayout> {
     let mut length = TAIL_BYTES.min(size);
-    // At most two steps: the second fetches what the first asked for.
+    // At most two fetches: the second reads the range that the first showed to be needed.
     for _ in 0..3 {
         let bytes = fetch(ranges, size - length..size).await?;
         match cpu.run(move || read_tail(size, &bytes)).await? {
@@ -53,7 +52,7 @@ async fn fetch(ranges: &Ranges, range: Range<u64>) -> Result<Bytes> {
     Ok(ranges.read(std::slice::from_ref(&range)).await?.pop().unwrap_or_default())
 }
 
-/// The columns of an Arrow file: name, type, whether they may be NULL.
+/// The name, type and nullability of each column of an Arrow file.
 pub(super) async fn file_columns(
     task: &FileTask,
     store: &Store,
@@ -66,7 +65,7 @@ pub(super) async fn file_columns(
 
 pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
     let (cpu, memory) = (job.resources.cpu.clone(), &job.resources.memory);
-    // Files are read with a quarter of the worker's budget; one record batch may have more, when it runs alone.
+    // Reading gets a quarter of the worker's budget. A single record batch may use more if it runs alone.
     let (limit, size) = (memory.bytes() * 2, job.task.size);
     let _whole;
     let pinned = open(job).await?;
@@ -85,7 +84,7 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
     let _base = memory.reserve_base(TAIL_BYTES.min(size) + stored.saturating_mul(2), &job.turn).await;
     let layout = Arc::new(layout);
     let dictionaries = dictionaries(&layout, &ranges, limit, &cpu).await?;
-    // Of a whole file the rows are counted as they come.
+    // For a whole file, rows are counted as they are read.
     let firsts = match part {
         Some(_) => first_rows(&layout, &ranges, layout.before(&plan)).await?,
         None => Vec::new(),
@@ -122,7 +121,7 @@ pub(super) async fn read_file(job: &FileJob) -> Result<FileTotals> {
     run_pieces(job, pieces.boxed()).await
 }
 
-/// The record batches of a plan with what their metadata says, that of some of them fetched at once.
+/// Streams the record batches of a plan with their parsed metadata, which is fetched for several batches at a time.
 fn heads(
     layout: Arc<FileLayout>,
     ranges: Ranges,
@@ -154,7 +153,7 @@ fn heads(
         .boxed()
 }
 
-/// The dictionaries of a file: any batch may refer to any of them.
+/// Reads all dictionaries of a file, because any batch may refer to any of them.
 async fn dictionaries(
     layout: &Arc<FileLayout>,
     ranges: &Ranges,
@@ -182,7 +181,8 @@ async fn dictionaries(
     Ok(Arc::new(dictionaries))
 }
 
-/// The numbers of the first rows of some batches, from the first of the file on, and of the one after them.
+/// Returns the first row number of each batch, followed by the number after the last row. `places` must start at the file's
+/// first batch.
 async fn first_rows(layout: &FileLayout, ranges: &Ranges, places: &[BatchLocation]) -> Result<Vec<u64>> {
     let mut firsts = Vec::with_capacity(places.len() + 1);
     let mut rows = 0u64;
@@ -197,7 +197,7 @@ async fn first_rows(layout: &FileLayout, ranges: &Ranges, places: &[BatchLocatio
     Ok(firsts)
 }
 
-/// The columns of an Arrow stream: name, type, whether they may be NULL.
+/// The name, type and nullability of each column of an Arrow stream.
 pub(super) async fn stream_columns(
     task: &FileTask,
     store: &Store,
@@ -215,7 +215,7 @@ fn no_schema() -> Error {
     Error::internal("the schema of an Arrow stream is missing after it was read")
 }
 
-/// Reads a stream until its schema is known, and the batches that came with it.
+/// Reads a stream until its schema is known. Also returns the batches read along the way.
 async fn begin(
     mut cutter: StreamSplitter,
     chunks: &mut Chunks,
@@ -236,7 +236,8 @@ async fn begin(
     }
 }
 
-/// Gives a cutter the next chunk, or the end: the batches found, then the failure; whether it goes on.
+/// Feeds the splitter the next chunk, or the end of input. Returns the batches found, followed by any error, and whether to
+/// continue.
 async fn cut(
     mut cutter: StreamSplitter,
     chunk: Option<Bytes>,
@@ -260,7 +261,7 @@ pub(super) async fn read_stream(job: &FileJob) -> Result<FileTotals> {
         return Err(Error::internal(format!("'{}' is an Arrow stream and was split", job.task.name)));
     }
     let size = job.task.size;
-    // The next message is put together while others are decoded.
+    // The next message is assembled while others are decoded.
     let limit = job.resources.memory.bytes();
     let reading = Sequential::new(&job.store, &job.resources);
     let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;

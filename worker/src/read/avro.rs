@@ -1,5 +1,5 @@
-//! Avro: read from its beginning to its end, cut into blocks, groups of which are decoded at the same
-//! time. The sizes of blocks stand before them and nowhere else, so a file is never read in parts.
+//! Reads Avro sequentially, splits it into blocks, and decodes groups of blocks concurrently. A block's size is stored only in
+//! front of the block, so a file is never read in parts.
 
 use std::sync::Arc;
 
@@ -23,10 +23,10 @@ use super::{FileJob, FileTotals, WorkerResources};
 
 type Chunks = BoxStream<'static, Result<Bytes>>;
 
-/// The header at the beginning of a file, and the bytes that were read for it.
+/// Reads the file header. Also returns the bytes that were read to find it.
 async fn header(chunks: &mut Chunks, size: u64, cpu: &CpuPool) -> Result<(AvroHeader, Bytes)> {
     let mut read = BytesMut::new();
-    // A header is parsed from its beginning each time: not for every small chunk.
+    // Each attempt parses the header from the start, so do not retry after every small chunk.
     let mut enough = HEADER_BYTES;
     loop {
         let is_all = match chunks.next().await {
@@ -50,7 +50,7 @@ async fn header(chunks: &mut Chunks, size: u64, cpu: &CpuPool) -> Result<(AvroHe
     }
 }
 
-/// The columns of an Avro file: name, type, whether they may be NULL.
+/// The name, type and nullability of each column of an Avro file.
 pub(super) async fn columns(
     task: &FileTask,
     store: &Store,
@@ -98,7 +98,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     run_pieces(job, pieces.boxed()).await
 }
 
-/// The batches of a file that is in memory; `None` where it cannot be opened or cut. CPU work.
+/// Decodes an in-memory file. Returns `None` if it cannot be opened or split. CPU-bound.
 pub(super) fn decode_whole(whole: &Bytes, spec: &DecodeSpec) -> Option<Decoder> {
     let header = read_header(whole, true).ok()??;
     let file = Arc::new(AvroFile::open(&header, spec).ok()?);
@@ -107,7 +107,7 @@ pub(super) fn decode_whole(whole: &Bytes, spec: &DecodeSpec) -> Option<Decoder> 
     Some(Box::new(groups.into_iter().flat_map(move |group| file.decode(group))))
 }
 
-/// What the cutting of a file is at.
+/// The progress of splitting a file into blocks.
 struct SplitState {
     /// `None` once the file has ended or failed.
     cutter: Option<BlockSplitter>,
@@ -115,7 +115,7 @@ struct SplitState {
     cpu: CpuPool,
 }
 
-/// The groups of blocks of a file; after those that were found before it, its failure.
+/// Streams the block groups of a file. An error follows the groups that were found before it.
 fn groups(
     cutter: BlockSplitter,
     chunks: Chunks,

@@ -1,9 +1,9 @@
-//! Parquet: the footer, then row groups fetched ahead and decoded at the same time, given in order.
+//! Reads Parquet: the footer first, then row groups, which are prefetched, decoded concurrently and yielded in order.
 //!
-//! Column chunks are fetched as ranges of one pinned version, near ones together. How many row groups are
-//! under way is bounded by the threads and by the budget of memory; one that alone would take half of the
-//! budget is read window by window while it is decoded. A store without etags is read whole. What is in the page cache is not
-//! fetched ahead, but read by the thread that decodes it.
+//! Column chunks are fetched as ranges of one pinned file version, and nearby ranges are coalesced. The thread count and the
+//! memory budget bound the number of row groups in flight. A row group that alone would need half of the budget is read window
+//! by window as it is decoded. In a store without etags, the whole file is read at once. Data in the page cache is not
+//! prefetched; the decoding thread reads it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,10 +34,10 @@ use super::{FileJob, FileTotals, WorkerResources};
 
 /// The largest file that is held in memory because its store cannot pin ranges.
 const MAX_WHOLE: u64 = 1 << 30;
-/// Row groups of a file that may turn out to go row by row before no other is tried column by column.
+/// After this many row groups of a file fall back to row-by-row loading, column-by-column loading is no longer tried.
 const ROW_BY_ROW: usize = 2;
 
-/// Where ranges come from.
+/// A source of byte ranges.
 #[derive(Debug, Clone)]
 pub(super) enum Ranges {
     Pinned(PinnedFile),
@@ -45,7 +45,7 @@ pub(super) enum Ranges {
 }
 
 impl Ranges {
-    /// Ranges of a file; all of it is read now where its store cannot pin them.
+    /// Provides ranges of a file. If its store cannot pin a version, the whole file is read now.
     pub(super) async fn of(file: PinnedFile) -> Result<Self> {
         if file.can_split() {
             Ok(Self::Pinned(file))
@@ -68,16 +68,16 @@ impl Ranges {
         }
     }
 
-    /// What a row group needs, if the system has it in memory.
+    /// The bytes of a row group, if they are in the page cache.
     pub(super) fn cached(&self, task: &RowGroupTask) -> Option<CachedRange> {
         let Self::Pinned(file) = self else { return None };
         file.cached(task.byte_ranges.first()?.start..task.byte_ranges.last()?.end)
     }
 
-    /// The metadata at the end of a file of `size` bytes.
+    /// Reads the metadata at the end of a file of `size` bytes.
     async fn footer(&self, size: u64, cpu: &CpuPool) -> Result<Arc<ParquetMetaData>> {
         let mut tail = TAIL_BYTES.min(size);
-        // At most two steps: the second fetches what the first asked for.
+        // At most two fetches: the second reads the range that the first showed to be needed.
         for _ in 0..3 {
             let end = size - tail..size;
             let bytes = self.read(std::slice::from_ref(&end)).await?.pop().unwrap_or_default();
@@ -90,7 +90,7 @@ impl Ranges {
     }
 }
 
-/// Ranges of a file that is in memory.
+/// Slices ranges out of an in-memory file.
 fn slices(whole: &Bytes, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
     let slice = |range: &Range<u64>| {
         let at = |n: u64| usize::try_from(n).unwrap_or(usize::MAX).min(whole.len());
@@ -102,10 +102,10 @@ fn slices(whole: &Bytes, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
     ranges.iter().map(slice).collect()
 }
 
-/// The columns of a Parquet file: name, type, whether they may be NULL.
+/// The name, type and nullability of each column of a Parquet file.
 ///
 /// # Errors
-/// The file cannot be read, or is no Parquet file, or has a column that SQL has no type for.
+/// The file cannot be read, is not a Parquet file, or has a column with no SQL type.
 pub async fn parquet_columns(
     task: &FileTask,
     store: &Store,
@@ -118,10 +118,10 @@ pub async fn parquet_columns(
     resources.cpu.run(move || file_schema(&metadata, &format)).await
 }
 
-/// The metadata of a Parquet file, and the bytes that it takes in the file.
+/// The metadata of a Parquet file, and its size in the file in bytes.
 ///
 /// # Errors
-/// The file cannot be read, or is no Parquet file.
+/// The file cannot be read, or is not a Parquet file.
 pub async fn parquet_footer(
     task: &FileTask,
     store: &Store,
@@ -130,7 +130,7 @@ pub async fn parquet_footer(
     let file = store.open(&task.path, &version_of(task)).await?;
     let ranges = Ranges::of(file).await?;
     let metadata = ranges.footer(task.size, &resources.cpu).await?;
-    // The file ends with the footer's length and the magic.
+    // The file ends with the footer length and the magic number.
     let end = task.size.saturating_sub(8)..task.size.saturating_sub(4);
     let length = ranges.read(std::slice::from_ref(&end)).await?.pop().unwrap_or_default();
     let length = <[u8; 4]>::try_from(length.as_ref())
@@ -157,13 +157,13 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     };
     let target = job.stored.clone().map(Arc::new);
     let filtering = filter.map(|filter| Arc::new(Filtering::new(filter, target.clone(), job.task.size)));
-    // Where there is a filter, only rows that passed it are stored.
+    // With a filter, only rows that passed it may be stored.
     let target = target.filter(|_| job.filter.is_none());
     let row_by_row = Arc::new(AtomicUsize::new(0));
     let most = most_held(&job.resources);
     let (spec, begun) = (Arc::clone(&job.spec), job.begun);
     let pieces = (0..).zip(plan).map(move |(place, task)| {
-        // The first row groups of several files start at once. They are written in order, so they had better be made in order.
+        // The first row groups of several files start together. They are written in order, so prefer to process them in order.
         let cpu = match place <= cpu.threads() as u64 {
             true => cpu.waiting_since(begun + Duration::from_nanos(place)),
             false => cpu.clone(),
@@ -184,16 +184,16 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
             Some((plan, target))
         });
         let usual = match &stored {
-            // Nothing is decoded for longer than a page or a batch.
+            // Decoded data is held for only one page or batch at a time.
             Some((plan, _)) => task.input_bytes().saturating_add(plan.encoded_bytes()),
             None => all,
         };
         let held = usual <= most;
-        // What is encoded again is held until the whole row group is.
+        // Re-encoded columns are held until the whole row group is encoded.
         let stored = stored.filter(|(plan, _)| held || plan.encoded_bytes() <= most);
         let stored =
             stored.map(|(plan, target)| (if held { plan } else { plan.without_recompressing() }, target));
-        // What is copied is held once more on its way to the table's store.
+        // Copied columns are held a second time while they are uploaded to the table's store.
         let copies = if stored.is_some() { 2 } else { 1 };
         Ok(Piece {
             memory: if held { usual.saturating_mul(copies) } else { most },
@@ -224,13 +224,13 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     });
     let mut totals = run_pieces(job, stream::iter(pieces).boxed()).await?;
     if let Some(rows) = all_rows {
-        // Those that nobody wanted are rows of the file too.
+        // The totals include rows that were filtered out.
         (totals.rows, totals.lines) = (rows, rows);
     }
     Ok(totals)
 }
 
-/// The batches of a file that is in memory; `None` where it cannot be opened, or a row group may be copied. CPU work.
+/// Decodes an in-memory file. Returns `None` if it cannot be opened or if a row group could be copied instead. CPU-bound.
 pub(super) fn decode_whole(
     whole: &Bytes,
     spec: &DecodeSpec,
@@ -247,7 +247,7 @@ pub(super) fn decode_whole(
     Some(chained(plan.into_iter().map(decode)))
 }
 
-/// A file for who has to wait for its ranges: a thread of the CPU pool, or one that writes.
+/// Blocking access to a file's ranges, for CPU pool threads and writer threads.
 struct InStore {
     ranges: Ranges,
     runtime: Handle,
@@ -260,12 +260,12 @@ impl BlockingRanges for InStore {
     }
 }
 
-/// A row group that would take more memory is read as it is decoded.
+/// A row group that needs more memory than this is read incrementally as it is decoded.
 fn most_held(resources: &WorkerResources) -> u64 {
     resources.memory.bytes() / 2
 }
 
-/// Whether all row groups of a file would be held and filtered, and no row or page of them refused.
+/// Whether every row group of a file fits in memory and can be filtered, with no row or page rejected.
 pub(crate) fn filters_in_memory(file: &ParquetFile, resources: &WorkerResources) -> bool {
     let largest_page = resources.settings.limits.max_block_bytes as u64;
     let mut chunks = file.metadata().row_groups().iter().flat_map(|group| group.columns());
@@ -274,7 +274,7 @@ pub(crate) fn filters_in_memory(file: &ParquetFile, resources: &WorkerResources)
         && file.plan(None).iter().all(|task| memory_of(file, task) <= most_held(resources))
 }
 
-/// What a row group takes while it is under way: its bytes, and they decoded.
+/// The memory that a row group needs while in flight: its stored bytes plus the decoded data.
 fn memory_of(file: &ParquetFile, task: &RowGroupTask) -> u64 {
     let Some(group) = file.metadata().row_groups().get(task.row_group) else { return task.input_bytes() };
     let stored = group.compressed_size().unsigned_abs().max(1);

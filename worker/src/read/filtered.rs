@@ -1,10 +1,10 @@
-//! Row groups of which a statement wants some rows only: pages that cannot hold one are not fetched, and the columns
-//! that a filter looks at are decoded before the others are fetched.
+//! Filter pushdown for Parquet row groups. Pages that cannot contain a matching row are not fetched, and the filter's columns
+//! are decoded before the other columns are fetched.
 //!
-//! Comes in: a filter, and one row group after the other. Goes out: the rows of each that may pass. What does not
-//! help (an index that rules nothing out, a filter that most rows pass) is not tried for ever. An index that does
-//! not fit its row group is left aside, and the row group read without it. Where the rows are for a table and enough of
-//! them pass, they go out as a row group of that table.
+//! Takes a filter and a sequence of row groups, and returns the rows of each that may match. A technique that does not help (an
+//! index that prunes nothing, a filter that most rows pass) is eventually abandoned. An index that is inconsistent with its row
+//! group is ignored. If the rows are destined for a table and enough of them pass, they are returned as an encoded row group of
+//! that table.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,19 +20,19 @@ use super::passthrough::{Fetch, encoded_row_group};
 use super::pieces::Content;
 use super::resources::CpuPool;
 
-/// Row groups smaller than this are fetched whole: a request for their index costs as much.
+/// Smaller row groups are fetched whole, because requesting their index would cost as much.
 const INDEX_PAYS: u64 = 256 * 1024;
-/// Indexes that rule nothing out, one after the other, before no other of the file is fetched.
+/// After this many consecutive indexes prune nothing, no more are fetched for the file.
 const INDEXES_IN_VAIN: usize = 4;
 
-/// How the row groups of a file are filtered.
+/// The filtering state for the row groups of one file.
 pub(super) struct Filtering {
     filter: Arc<dyn RowFilter>,
     target: Option<Arc<PassthroughTarget>>,
     file_size: u64,
-    /// Whether fewer than half of the rows passed, where it was looked.
+    /// Whether fewer than half of the rows passed when the filter was evaluated.
     selective: AtomicBool,
-    /// Indexes that ruled nothing out since one did.
+    /// The number of consecutive indexes that pruned nothing.
     in_vain: AtomicUsize,
 }
 
@@ -45,7 +45,7 @@ impl Filtering {
         Self { filter, target, file_size, selective: AtomicBool::new(true), in_vain: AtomicUsize::new(0) }
     }
 
-    /// Whether anything is left to try.
+    /// Whether any technique is still worth trying.
     pub(super) fn helps(&self) -> bool {
         self.selective.load(Ordering::Relaxed) || self.indexes_help()
     }
@@ -54,7 +54,7 @@ impl Filtering {
         self.in_vain.load(Ordering::Relaxed) < INDEXES_IN_VAIN
     }
 
-    /// The rows of a row group that may pass.
+    /// Reads the rows of a row group that may pass the filter.
     pub(super) async fn read(
         &self,
         file: &Arc<ParquetFile>,
@@ -77,7 +77,7 @@ impl Filtering {
         }
     }
 
-    /// The pages that may hold a row that passes; `None` where no index says so.
+    /// The pages that may contain a matching row; `None` if no index provides this.
     async fn pages(&self, group: &Group<'_>) -> Result<Option<PrunedPages>> {
         let Group { file, task, ranges, cpu } = group;
         if task.input_bytes() < INDEX_PAYS || !self.indexes_help() {
@@ -102,7 +102,7 @@ impl Filtering {
         let first =
             selective.then(|| file.first_part(task, self.filter.as_ref(), pages.as_deref())).flatten();
         let Some(first) = first else {
-            // The filter sees all columns, or had better be left to the statement.
+            // The filter uses all columns, or is better left to the statement.
             let pages = pages.filter(|pages| pages.skips(task));
             let task = match &pages {
                 Some(pages) => file.pruned_task(task, pages),
@@ -152,7 +152,8 @@ impl Filtering {
         .await
     }
 
-    /// The rows that passed as a row group of the table; all rows in batches where one is bad. The filter's columns were fetched.
+    /// Returns the matching rows as an encoded row group of the table, or all rows as batches if one is invalid. The filter's
+    /// columns are already fetched.
     async fn stored(
         &self,
         group: &Group<'_>,
@@ -186,7 +187,7 @@ fn no_rows() -> Content {
     Content::Batches(Box::new(std::iter::empty()))
 }
 
-/// A row group of a file, and what reads it.
+/// A row group and the resources needed to read it.
 #[derive(Clone, Copy)]
 struct Group<'a> {
     file: &'a Arc<ParquetFile>,

@@ -1,7 +1,7 @@
-//! A group of small files as one run of rows, for a consumer that need not know which file a row is of.
+//! Decodes a group of small files as one run of rows, for consumers that do not need each row's source file.
 //!
-//! Comes in: the jobs of a group, their bytes fetched. Goes out: rows that are all good, and what each file held. Anything else
-//! is left to [`super::small`], which decodes the files one by one.
+//! Takes the jobs of a group, with their bytes already fetched. Returns the rows, if all are valid, and the totals of each
+//! file. Any other case falls back to [`super::small`], which decodes the files one by one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,21 +18,21 @@ use stevedore_types::file_format::FormatKind;
 use super::text::{DECODED_FACTOR, note_of, whole_input};
 use super::{FileJob, FileTotals};
 
-/// Groups of fewer have files that fill batches by themselves.
+/// In smaller groups, each file is large enough to fill batches alone.
 const MIN_FILES: usize = 8;
-/// Groups that may be decoded in vain before no other is tried.
+/// After this many groups fail to decode together, no more are tried.
 const MAX_FAILED: usize = 2;
 
 type AsRows = dyn Fn(&DecodedBatch) -> Option<RecordBatch> + Send + Sync;
 
-/// A consumer's wish for files together.
+/// A consumer's request to have small files decoded together.
 pub struct Joining {
     as_rows: Box<AsRows>,
     failed: AtomicUsize,
 }
 
 impl Joining {
-    /// `as_rows` makes the consumer's rows of a batch, unless it has to know their file for that.
+    /// `as_rows` converts a batch to the consumer's rows, or returns `None` if that requires knowing their file.
     pub fn new(as_rows: impl Fn(&DecodedBatch) -> Option<RecordBatch> + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self { as_rows: Box::new(as_rows), failed: AtomicUsize::new(0) })
     }
@@ -44,19 +44,19 @@ impl fmt::Debug for Joining {
     }
 }
 
-/// Files that follow each other, read to their ends.
+/// Consecutive files that were read completely.
 #[derive(Debug)]
 pub struct JoinedFiles {
-    /// The rows of all.
+    /// The rows of all the files.
     pub batches: Vec<RecordBatch>,
-    /// What each held.
+    /// The totals of each file.
     pub totals: Vec<FileTotals>,
 }
 
-/// Batches, and what each of their files held.
+/// The batches, and the totals of each file.
 type Decoded = (Vec<DecodedBatch>, Vec<FileTotals>);
 
-/// All files of a group, whose text and rows may take `room` bytes. `text` is the decoder of a text format.
+/// Decodes all files of a group, using at most `room` bytes for text and rows. `text` is the decoder for text formats.
 pub(super) async fn decode(
     jobs: &[FileJob],
     text: Option<&Arc<dyn BlockDecoder>>,

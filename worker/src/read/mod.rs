@@ -1,14 +1,12 @@
-//! Reading the files of a slice or a query: opening, fetching, decompressing, decoding, in order.
+//! Reads the files of a slice or a query in order: opens, fetches, decompresses and decodes them.
 //!
-//! Comes in: file tasks, the store they are in, what to decode. Goes out: [`FileEvent`]s, in the order of
-//! the tasks, each file between its start and its end or failure; a file that fails does not disturb the
-//! others. Many files are opened ahead of the one that is consumed, since latency is what small files
-//! cost; a large one is fetched ahead in pieces and decoded on all threads. Everything is bounded: files
-//! ahead, blocks in flight, memory. Dropping the stream stops all of it.
+//! Takes file tasks, their store and a decode spec. Returns [`FileEvent`]s in task order; each file's batches come between its
+//! start and its end or failure. A failed file does not affect the others. Small files are dominated by latency, so many are
+//! opened ahead of the one being consumed. A large file is prefetched in pieces and decoded on all threads. The files opened
+//! ahead, the blocks in flight and memory are all bounded. Dropping the stream stops all work.
 //!
-//! Must never: yield rows of two versions of a file, hold more than a block, a row group or a stripe of a
-//! file per thread, decode on tokio's threads. Fails per file; what kinds of failure are the file's own fault is
-//! told by [`is_fault_of_file`].
+//! Never yields rows from two versions of a file, holds more than one block, row group or stripe of a file per thread, or
+//! decodes on tokio's threads. Errors are per file, and [`is_fault_of_file`] determines whether the file itself is at fault.
 
 mod ahead;
 mod arrow_ipc;
@@ -57,14 +55,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub use crate::compat::in_read::*;
 
-/// Batches of a file that may wait for the consumer, and the memory that they may take.
+/// Limits on the number and the memory of a file's batches that wait for the consumer.
 const BATCHES_READY: usize = 4;
 const READY_BYTES: u64 = 16 << 20;
 
-/// The columns of a file whose format says them (all but text): name, type, whether they may be NULL.
+/// The name, type and nullability of each column, for formats with an embedded schema (all but text).
 ///
 /// # Errors
-/// The file cannot be read, or is not of the format, or has a column that SQL has no type for.
+/// The file cannot be read, is not in the given format, or has a column with no SQL type.
 pub async fn file_columns(
     task: &FileTask,
     store: &Store,
@@ -83,60 +81,59 @@ pub async fn file_columns(
     }
 }
 
-/// Something about one file.
+/// An event for one file.
 #[derive(Debug)]
 pub struct FileRead {
-    /// The place of the file's task among the tasks given.
+    /// The index of the file's task in the input.
     pub index: usize,
-    /// What happened.
     pub event: FileEvent,
 }
 
-/// What happens to a file, in this order: it is started, gives batches, and is finished or has failed.
+/// The events of a file, in order: it starts, yields batches, and then finishes or fails.
 #[derive(Debug)]
 pub enum FileEvent {
-    /// Its batches follow.
+    /// The file's batches follow.
     Started,
-    /// Its next rows.
+    /// The file's next rows.
     Batch(DecodedBatch),
-    /// Its next rows, all of them good, as their table stores them. Only where a target was given.
+    /// The file's next rows, all valid and encoded as their table stores them. Sent only if a target was given.
     Stored(Box<EncodedRowGroup>, MemoryPermit),
-    /// All rows and the end of it and of some files after it, which have no other event. Only where that was asked for.
+    /// All rows of this file and of some following files, which get no other event. Also ends those files. Sent only on request.
     Joined(JoinedFiles),
-    /// It was read to its end.
+    /// The file was read completely.
     Finished(FileTotals),
-    /// It cannot be read on. Batches that it gave before stand as they are.
+    /// The rest of the file cannot be read. Batches that were already yielded remain valid.
     Failed(Error),
 }
 
-/// Memory that is in use until this is dropped.
+/// A memory reservation that is released on drop.
 #[derive(Debug)]
 pub struct MemoryPermit {
     _memory: Arc<Reservation>,
 }
 
-/// What a file (or part) held.
+/// The totals of a file or part.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FileTotals {
-    /// Physical lines (text formats), else rows.
+    /// Physical lines for text formats, otherwise rows.
     pub lines: u64,
-    /// Rows, rejected ones too.
+    /// Rows, including rejected ones.
     pub rows: u64,
     /// Bytes as stored.
     pub bytes: u64,
-    /// What users should know of it; mostly nothing.
+    /// A note for the user; usually empty.
     pub note: String,
 }
 
 impl FileTotals {
-    /// Of a whole file that has no lines.
+    /// The totals of a whole file in a binary format.
     fn of_binary(file: &[u8], rows: u64) -> Self {
         Self { lines: rows, rows, bytes: file.len() as u64, note: String::new() }
     }
 }
 
-/// Whether a failure lies in the file itself (its bytes, its absence, its change), so that ON_ERROR
-/// decides about it; anything else fails the attempt, and another one may succeed.
+/// Whether the file itself caused a failure: it is corrupt, missing or changed. ON_ERROR applies to these failures. Any other
+/// failure ends the attempt, and a retry may succeed.
 pub fn is_fault_of_file(error: &Error) -> bool {
     matches!(
         error.kind(),
@@ -148,19 +145,19 @@ pub fn is_fault_of_file(error: &Error) -> bool {
     ) && !error.is_retryable()
 }
 
-/// All that reading one file needs.
+/// Everything needed to read one file.
 #[derive(Debug, Clone)]
 struct FileJob {
     task: FileTask,
     store: Store,
-    /// All bytes of a small file that its group has read but not decoded. Binary formats do not fetch them again.
+    /// The bytes of a small file that its group fetched but did not decode. Binary formats reuse them.
     fetched: Option<Bytes>,
     spec: Arc<DecodeSpec>,
     stored: Option<PassthroughTarget>,
     joining: Option<Arc<Joining>>,
     filter: Option<Arc<dyn RowFilter>>,
     resources: WorkerResources,
-    /// When it was started, which orders it among other files.
+    /// The start time, which determines its order among other files.
     begun: Instant,
     turn: Arc<ReadPriority>,
     out: mpsc::Sender<Item>,
@@ -168,7 +165,7 @@ struct FileJob {
     shares: Shares,
 }
 
-/// What a file's task sends. The memory of a batch is given back when the consumer takes it.
+/// A message from a file's task. A batch's memory is released when the consumer takes it.
 #[derive(Debug)]
 enum Item {
     Batch(DecodedBatch, Arc<Reservation>, BatchPermit),
@@ -184,7 +181,7 @@ impl FileJob {
             Ok(totals) => Item::Finished(totals),
             Err(e) => Item::Failed(e),
         };
-        // A consumer that has gone wants no end.
+        // Ignore the error if the consumer is gone.
         let _ = self.out.send(last).await;
     }
 
@@ -214,16 +211,16 @@ impl FileJob {
     }
 }
 
-/// Files that are being read ahead or consumed: one, or a group of small ones that follow each other.
+/// Files being prefetched or consumed: a single file, or a group of consecutive small files.
 struct InFlight {
-    /// The places of those that have not ended.
+    /// The indexes of the files that have not ended.
     files: Range<usize>,
-    /// What the files give, one after the other.
+    /// The files' output, in order.
     items: mpsc::Receiver<Item>,
     turn: Arc<ReadPriority>,
-    /// Whether the consumer was told of the first of them.
+    /// Whether the consumer has received the start event of the first of these files.
     started: bool,
-    /// See [`ahead::estimate_size`].
+    /// The size from [`ahead::estimate_size`].
     weight: u64,
     _task: AbortOnDropHandle<()>,
 }
@@ -231,7 +228,7 @@ struct InFlight {
 struct Reader {
     waiting: Peekable<Enumerate<std::vec::IntoIter<FileTask>>>,
     in_flight: VecDeque<InFlight>,
-    /// Most files of the next group: few at first, since the consumer may want few rows only.
+    /// The file limit for the next group. It starts small, because the consumer may need only a few rows.
     group_files: usize,
     store: Store,
     spec: Arc<DecodeSpec>,
@@ -239,13 +236,13 @@ struct Reader {
     consumer: ReadOptions,
 }
 
-/// Lets the consumer of [`read_files_for`] give up the file that it is at: what was read of it ahead is
-/// thrown away, and the next file follows. Batches that are on their way may still come, or the file's end.
+/// Lets the consumer of [`read_files_for`] skip the rest of the current file. Prefetched data is discarded and the next file
+/// follows. Batches already in flight, or the file's end event, may still arrive.
 #[derive(Debug, Clone, Default)]
 pub struct SkipSignal(Arc<AtomicUsize>);
 
 impl SkipSignal {
-    /// Gives up the file at this place. Those before it have come already.
+    /// Skips the file at `index`. All earlier files have already been delivered.
     pub fn give_up(&self, index: usize) {
         self.0.fetch_max(index + 1, Ordering::SeqCst);
     }
@@ -256,7 +253,7 @@ impl SkipSignal {
 }
 
 impl Reader {
-    /// Starts files until as many are ahead as may be.
+    /// Starts files until the read-ahead limit is reached.
     fn fill(&mut self) {
         let most_weight = ahead::max_size(&self.store, &self.resources);
         while self.in_flight.len() < self.most_in_flight()
@@ -290,7 +287,7 @@ impl Reader {
         }
     }
 
-    /// Groups keep a thread busy for a while each, so that fewer are needed ahead.
+    /// Each group keeps a thread busy for a while, so fewer are needed in flight.
     fn most_in_flight(&self) -> usize {
         let ahead = self.resources.settings.files_ahead.max(1);
         match self.in_flight.back() {
@@ -299,7 +296,7 @@ impl Reader {
         }
     }
 
-    /// Adds the small files that follow a small one.
+    /// Adds the small files that follow a small file to its group.
     fn gather_small(&mut self, tasks: &mut Vec<FileTask>) {
         let is_small = |task: &FileTask| small::is_small(task, &self.spec, self.consumer.filter.is_some());
         let Some(first) = tasks.first().filter(|task| is_small(task)) else { return };
@@ -357,7 +354,7 @@ impl Reader {
     }
 }
 
-/// Only small files come in groups.
+/// Only small files are grouped.
 async fn read_jobs(jobs: Vec<FileJob>) {
     if jobs.first().is_some_and(|job| small::is_small(&job.task, &job.spec, job.filter.is_some())) {
         small::read_group(jobs).await;
@@ -368,8 +365,7 @@ async fn read_jobs(jobs: Vec<FileJob>) {
     }
 }
 
-/// Reads files, in the order of their tasks, several ahead. Must be polled within a tokio runtime;
-/// dropping the stream stops all reads.
+/// Reads files in task order, with read-ahead. The stream must be polled within a tokio runtime. Dropping it stops all reads.
 pub fn read_files(
     tasks: Vec<FileTask>,
     store: Store,
@@ -379,24 +375,24 @@ pub fn read_files(
     read_files_for(tasks, store, spec, resources, ReadOptions::default())
 }
 
-/// What the consumer of files has to say of them.
+/// The consumer's options for reading files.
 #[derive(Debug, Clone, Default)]
 pub struct ReadOptions {
-    /// How its table stores rows: some may come as [`FileEvent::Stored`] then. These have passed `filter`, which must be
-    /// all that it asks of them.
+    /// The layout of the target table. If set, some rows may arrive as [`FileEvent::Stored`]. Those rows have passed `filter`,
+    /// which must be the consumer's only condition on them.
     pub stored: Option<PassthroughTarget>,
-    /// Small files may come as [`FileEvent::Joined`]; it must give up none then.
+    /// If set, small files may arrive as [`FileEvent::Joined`], and the consumer must not skip files.
     pub joining: Option<Arc<Joining>>,
-    /// What rows have for the columns that their file lacks, where that differs from file to file.
+    /// Values for columns that a file lacks, if they differ per file.
     pub defaults: Option<FileDefaults>,
-    /// Which rows it wants; of Parquet files others are left out where that saves work.
+    /// The rows that the consumer wants. For Parquet, other rows are skipped if that saves work.
     pub filter: Option<Arc<dyn RowFilter>>,
-    /// Files that it wants no more of.
+    /// Signals files that the consumer wants to skip.
     pub given_up: SkipSignal,
 }
 
 impl ReadOptions {
-    /// How its table stores the rows of the file at this place.
+    /// The passthrough target for the file at index `place`.
     fn stored_of(&self, place: usize) -> Option<PassthroughTarget> {
         let mut stored = self.stored.clone()?;
         if let Some(defaults) = self.defaults.as_ref().and_then(|files| files.0.get(place)) {
@@ -406,7 +402,7 @@ impl ReadOptions {
     }
 }
 
-/// Defaults by the places of files.
+/// Column defaults by file index.
 #[derive(Clone)]
 pub struct FileDefaults(pub Arc<[Arc<dyn ColumnDefaults>]>);
 
@@ -416,7 +412,7 @@ impl fmt::Debug for FileDefaults {
     }
 }
 
-/// As [`read_files`], for a consumer with wishes of its own.
+/// Like [`read_files`], with options.
 pub fn read_files_for(
     tasks: Vec<FileTask>,
     store: Store,
@@ -425,7 +421,7 @@ pub fn read_files_for(
     consumer: ReadOptions,
 ) -> BoxStream<'static, FileRead> {
     let mut spec = spec;
-    // Whoever asks, the limit is the worker's.
+    // The worker's limit applies, whatever the caller specified.
     Arc::make_mut(&mut spec).max_block_bytes = resources.settings.limits.max_block_bytes;
     let waiting = tasks.into_iter().enumerate().peekable();
     let in_flight = VecDeque::new();

@@ -1,4 +1,4 @@
-//! From a file task to a file pinned to the version that was listed.
+//! Opens the file of a task, pinned to the version that was listed.
 
 use stevedore_proto::v1::FileTask;
 use stevedore_storage::PinnedFile;
@@ -7,7 +7,7 @@ use stevedore_types::{Error, Result};
 
 use super::FileJob;
 
-/// The version that a task was listed with.
+/// The file version recorded when the task's file was listed.
 pub fn version_of(task: &FileTask) -> FileVersion {
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     FileVersion {
@@ -18,7 +18,7 @@ pub fn version_of(task: &FileTask) -> FileVersion {
     }
 }
 
-/// The part of a file that a task means, if it does not mean the whole.
+/// The byte range of a task, unless it covers the whole file.
 pub(super) fn part_of(task: &FileTask) -> Option<(u64, u64)> {
     (task.range_end > 0).then_some((task.range_start, task.range_end))
 }

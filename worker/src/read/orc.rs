@@ -1,5 +1,5 @@
-//! ORC: the tail, then stripes. A small stripe is fetched whole; of a large one the footer, which tells
-//! where the streams of the wanted columns are, then these.
+//! Reads ORC: the file tail first, then the stripes. A small stripe is fetched whole. For a large stripe, the footer is fetched
+//! first to locate the streams of the requested columns, and then those streams.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use super::pieces::{Content, Decoder, Piece, batches_of, chained, run_pieces};
 use super::resources::CpuPool;
 use super::{FileJob, FileTotals, WorkerResources};
 
-/// The metadata at the end of a file of `size` bytes.
+/// Reads the metadata at the end of a file of `size` bytes.
 async fn metadata(ranges: &Ranges, size: u64, cpu: &CpuPool) -> Result<OrcMetadata> {
     let (mut length, mut head) = (TAIL_BYTES.min(size), None);
-    // At most three steps: the others fetch what the one before asked for.
+    // At most three fetches: each later one reads the range that the previous one showed to be needed.
     for _ in 0..4 {
         let end = size - length..size;
         let bytes = ranges.read(std::slice::from_ref(&end)).await?.pop().unwrap_or_default();
@@ -40,7 +40,7 @@ async fn metadata(ranges: &Ranges, size: u64, cpu: &CpuPool) -> Result<OrcMetada
     Err(Error::bad_data("not an ORC file: cannot determine the size of the file tail"))
 }
 
-/// The columns of an ORC file: name, type, whether they may be NULL.
+/// The name, type and nullability of each column of an ORC file.
 pub(super) async fn columns(
     task: &FileTask,
     store: &Store,
@@ -74,7 +74,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     run_pieces(job, stream::iter(pieces).boxed()).await
 }
 
-/// The batches of a file that is in memory; `None` where it cannot be opened. CPU work.
+/// Decodes an in-memory file. Returns `None` if it cannot be opened. CPU-bound.
 pub(super) fn decode_whole(whole: &Bytes, spec: &DecodeSpec) -> Option<Decoder> {
     let size = whole.len() as u64;
     let Tail::Ready(metadata) = read_tail(size, whole.get(..MAGIC.len()), whole).ok()? else { return None };

@@ -1,4 +1,4 @@
-//! Makes a Parquet row group one of a table, column by column on the CPU threads.
+//! Converts a Parquet row group into a row group of a table, column by column on the CPU pool.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use stevedore_types::Result;
 
 use super::resources::CpuPool;
 
-/// How the threads of the CPU pool come by the columns of a row group.
+/// How the CPU pool's threads obtain the columns of a row group.
 #[derive(Clone)]
 pub(super) enum Fetch {
     Together(GroupBytes),
@@ -31,7 +31,7 @@ impl Fetch {
     }
 }
 
-/// Makes the columns of a row group for the table, several at a time; `None` where it has to go row by row.
+/// Converts the columns of a row group for the table, in parallel. Returns `None` if it must be loaded row by row.
 pub(super) async fn encoded_row_group(
     file: &Arc<ParquetFile>,
     task: &Arc<RowGroupTask>,
@@ -46,7 +46,7 @@ pub(super) async fn encoded_row_group(
         let (file, task, bytes, target) =
             (Arc::clone(file), Arc::clone(task), bytes.clone(), Arc::clone(&target));
         let (plan, next, columns) = (Arc::clone(&plan), Arc::clone(&next), Arc::clone(&columns));
-        // Each takes the next column that nobody has, so that a long one does not hold up the others.
+        // Each job takes the next free column, so that a slow column does not delay the others.
         cpu.run(move || {
             loop {
                 let Some(&index) = plan.order().get(next.fetch_add(1, Ordering::Relaxed)) else {
@@ -55,7 +55,7 @@ pub(super) async fn encoded_row_group(
                 let bytes = bytes.of(&file.column_task(&task, &plan, index))?;
                 match file.stored_column(&task, &bytes, &plan, &target, index) {
                     Some(column) => columns.lock().push((index, column)),
-                    // The others need not begin.
+                    // The remaining columns need not start.
                     None => next.store(plan.len(), Ordering::Relaxed),
                 }
             }

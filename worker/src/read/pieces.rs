@@ -1,8 +1,8 @@
-//! Columnar files in pieces (row groups, stripes, groups of blocks): fetched ahead and decoded at the same
-//! time, given in order.
+//! Reads columnar files in pieces (row groups, stripes or groups of blocks), which are prefetched, decoded concurrently and
+//! yielded in order.
 //!
-//! How many pieces are under way is bounded by the threads and by the budget of memory, which is reserved
-//! in their order; how many of their batches wait, by a channel each.
+//! The thread count and the memory budget bound the number of pieces in flight, and memory is reserved in piece order. A
+//! channel per piece bounds the number of waiting batches.
 
 use std::sync::Arc;
 
@@ -18,16 +18,16 @@ use super::open::part_of;
 use super::resources::{BatchBudget, CpuPool, Reservation};
 use super::{FileJob, FileTotals, Item, READY_BYTES};
 
-/// Batches decoded in one go on a thread; fewer where they take this much memory.
+/// The number of batches decoded per CPU job. A job stops earlier if its batches reach the memory limit.
 const BATCHES_PER_TASK: usize = 4;
 const BYTES_PER_TASK: usize = 8 << 20;
-/// Decoded batches of a piece that may wait.
+/// The maximum number of decoded batches that may wait per piece.
 const BATCHES_AHEAD: u64 = 256;
 
-/// The batches of a piece; CPU work.
+/// Iterates over the batches of a piece. CPU-bound.
 pub(super) type Decoder = Box<dyn Iterator<Item = Result<DecodedBatch>> + Send>;
 
-/// The batches of several pieces, one after the other. A piece that cannot be begun gives its error.
+/// Chains the batches of several pieces. A piece that cannot be started yields its error.
 pub(super) fn chained<D>(pieces: impl Iterator<Item = Result<D>> + Send + 'static) -> Decoder
 where
     D: Iterator<Item = Result<DecodedBatch>> + Send + 'static,
@@ -40,36 +40,35 @@ where
     }))
 }
 
-/// A part of a file that can be decoded by itself.
+/// A part of a file that can be decoded independently.
 pub(super) struct Piece {
-    /// What it takes while it is under way.
+    /// The memory that it needs while in flight.
     pub(super) memory: u64,
-    /// How many batches it gives, about.
+    /// The estimated number of batches.
     pub(super) batches: u64,
-    /// Fetches what it needs.
+    /// Fetches its data.
     pub(super) content: BoxFuture<'static, Result<Content>>,
 }
 
-/// What a piece holds.
 pub(super) enum Content {
     /// Rows to decode.
     Batches(Decoder),
-    /// Good rows as their table stores them.
+    /// Valid rows, encoded as their table stores them.
     Stored(Box<EncodedRowGroup>),
 }
 
-/// The batches that so many rows make, about.
+/// Estimates the number of batches for `rows` rows.
 pub(super) fn batches_of(rows: u64, spec: &DecodeSpec) -> u64 {
     rows / spec.batch_rows.max(1) as u64 + 2
 }
 
-/// A piece under way.
+/// A piece in flight.
 struct PendingPiece {
     items: mpsc::Receiver<Result<Item>>,
     _task: AbortOnDropHandle<()>,
 }
 
-/// Reads the pieces of a file. A piece that fails ends the file; those before it were given.
+/// Reads the pieces of a file. A failed piece ends the file, after the earlier pieces have been delivered.
 pub(super) async fn run_pieces(
     job: &FileJob,
     pieces: BoxStream<'static, Result<Piece>>,
@@ -97,7 +96,7 @@ pub(super) async fn run_pieces(
     Ok(totals)
 }
 
-/// Starts pieces in order, as many ahead as threads and memory allow.
+/// Starts pieces in order, as far ahead as threads and memory allow.
 async fn start_pieces(
     job: FileJob,
     mut pieces: BoxStream<'static, Result<Piece>>,
@@ -108,7 +107,7 @@ async fn start_pieces(
         let held = job.resources.memory.reserve(memory, &job.turn).await;
         let (out, items) = mpsc::channel(usize::try_from(batches.min(BATCHES_AHEAD)).unwrap_or(1));
         let cpu = job.resources.cpu.clone();
-        // All that was reserved for it may be its batches.
+        // The piece's batches may use its entire reservation.
         let room = BatchBudget::new(memory.clamp(READY_BYTES, job.resources.memory.bytes().max(READY_BYTES)));
         let run = async move {
             if let Err(e) = run_piece(content, &cpu, Arc::new(held), &room, &out).await {
@@ -133,7 +132,7 @@ async fn run_piece(
     let mut decoder = match content.await? {
         Content::Batches(decoder) => decoder,
         Content::Stored(group) => {
-            // A reader that has gone wants nothing more.
+            // Ignore the error if the reader is gone.
             let _ = out.send(Ok(Item::Stored(group, held))).await;
             return Ok(());
         }

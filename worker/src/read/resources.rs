@@ -1,12 +1,12 @@
-//! What the slices of a worker share: threads for CPU work and a budget of memory.
+//! Resources shared by a worker's slices: a CPU thread pool and a memory budget.
 //!
-//! Threads are our own, one a core, so that decoding and encoding never sit on tokio's. Work waits in a queue whose
-//! length its callers bound (each awaits what it submitted); work whose caller has gone is not begun.
-//! A panic of a decoder is an error of the file, never of the process.
+//! The pool has its own threads, one per core, so decoding and encoding never run on tokio's. Callers bound the length of the
+//! job queue, because each awaits the jobs that it submitted. A job whose caller is gone is not started. A decoder panic fails
+//! the file, never the process.
 //!
-//! Memory is a semaphore in KiB. Reading ahead waits for it; the file that a consumer is waiting for
-//! never waits while it holds nothing, so that slices cannot block each other for ever: each may
-//! overdraw by the little that one file holds at a time.
+//! The memory budget is a semaphore in KiB, and read-ahead waits on it. The file that a consumer is waiting for never waits
+//! while it holds no memory, so slices cannot deadlock. Each slice may therefore exceed the budget by the small amount that one
+//! file holds at a time.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -22,7 +22,7 @@ use stevedore_types::{Error, Result};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 type Job = Box<dyn FnOnce() + Send>;
-/// Jobs in the order of the times since which they count as waiting.
+/// Jobs, ordered by the time from which they count as waiting.
 type Line = VecDeque<(Instant, Job)>;
 
 #[derive(Default)]
@@ -35,13 +35,14 @@ struct Queue {
 struct Jobs {
     /// Footers go first, so that a file's row groups are queued before the threads run out of work.
     opening: Line,
-    /// These go before decoding: their rows are still in the CPU's caches, and they free what decoding would take anew.
+    /// These run before decoding jobs: their rows are still in the CPU caches, and they free memory that decoding would
+    /// otherwise allocate.
     writing: Line,
     decoding: Line,
     closed: bool,
 }
 
-/// Closes the queue when the last handle goes; the threads end after the jobs they have.
+/// Closes the queue when the last handle is dropped. The threads exit after finishing their jobs.
 struct Closer(Arc<Queue>);
 
 impl Drop for Closer {
@@ -56,7 +57,7 @@ impl Drop for Closer {
 pub struct CpuPool {
     queue: Arc<Closer>,
     threads: usize,
-    /// See [`CpuPool::waiting_since`].
+    /// Set by [`CpuPool::waiting_since`].
     since: Option<Instant>,
 }
 
@@ -67,10 +68,10 @@ impl fmt::Debug for CpuPool {
 }
 
 impl CpuPool {
-    /// Starts threads (at least one).
+    /// Starts the threads (at least one).
     ///
     /// # Errors
-    /// Resource exhausted, if the system gives no thread.
+    /// Resource exhausted, if a thread cannot be spawned.
     pub fn new(threads: usize) -> Result<Self> {
         let threads = threads.max(1);
         let queue = Arc::new(Queue::default());
@@ -86,18 +87,19 @@ impl CpuPool {
         Ok(Self { queue: closer, threads, since: None })
     }
 
-    /// The same threads, for jobs that go before those which came after a time. Only for a few: others wait for all of them.
+    /// Returns a handle whose jobs run before jobs submitted after `since`. Use it for few jobs only, because other jobs wait
+    /// for all of them.
     pub(super) fn waiting_since(&self, since: Instant) -> Self {
         Self { since: Some(since), ..self.clone() }
     }
 
-    /// How many jobs run at a time.
+    /// The number of jobs that can run concurrently.
     pub fn threads(&self) -> usize {
         self.threads
     }
 
-    /// How many jobs of one stream of work to have under way: the threads still find some while their answers
-    /// wait in order, or the consumer is busy handing on what it has.
+    /// How many jobs one stream of work should keep in flight. This keeps the threads busy while results wait to be delivered
+    /// in order, or while the consumer is busy.
     pub fn jobs_ahead(&self) -> usize {
         2 * self.threads + 2
     }
@@ -105,7 +107,7 @@ impl CpuPool {
     /// Runs a job on one of the threads.
     ///
     /// # Errors
-    /// The job's; bad data, if it panics.
+    /// The job's error, or bad data if it panics.
     pub async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T> + Send + 'static,
@@ -113,7 +115,7 @@ impl CpuPool {
         self.run_in(|jobs| &mut jobs.decoding, job, not_decoded).await
     }
 
-    /// Runs a job that opens a file, before all others.
+    /// Runs a job that opens a file, with the highest priority.
     pub(super) async fn run_opening<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T> + Send + 'static,
@@ -121,7 +123,7 @@ impl CpuPool {
         self.run_in(|jobs| &mut jobs.opening, job, not_decoded).await
     }
 
-    /// Runs a job that writes rows, before those that decode more of them.
+    /// Runs a job that writes rows, with priority over decoding jobs.
     pub(crate) async fn run_writing<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T> + Send + 'static,
@@ -199,29 +201,29 @@ fn work(queue: &Queue) {
     }
 }
 
-/// A budget of memory. Cheap to clone.
+/// A memory budget. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct MemoryBudget {
     permits: Arc<Semaphore>,
     kib: u32,
-    /// Told of every reservation.
+    /// Notified on every reservation.
     reserved: Arc<Notify>,
 }
 
 impl MemoryBudget {
-    /// A budget of so many bytes (at least 1 MiB).
+    /// Creates a budget of `bytes` (at least 1 MiB).
     pub fn new(bytes: u64) -> Self {
         let most = u64::from(u32::MAX).min(Semaphore::MAX_PERMITS as u64);
         let kib = u32::try_from((bytes >> 10).clamp(1024, most)).unwrap_or(u32::MAX);
         Self { permits: Arc::new(Semaphore::new(kib as usize)), kib, reserved: Arc::default() }
     }
 
-    /// Waits until some was reserved, unless that has happened since this was asked last.
+    /// Waits for a reservation. Returns immediately if there has been one since the last call.
     pub(crate) async fn reserved(&self) {
         self.reserved.notified().await;
     }
 
-    /// The bytes of the whole budget.
+    /// The total size of the budget.
     pub fn bytes(&self) -> u64 {
         u64::from(self.kib) << 10
     }
@@ -231,15 +233,15 @@ impl MemoryBudget {
         (u64::from(self.kib) - (self.permits.available_permits() as u64).min(u64::from(self.kib))) << 10
     }
 
-    /// Takes `bytes` if they are free now. For who holds memory already and must not wait for more.
+    /// Reserves `bytes` if they are free now. For callers that already hold memory and must not wait for more.
     pub(crate) fn try_reserve(&self, bytes: u64) -> Option<Reservation> {
         let kib = u32::try_from(bytes.div_ceil(1024)).ok()?;
         let permit = Arc::clone(&self.permits).try_acquire_many_owned(kib).ok()?;
         Some(Reservation { _permit: Some(permit), turn: None })
     }
 
-    /// Waits for `bytes` that a file holds until it ends. They do not count as held: a file in front must
-    /// not wait for what it will never give back before it goes on.
+    /// Waits for `bytes` that a file keeps until it ends. They do not count as held, because the file being consumed must not
+    /// wait for memory that it cannot release without making progress.
     pub(crate) async fn reserve_base(&self, bytes: u64, turn: &Arc<ReadPriority>) -> Reservation {
         let mut reservation = self.reserve(bytes, turn).await;
         if let Some(turn) = reservation.turn.take() {
@@ -248,14 +250,14 @@ impl MemoryBudget {
         reservation
     }
 
-    /// Waits for `bytes` on behalf of a file; what is larger than the budget counts as all of it. A file
-    /// must reserve in the order in which it gives its rows.
+    /// Waits for `bytes` on behalf of a file. A request larger than the budget takes the whole budget. A file must reserve
+    /// memory in the order in which it yields its rows.
     pub(crate) async fn reserve(&self, bytes: u64, turn: &Arc<ReadPriority>) -> Reservation {
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).clamp(1, self.kib);
         let permit = loop {
             let changed = turn.changed.notified();
             tokio::pin!(changed);
-            // From here on a change is not missed.
+            // From here on, no notification is missed.
             changed.as_mut().enable();
             if turn.must_progress() {
                 break Arc::clone(&self.permits).try_acquire_many_owned(kib).ok();
@@ -271,7 +273,7 @@ impl MemoryBudget {
     }
 }
 
-/// Whether a file is the one that its consumer waits for, and what it holds.
+/// Tracks whether the consumer is waiting for a file, and how much memory the file holds.
 #[derive(Debug, Default)]
 pub(crate) struct ReadPriority {
     is_first: AtomicBool,
@@ -280,7 +282,7 @@ pub(crate) struct ReadPriority {
 }
 
 impl ReadPriority {
-    /// The consumer waits for this file now.
+    /// Marks this file as the one that the consumer is waiting for.
     pub(crate) fn come(&self) {
         self.is_first.store(true, Ordering::SeqCst);
         self.changed.notify_waiters();
@@ -296,15 +298,15 @@ impl ReadPriority {
     }
 }
 
-/// Bounds what decoded batches take while they wait for the consumer, whatever was reserved for them: a few bytes of
-/// a file may be rows of any size. A batch that is larger than the room waits alone.
+/// Bounds the memory of decoded batches that wait for the consumer, regardless of what was reserved for them: a few input bytes
+/// can decode to rows of any size. A batch larger than the limit waits alone.
 #[derive(Debug, Clone)]
 pub(super) struct BatchBudget {
     free: Arc<Semaphore>,
     kib: u32,
 }
 
-/// A place in a waiting room; free again when dropped.
+/// A batch's share of a [`BatchBudget`], released on drop.
 #[derive(Debug)]
 pub(super) struct BatchPermit {
     _permit: Option<OwnedSemaphorePermit>,
@@ -316,14 +318,14 @@ impl BatchBudget {
         Self { free: Arc::new(Semaphore::new(kib as usize)), kib }
     }
 
-    /// Waits for room for a batch. They get it in the order in which they come.
+    /// Waits until the budget has capacity for a batch. Requests are served in order.
     pub(super) async fn take(&self, batch: &DecodedBatch) -> BatchPermit {
         let kib = u32::try_from(batch.memory_bytes() >> 10).unwrap_or(u32::MAX).min(self.kib);
         BatchPermit { _permit: Arc::clone(&self.free).acquire_many_owned(kib).await.ok() }
     }
 }
 
-/// Memory in use; given back when dropped.
+/// Reserved memory, released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     _permit: Option<OwnedSemaphorePermit>,
@@ -338,27 +340,25 @@ impl Drop for Reservation {
     }
 }
 
-/// What the slices of a worker share. Cheap to clone.
+/// The resources shared by a worker's slices. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct WorkerResources {
-    /// Threads for CPU work.
     pub cpu: CpuPool,
-    /// The budget of memory.
     pub memory: MemoryBudget,
     /// Limits and read-ahead.
     pub settings: ReadSettings,
 }
 
-/// What one text file may ask for, as operators set it.
+/// Operator-configured limits on what one file may require.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// The largest record: a line, an element.
+    /// The maximum size of a record (a line or an array element).
     pub max_record_bytes: usize,
-    /// The largest page of a Parquet file or block of an Avro file, decompressed.
+    /// The maximum decompressed size of a Parquet page or an Avro block.
     pub max_block_bytes: usize,
-    /// Bytes that a compressed file may become.
+    /// The maximum decompressed size of a compressed file.
     pub max_decompressed_bytes: u64,
-    /// Bytes that it may become for each of its own, once it is large.
+    /// The maximum ratio of decompressed to compressed size, enforced once the output is large.
     pub max_decompression_ratio: u64,
 }
 
@@ -386,18 +386,18 @@ impl ReadLimits {
 /// How files are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadSettings {
-    /// Files opened ahead of the one that is consumed.
+    /// The number of files opened ahead of the one being consumed.
     pub files_ahead: usize,
-    /// Bytes a request of a sequential read.
+    /// Bytes per request in a sequential read.
     pub chunk_bytes: u64,
-    /// Requests in flight of a sequential read.
+    /// Requests in flight in a sequential read.
     pub chunks_ahead: usize,
-    /// What one file may ask for.
+    /// Per-file limits.
     pub limits: ReadLimits,
-    /// Bytes of a block of text, about.
+    /// The approximate size of a text block.
     pub block_bytes: usize,
-    /// Decoded bytes of a file that may be held until it is known to be good (ON_ERROR = skip_file); one
-    /// that takes more is read twice.
+    /// The decoded bytes of a file that may be buffered until the file is known to be valid (ON_ERROR = skip_file). A larger
+    /// file is read twice.
     pub held_bytes: u64,
 }
 
@@ -415,7 +415,7 @@ impl Default for ReadSettings {
 }
 
 impl WorkerResources {
-    /// Threads and a budget, with default settings.
+    /// Creates the thread pool and the memory budget, with default settings.
     ///
     /// # Errors
     /// As [`CpuPool::new`].
@@ -466,7 +466,7 @@ mod tests {
             mark.store(true, Ordering::SeqCst);
             Ok(())
         });
-        // One poll submits the job; then its caller goes.
+        // One poll submits the job, and then its caller is dropped.
         tokio::select! {
             biased;
             _ = abandoned => panic!("the only thread is busy"),

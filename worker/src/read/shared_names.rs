@@ -1,9 +1,9 @@
-//! NDJSON and JSON files that have no field of the table they are loaded into: the wrong files, or wrong names, and
-//! never rows without values.
+//! Detects NDJSON and JSON files that share no field with the target table. This means wrong files or wrong names, so such
+//! files must never load as rows without values.
 //!
-//! Other formats say their columns before a row is read. Here the rows tell: where the first ones have no value at all,
-//! the names of the file's fields are looked at, once, up to the first record that has one of the table's. Files with
-//! values cost a look at the first batch.
+//! Other formats declare their columns before any row is read; here only the rows reveal them. If the first rows have no values
+//! at all, the file's field names are scanned once, up to the first record that has one of the table's. For files with values,
+//! only the first batch is checked.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use stevedore_types::Result;
 
 use super::{FileJob, read_file};
 
-/// Names of a file that are kept for the message.
+/// The maximum number of field names kept for the error message.
 const MAX_NAMES: usize = 1000;
 
-/// Whether a file is known to have a field of its table.
+/// Whether a file is known to share a field with its table.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Shares(Arc<AtomicBool>);
 
 impl FileJob {
-    /// Looks at the next batch of a file.
+    /// Checks the next batch of a file.
     ///
     /// # Errors
-    /// Bad data for a file of which no record has a field of the table.
+    /// Bad data if no record of the file has a field of the table.
     pub(super) async fn check_names(&self, batch: &DecodedBatch) -> Result<()> {
         let spec = &self.spec;
         if !spec.format.kind.is_json() || !spec.must_share() || self.shares.0.load(Ordering::Relaxed) {
@@ -60,14 +60,14 @@ impl FileJob {
             .collect();
         let mut raw = DecodeSpec::new(spec.format.clone(), Vec::new());
         raw.raw_records = true;
-        // Other parts of the file may have what this one lacks.
+        // Scan the whole file: other parts may have fields that this one lacks.
         let whole = FileTask { range_start: 0, range_end: 0, ..self.task.clone() };
         let mut batches = read_file(whole, self.store.clone(), Arc::new(raw), self.resources.clone());
         let (mut names, mut seen) = (Vec::new(), HashSet::new());
         while let Some(batch) = batches.try_next().await? {
             for record in batch.batch.column(0).as_list::<i32>().iter().flatten() {
                 let text = record.as_string::<i32>().iter().flatten().next().unwrap_or_default();
-                // What is no object has no fields.
+                // A value that is not an object has no fields.
                 let fields: BTreeMap<String, IgnoredAny> = serde_json::from_str(text).unwrap_or_default();
                 for name in fields.into_keys() {
                     if wanted.contains(&key(&name)) {
@@ -79,7 +79,7 @@ impl FileJob {
                 }
             }
         }
-        // Records without any field are rows of defaults.
+        // Records without any field load as rows of defaults.
         if names.is_empty() { Ok(()) } else { Err(spec.nothing_shared(names.iter().map(String::as_str))) }
     }
 }

@@ -1,10 +1,9 @@
-//! Small files, many at a time: read together, decoded in one piece of CPU work, given in order.
+//! Reads small files in groups: they are fetched together, decoded in one CPU job, and yielded in order.
 //!
-//! Opening, reading and decoding a small file costs less than the hops between threads that each step takes,
-//! so that a group of files shares them. Comes in: the jobs of files that follow each other. Goes out: what
-//! each of them would have given by itself. Memory is reserved once, for the whole group, by its first
-//! file: no file of a group waits for another one. A file that is not what it seems (larger once it is
-//! decompressed, changed, damaged storage) is read by itself after all, and so are those after it.
+//! Opening, reading and decoding a small file costs less than the thread handoffs between those steps, so a group shares the
+//! handoffs. Takes the jobs of consecutive files, and yields the same events as reading each file alone. The first file
+//! reserves memory once for the whole group, so no file in a group waits for another. If a file turns out to be unsuitable (too
+//! large after decompression, changed, or hit by a storage error), it and the files after it are read individually.
 
 use std::sync::Arc;
 
@@ -22,18 +21,18 @@ use super::pieces::Decoder;
 use super::text::{DECODED_FACTOR, TextReader, note_of};
 use super::{FileJob, FileTotals, Item, Reservation, avro, columnar, joined, orc};
 
-/// The largest file (as stored) that is small.
+/// The maximum stored size of a small file.
 const SMALL_BYTES: u64 = 256 << 10;
-/// Most files of a group.
+/// The maximum number of files in a group.
 pub(super) const GROUP_FILES: usize = 32;
-/// A group ends with the file that reaches this.
+/// A group ends with the file that brings it to this size.
 pub(super) const GROUP_BYTES: u64 = 512 << 10;
-/// Memory that the text and the rows of a group may take; files beyond are read by themselves.
+/// The memory limit for a group's text and rows. Files beyond it are read individually.
 const GROUP_MEMORY: usize = 16 << 20;
-/// The same for binary formats, which are mostly compressed, in multiples of the group's bytes.
+/// The memory limit for binary formats, which are usually compressed, as a multiple of the group's size.
 const BINARY_FACTOR: u64 = 16;
 
-/// Whether a file may be one of a group. A filter may spare most of a Parquet file, so that is read by itself.
+/// Whether a file may be part of a group. A filtered Parquet file is read individually, because the filter may skip most of it.
 pub(super) fn is_small(task: &FileTask, spec: &DecodeSpec, is_filtered: bool) -> bool {
     let is_read_whole = match spec.format.kind {
         FormatKind::Parquet => !is_filtered,
@@ -43,21 +42,21 @@ pub(super) fn is_small(task: &FileTask, spec: &DecodeSpec, is_filtered: bool) ->
     is_read_whole && task.size > 0 && task.size <= SMALL_BYTES && part_of(task).is_none()
 }
 
-/// What a file gave.
+/// The result of decoding one file.
 struct Decoded {
     batches: Vec<DecodedBatch>,
-    /// Rows before the damage are given, as they are when a large file is damaged.
+    /// If the file is corrupt, the rows before the damage are still delivered, as for a large file.
     end: Result<FileTotals>,
 }
 
-/// Reads the files of a group, in order, to their channel.
+/// Reads the files of a group and sends their events to the channel, in order.
 pub(super) async fn read_group(jobs: Vec<FileJob>) {
     let mut jobs = jobs.into_iter();
     if let Some(Fetched { held, text, room }) = fetch_group(jobs.as_mut_slice()).await {
         if let Some(files) = joined::decode(jobs.as_slice(), text.as_ref(), room).await
             && let Some(first) = jobs.next()
         {
-            // A consumer that has gone wants nothing more.
+            // Ignore the error if the consumer is gone.
             let _ = first.send(Item::Joined(files, held)).await;
             return;
         }
@@ -65,7 +64,7 @@ pub(super) async fn read_group(jobs: Vec<FileJob>) {
         for decoded in decode_each(jobs.as_slice(), text, room).await {
             let Some(job) = jobs.next() else { return };
             if give(&job, decoded, &held).await.is_err() {
-                // The consumer has gone.
+                // The consumer is gone.
                 return;
             }
         }
@@ -89,15 +88,15 @@ async fn give(job: &FileJob, decoded: Decoded, held: &Arc<Reservation>) -> Resul
     .await
 }
 
-/// A group whose jobs have their bytes, unless reading these failed.
+/// A group whose jobs contain their bytes, except those whose fetch failed.
 struct Fetched {
     held: Reservation,
     text: Option<Arc<dyn BlockDecoder>>,
-    /// Memory that its text and rows may take.
+    /// The memory limit for its text and rows.
     room: usize,
 }
 
-/// `None`: all files are to be read by themselves.
+/// Returns `None` if all files must be read individually.
 async fn fetch_group(jobs: &mut [FileJob]) -> Option<Fetched> {
     let first = jobs.first()?;
     let spec = Arc::clone(&first.spec);
@@ -116,7 +115,7 @@ async fn fetch_group(jobs: &mut [FileJob]) -> Option<Fetched> {
     Some(Fetched { held, text, room })
 }
 
-/// What the first files of a group give; the others are to be read by themselves.
+/// Decodes a prefix of the group's files. The rest must be read individually.
 async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut room: usize) -> Vec<Decoded> {
     let Some(first) = jobs.first() else { return Vec::new() };
     let spec = Arc::clone(&first.spec);
@@ -133,12 +132,12 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
             });
         Ok(decoded.collect())
     };
-    // A decoder that fails on a file is that file's fault: which one is seen when each is read by itself.
+    // A decoder failure is the fault of one file. Reading the files individually shows which.
     first.resources.cpu.run(decode).await.unwrap_or_default()
 }
 
-/// Decodes a whole file of a binary format; `None` where it becomes larger than what is left of `room`, or has a fault. Read
-/// by itself, the file tells what that is.
+/// Decodes a whole binary file. Returns `None` if it exceeds the remaining `room` or has an error, which reading the file
+/// individually will report.
 fn decode_binary(
     spec: &DecodeSpec,
     stored: Option<&PassthroughTarget>,
@@ -161,7 +160,7 @@ fn decode_binary(
     Some(Decoded { batches, end: Ok(FileTotals::of_binary(bytes, rows)) })
 }
 
-/// Decodes a whole file of text; `None` where it becomes larger than what is left of `room`.
+/// Decodes a whole text file. Returns `None` if it exceeds the remaining `room`.
 fn decode_text(
     mut front: TextReader,
     bytes: &Bytes,

@@ -1,5 +1,5 @@
-//! What a slice sees of its files: order, row numbers, parts, failures of one file among others, and an
-//! end of everything when the stream is dropped.
+//! Tests reading from a slice's side: order, row numbers, parts, one file failing among others, and stopping all work when the
+//! stream is dropped.
 
 #![allow(clippy::unwrap_used)]
 
@@ -54,7 +54,7 @@ fn values(batch: &DecodedBatch) -> Vec<i64> {
     batch.batch.column(0).as_primitive::<Int64Type>().values().to_vec()
 }
 
-/// A file's rows, rejected lines, and how it ended.
+/// A file's rows, rejected lines and outcome.
 #[derive(Debug, Default)]
 struct Seen {
     values: Vec<i64>,
@@ -107,7 +107,7 @@ async fn read_all(
             }
         }
     };
-    // Not a measure of speed: a deadlock should fail rather than hang.
+    // This is not a speed check. It makes a deadlock fail instead of hang.
     tokio::time::timeout(Duration::from_secs(60), all).await.unwrap();
     seen
 }
@@ -448,7 +448,7 @@ fn orc_file(rows: i64, stripe_bytes: usize) -> Vec<u8> {
         Field::new("b", DataType::Int64, true),
     ]));
     let a = Arc::new(Int64Array::from_iter_values(0..rows));
-    // Noise, so that stripes fill.
+    // Incompressible values, so that stripes fill up.
     let b = Arc::new(Int64Array::from_iter_values((0..rows).map(|n| n.wrapping_mul(0x1E37_79B9_7F4A_7C15))));
     let batch = RecordBatch::try_new(Arc::clone(&schema), vec![a, b]).unwrap();
     let mut out = Vec::new();
@@ -478,7 +478,7 @@ async fn avro_blocks_come_in_order_also_within_a_small_budget() {
         assert_eq!(seen[good].totals().rows, 120_000);
         assert_eq!(seen[good].totals().bytes, content.len() as u64);
     }
-    // The rows before the damage are given.
+    // The rows before the damage are delivered.
     assert_eq!(seen[1].values.len(), 117_000);
     assert!(seen[1].error().to_string().contains("the Avro file is cut off within block 40"));
     assert!(seen[2].error().to_string().contains("not an Avro file"));
@@ -509,7 +509,7 @@ async fn orc_stripes_come_in_order_and_parts_share_them() {
     assert_eq!(resources.memory.used(), 0);
 }
 
-/// Arrow IPC of some record batches, as a file and as a stream.
+/// Encodes record batches as an Arrow IPC file and as a stream.
 fn arrow_files(batches: i64, rows: i64) -> (Vec<u8>, Vec<u8>) {
     let schema =
         Schema::new(vec![Field::new("b", DataType::Int64, true), Field::new("a", DataType::Int64, true)]);
@@ -538,7 +538,7 @@ async fn arrow_batches_come_in_order_and_parts_share_them() {
     tasks.push(put(&store, 3, "cut.arrow", content[..content.len() - 9].to_vec()).await);
     let mut damaged = content;
     let middle = damaged.len() / 2;
-    // Whatever it hits, some batch is not what it was.
+    // Wherever this lands, it corrupts some batch.
     damaged[middle..middle + 60_000].fill(0xee);
     tasks.push(put(&store, 4, "bad.arrow", damaged).await);
     let resources = resources(1 << 20);
@@ -550,7 +550,7 @@ async fn arrow_batches_come_in_order_and_parts_share_them() {
     assert!(both.into_iter().eq(0..120_000) && !seen[1].values.is_empty() && !seen[2].values.is_empty());
     assert!(seen[2].row_numbers.iter().map(|row| *row as i64).eq(seen[2].values.iter().copied()));
     assert!(seen[3].error().to_string().contains("not an Arrow file"));
-    // The rows before the damage are given.
+    // The rows before the damage are delivered.
     assert!(seen[4].error().to_string().contains("of the Arrow data is damaged"), "{}", seen[4].error());
     assert!(!seen[4].values.is_empty() && is_fault_of_file(&seen[4].error()));
     assert_eq!(resources.memory.used(), 0);
@@ -579,7 +579,7 @@ async fn arrow_streams_come_in_order_also_within_a_small_budget() {
     assert_eq!(seen[1].values.len(), 117_000);
     assert!(seen[1].error().to_string().contains("message 41"), "{}", seen[1].error());
     assert!(seen[2].error().to_string().contains("TYPE = ARROW"));
-    // A batch that the budget cannot hold.
+    // A batch that exceeds the memory budget.
     assert!(seen[3].error().to_string().contains("smaller record batches"), "{}", seen[3].error());
     assert_eq!(resources.memory.used(), 0);
 }

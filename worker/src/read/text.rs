@@ -1,7 +1,7 @@
-//! CSV, TSV, NDJSON and JSON: chunks fetched ahead, one thread that decompresses and cuts, blocks decoded on
-//! all threads and put back in order.
+//! Reads CSV, TSV, NDJSON and JSON. Chunks are prefetched, one thread decompresses them and splits them into blocks, and the
+//! blocks are decoded on all threads and put back in order.
 //!
-//! A file in the page cache is read by the cutting thread itself. Small files go another way ([`super::small`]).
+//! The splitting thread reads a file in the page cache directly. Small files take another path ([`super::small`]).
 
 use std::sync::Arc;
 
@@ -23,16 +23,16 @@ use super::open::{open, part_of};
 use super::resources::{CpuPool, Reservation, WorkerResources};
 use super::{FileJob, FileTotals};
 
-/// Memory that a block takes while it is decoded, in multiples of its text.
+/// The memory needed to decode a block, as a multiple of its text size.
 pub(super) const DECODED_FACTOR: u64 = 3;
 
-/// Memory that the rows of a block take at the most before those of it that were decoded are taken: a byte of text
-/// may be a row of many columns, or an error.
+/// Decoding a block pauses when its rows reach this much memory, until they are consumed. One byte of text can become a row of
+/// many columns, or an error.
 const DECODED_BYTES: usize = 8 << 20;
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
 
-/// What stored bytes go through on their way to blocks.
+/// The pipeline that turns stored bytes into blocks.
 pub(super) enum TextReader {
     Whole(Box<TextInput>),
     /// A part of an uncompressed UTF-8 file.
@@ -47,7 +47,7 @@ fn limits_of(job: &FileJob) -> TextLimits {
     TextLimits { block_bytes: settings.block_bytes, max_record_bytes: settings.limits.max_record_bytes }
 }
 
-/// What a file goes through that is read from its first byte to its last.
+/// The pipeline for reading a whole file.
 pub(super) fn whole_input(job: &FileJob) -> Result<TextInput> {
     let (format, limits) = (&job.spec.format, &job.resources.settings.limits);
     let codec = format.compression.resolve(&job.task.path);
@@ -91,7 +91,7 @@ impl TextReader {
         }
     }
 
-    /// Ends the file with its last bytes.
+    /// Feeds the last bytes and ends the file.
     pub(super) fn finish_with(
         &mut self,
         bytes: &Bytes,
@@ -113,7 +113,7 @@ impl TextReader {
     }
 }
 
-/// Drops the byte order mark of a file's first block. It cannot be dropped earlier: parts count bytes.
+/// Strips the byte order mark from a file's first block. It cannot be stripped earlier, because parts depend on byte offsets.
 fn without_mark(mut block: TextBlock, at_start: &mut bool) -> TextBlock {
     if std::mem::take(at_start) && block.bytes.starts_with(BOM) {
         block.bytes.advance(BOM.len());
@@ -123,10 +123,10 @@ fn without_mark(mut block: TextBlock, at_start: &mut bool) -> TextBlock {
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let settings = &job.resources.settings;
-    // The decoder is made first: a specification that cannot be served needs no file.
+    // Create the decoder first, so that an unsupported spec fails without opening the file.
     let decoder: Arc<dyn BlockDecoder> = Arc::from(text_decoder(Arc::clone(&job.spec))?);
     let front = TextReader::new(job)?;
-    // A part's last record may go on beyond it; how far is not known, and the cutter says when to stop.
+    // A part's last record may extend an unknown distance past its end, so the splitter decides when to stop.
     let end = job.task.size;
     let start = front.read_from().min(end);
     let reading = Sequential::new(&job.store, &job.resources);
@@ -154,7 +154,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     Ok(totals)
 }
 
-/// What is to be told of a file with this header.
+/// The note for the user about a file with this header.
 pub(super) fn note_of(decoder: &dyn BlockDecoder, header: Option<&Arc<Header>>) -> String {
     let left_out = header.map_or(Vec::new(), |header| decoder.left_out(header));
     match left_out.is_empty() {
@@ -168,7 +168,7 @@ pub(super) fn note_of(decoder: &dyn BlockDecoder, header: Option<&Arc<Header>>) 
     }
 }
 
-/// What the cutting thread is given.
+/// Input for the splitting thread.
 enum Feed {
     Chunk(Bytes),
     End,
@@ -184,13 +184,13 @@ async fn fetched_ahead(
     let fed = std::iter::from_fn(move || match fed.blocking_recv() {
         Some(Feed::Chunk(bytes)) => Some(Ok(bytes)),
         Some(Feed::End) => None,
-        // The feeder failed; its error is the one to tell.
+        // The feeder failed, and its error is the one to report.
         None => Some(Err(gone())),
     });
     let feeding = async move {
         while let Some(chunk) = chunks.try_next().await? {
             if feed.send(Feed::Chunk(chunk)).await.is_err() {
-                // Done with, or failed: the thread says which.
+                // The splitting thread has finished or failed, and reports which.
                 return Ok(());
             }
         }
@@ -201,7 +201,7 @@ async fn fetched_ahead(
     Ok(totals)
 }
 
-/// `chunks` may block: the cutting thread takes them.
+/// `chunks` may block, because the splitting thread consumes it.
 async fn cut_and_decode(
     job: &FileJob,
     front: TextReader,
@@ -240,17 +240,17 @@ fn cut_blocks(
         .unwrap_or_else(|_| Err(Error::bad_data("the file cannot be decompressed: the decompressor failed")))
 }
 
-/// Rows of a block.
+/// The decoded rows of a block.
 struct Decoded {
     batches: Vec<DecodedBatch>,
-    /// Its records that were not decoded yet.
+    /// The block's records that have not been decoded yet.
     rest: Option<TextBlock>,
-    /// The line that the block ends in.
+    /// The block's last line number.
     lines: u64,
     header: Option<Arc<Header>>,
 }
 
-/// Decodes as much of a block as may be held.
+/// Decodes as much of a block as the memory limit allows.
 fn decode_some(
     cpu: &CpuPool,
     decoder: &Arc<dyn BlockDecoder>,
@@ -276,7 +276,7 @@ async fn decode_blocks(
     let (cpu_jobs, turn) = (cpu.jobs_ahead(), Arc::clone(&job.turn));
     let reserved = futures::stream::unfold((blocks, memory, turn), |(mut blocks, memory, turn)| async move {
         let block: TextBlock = blocks.recv().await?;
-        // In order, so that a block never waits for memory that a later one holds.
+        // Reserve in order, so that a block never waits for memory that a later block holds.
         let held = memory.reserve(block.bytes.len() as u64 * DECODED_FACTOR, &turn).await;
         Some(((block, held), (blocks, memory, turn)))
     });

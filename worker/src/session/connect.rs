@@ -1,4 +1,4 @@
-//! Finding the leading coordinator and opening a session with it.
+//! Finds the leading coordinator and opens a session with it.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use tonic::{Code, Status, Streaming};
 use super::{OUTBOX, message_of};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A connection is tested this often, and given up without an answer: its coordinator was cut off.
+/// The keepalive interval. A connection that does not respond is dropped, because its coordinator is unreachable.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
@@ -35,14 +35,14 @@ pub(super) struct Connection {
     pub(super) flight_token: String,
 }
 
-/// What a coordinator said to the registration.
+/// A coordinator's response to the registration.
 enum RegistrationResponse {
     Registered(Box<Connection>),
-    /// With the address of the leader, if it knows it.
+    /// Contains the leader's address, if known.
     NotLeader(Option<String>),
 }
 
-/// The coordinators, of which one leads.
+/// The configured coordinators, one of which is the leader.
 pub(super) struct Coordinators {
     addresses: Vec<String>,
     dialer: Dialer,
@@ -59,7 +59,8 @@ impl Coordinators {
         Ok(Self { addresses: addresses.to_vec(), dialer: dialer.clone() })
     }
 
-    /// Asks all of them at a time until one that leads takes the registration: one that hangs holds nobody up.
+    /// Tries all coordinators concurrently until the leader accepts the registration, so that a hung coordinator causes no
+    /// delay.
     pub(super) async fn connect(&self, register: &Register) -> Connection {
         let asked = self.addresses.iter().map(|address| Box::pin(self.ask(address, register)));
         let (connection, ..) = select_all(asked).await;
@@ -74,7 +75,7 @@ impl Coordinators {
             if let Ok(RegistrationResponse::NotLeader(Some(leader))) = &answer
                 && !self.addresses.contains(leader)
             {
-                // One address may stand for all coordinators.
+                // A single configured address may front all coordinators.
                 answer = open(&self.dialer, leader, register).await;
             }
             match answer {
@@ -83,7 +84,7 @@ impl Coordinators {
                 Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown) => {
                     tracing::debug!(address, %error, "no session with this coordinator yet");
                 }
-                // Of its certificate the worker hears no more than that.
+                // This is all that the worker sees when its certificate is rejected.
                 Err(error) if error.kind() == ErrorKind::Cancelled && self.dialer.has_tls() => {
                     tracing::warn!(
                         address,
@@ -97,8 +98,8 @@ impl Coordinators {
     }
 }
 
-/// How long to wait before the next try: longer the longer there has been no session, with jitter so that the workers
-/// of a cluster do not come back all at once.
+/// The delay before the next attempt. It grows with the time since the last session, and has jitter so that the workers of a
+/// cluster do not all reconnect at once.
 fn pause(without_session: Duration) -> Duration {
     let longest = (without_session / 8).clamp(SHORTEST_PAUSE, MAX_PAUSE);
     rand::rng().random_range(longest / 2..=longest)
@@ -120,7 +121,7 @@ async fn open(dialer: &Dialer, address: &str, register: &Register) -> Result<Reg
     outgoing.send(first).await.map_err(|_| Error::internal("a new session was closed"))?;
     let answer = async {
         let failed = |status: Status| match status.code() {
-            // Kept apart from other broken connections: a refused certificate looks like this.
+            // Distinguish this from other connection failures, because it is how a rejected certificate appears.
             Code::Cancelled if dialer.has_tls() => Error::cancelled(status.message()),
             _ => error_of_status(&status),
         };

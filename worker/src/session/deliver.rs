@@ -1,4 +1,4 @@
-//! One slice, from its assignment until the coordinator has answered its last chunk.
+//! Handles one slice, from its assignment until the coordinator has acknowledged the last chunk of its report.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::running::{Running, SliceTask};
 use super::{message_of, shutting_down};
 use crate::slice::{SliceExecutor, SliceFailure};
 
-/// After this long without an answer a chunk is sent again on the same connection.
+/// A chunk is resent on the same connection after this long without a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Outgoing = mpsc::Sender<WorkerMessage>;
 
-/// The connection of the moment, if there is one, with a number that grows with each.
+/// The current connection, if any, with a generation number that increases with each connection.
 #[derive(Clone)]
 pub(super) struct Link(Arc<watch::Sender<(u64, Option<Outgoing>)>>);
 
@@ -42,7 +42,7 @@ impl Link {
         self.0.send_modify(|(_, current)| *current = None);
     }
 
-    /// Waits for a connection that is up.
+    /// Waits until there is a connection.
     async fn connected(&self) -> (u64, Outgoing) {
         let mut changes = self.0.subscribe();
         loop {
@@ -54,7 +54,7 @@ impl Link {
         }
     }
 
-    /// Waits until a connection is no longer the one that is up.
+    /// Waits until connection `number` is no longer the current one.
     async fn lost(&self, number: u64) {
         let mut changes = self.0.subscribe();
         loop {
@@ -66,7 +66,7 @@ impl Link {
     }
 }
 
-/// Runs a slice and sees its report, or its failure, through to the coordinator.
+/// Runs a slice and delivers its report or failure to the coordinator.
 pub(super) async fn deliver(
     spec: SliceSpec,
     slice: SliceRef,
@@ -85,7 +85,7 @@ pub(super) async fn deliver(
             () = cancel.cancelled() => return Err(shutting_down().into()),
             slot = running.slots.acquire() => slot,
         };
-        // In a task of its own: a panic must fail this slice, not leave it held for ever.
+        // Spawn a separate task, so that a panic fails this slice instead of leaving it held forever.
         let cancel = cancel.clone();
         let run = tokio::spawn(async move { executor.run(spec, counters, cancel).await });
         match AbortOnDropHandle::new(run).await {
@@ -95,8 +95,8 @@ pub(super) async fn deliver(
     };
     let outcome = outcome.await;
     if cancel.is_cancelled() {
-        // Told by the coordinator, or out of lease: nothing of it is wanted. On shutdown it may start
-        // elsewhere at once.
+        // If the coordinator cancelled the slice or its lease expired, discard the result. On shutdown, give the slice back so
+        // that it can start elsewhere immediately.
         if shutdown.is_cancelled() {
             let given_back = SliceFailed { given_back: true, ..failed(&slice, shutting_down().into()) };
             send_failure(given_back, link, &CancellationToken::new()).await;
@@ -115,7 +115,7 @@ pub(super) async fn deliver(
     }
 }
 
-/// Sends a chunk until it is answered. `false`: nobody wants the rest.
+/// Resends a chunk until it gets a response. Returns `false` if the remaining chunks should not be sent.
 async fn send_chunk(
     chunk: ReportChunk,
     link: &Link,
@@ -132,7 +132,7 @@ async fn send_chunk(
             let answered = async {
                 loop {
                     match answers.recv().await {
-                        // Answers to chunks before it that were sent twice.
+                        // Ignore responses to earlier chunks that were sent twice.
                         Some(answer) if answer.sequence != chunk.sequence => {}
                         answer => return answer,
                     }
@@ -171,8 +171,8 @@ fn failed(slice: &SliceRef, failure: SliceFailure) -> SliceFailed {
     }
 }
 
-/// Sends a failure once there is a connection. A message that is lost on its way is made up for by the
-/// lease: the slice is no longer in the heartbeats.
+/// Sends a failure once there is a connection. If the message is lost, the slice's lease expires, because heartbeats no longer
+/// list it.
 async fn send_failure(failed: SliceFailed, link: &Link, cancel: &CancellationToken) {
     let send = async {
         loop {

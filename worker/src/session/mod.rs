@@ -1,12 +1,12 @@
 //! A worker's session with the leading coordinator.
 //!
-//! The worker calls out: it registers, sends heartbeats, progress and reports, and takes slices. Comes in:
-//! addresses of coordinators, an executor of slices. Goes out: what the executor did, chunk by chunk,
-//! each chunk sent again after a lost connection until it is answered.
+//! The worker opens the connection. It registers, sends heartbeats, progress and reports, and receives slices. The session
+//! takes coordinator addresses and a slice executor, and sends the executor's reports in chunks. After a lost connection, each
+//! chunk is resent until it gets a response.
 //!
-//! Leases: slices outlive a lost connection for as long as their lease; a worker that has heard nothing
-//! from a coordinator for that long stops them by itself and discards what they did, since another worker
-//! may run them by then. Must never report a slice that was cancelled or revoked.
+//! Slices survive a lost connection for the duration of their lease. A worker that has had no contact with a coordinator for
+//! that long stops its slices and discards their results, because another worker may be running them by then. A cancelled or
+//! revoked slice must never be reported.
 
 mod connect;
 mod deliver;
@@ -38,33 +38,31 @@ use crate::flight_token::FlightToken;
 use crate::health::WorkerHealth;
 use crate::slice::SliceExecutor;
 
-/// Between two progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Messages that may wait for a connection to take them.
+/// The capacity of the outgoing message queue.
 const OUTBOX: usize = 64;
-/// How long slices get to say that they ended when the worker shuts down.
+/// How long slices have to report their end when the worker shuts down.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// What a session needs to know.
 #[derive(Debug, Clone)]
 pub struct SessionConfig {
-    /// How the worker registers.
+    /// The registration message.
     pub register: Register,
     /// Cluster addresses of coordinators, `host:port` or URLs.
     pub coordinators: Vec<String>,
-    /// Slices at a time; more that are assigned wait.
+    /// The number of slices that run concurrently. Further assigned slices wait.
     pub slots: usize,
-    /// Where the leader's token goes.
+    /// Receives the token that the leader issues.
     pub token: FlightToken,
-    /// How coordinators are reached.
+    /// Connects to coordinators.
     pub dialer: Dialer,
-    /// After `shutdown` running slices get so long to finish.
+    /// How long running slices may take to finish after `shutdown`.
     pub stop_grace: Duration,
-    /// Where it says how it stands.
+    /// Where the session publishes its status.
     pub standing: Arc<SessionStatus>,
 }
 
-/// How a session stands, for probes and metrics.
+/// The status of a session, for probes and metrics.
 #[derive(Debug, Default)]
 pub struct SessionStatus {
     has_registered: AtomicBool,
@@ -73,7 +71,7 @@ pub struct SessionStatus {
 }
 
 impl SessionStatus {
-    /// Whether a coordinator has ever taken the registration.
+    /// Whether a coordinator has ever accepted the registration.
     pub fn has_registered(&self) -> bool {
         self.has_registered.load(Ordering::Relaxed)
     }
@@ -83,7 +81,7 @@ impl SessionStatus {
         self.is_connected.load(Ordering::Relaxed)
     }
 
-    /// The slices that the worker holds.
+    /// The number of slices that the worker holds.
     pub fn running_slices(&self) -> usize {
         self.slices.load(Ordering::Relaxed)
     }
@@ -99,11 +97,11 @@ impl SessionStatus {
     }
 }
 
-/// Keeps a session until `shutdown`, and until running slices have finished or their time for that is over. Connection
-/// failures are retried for ever.
+/// Maintains a session until `shutdown`, and then until running slices have finished or the grace period has ended. Connection
+/// failures are retried forever.
 ///
 /// # Errors
-/// Invalid input for addresses that are none.
+/// Invalid input for malformed addresses.
 pub async fn run_session(
     config: SessionConfig,
     executor: Arc<dyn SliceExecutor>,
@@ -144,16 +142,16 @@ struct Session {
     executor: Arc<dyn SliceExecutor>,
     link: Link,
     running: Arc<Running>,
-    /// The worker is to stop: it takes no more slices.
+    /// The worker is stopping and accepts no more slices.
     shutdown: CancellationToken,
-    /// The leader knows that.
+    /// The leader knows that the worker is stopping.
     heard: CancellationToken,
-    /// What still runs stops, and the session ends.
+    /// Stops the remaining slices and ends the session.
     end: CancellationToken,
 }
 
 impl Session {
-    /// Waits until the worker is to stop and has nothing left to do, or no more time for it; then ends the session.
+    /// Waits for shutdown, and then until no slices remain or the grace period ends. Then ends the session.
     fn to_the_end(&self) -> impl Future<Output = ()> + use<> {
         let (running, shutdown, heard, end) =
             (self.running.clone(), self.shutdown.clone(), self.heard.clone(), self.end.clone());
@@ -161,7 +159,7 @@ impl Session {
         async move {
             shutdown.cancelled().await;
             let finished = async {
-                // Until then it may assign more.
+                // The leader may assign more slices until it knows of the shutdown.
                 let _ = tokio::time::timeout(FAREWELL, heard.cancelled()).await;
                 while !running.is_empty() {
                     sleep(Duration::from_millis(10)).await;
@@ -172,7 +170,7 @@ impl Session {
         }
     }
 
-    /// Ends when the lease does, after stopping all slices; never, while there is none.
+    /// Waits until the lease expires, then stops all slices. Never completes if there is no lease.
     async fn lease_over(&self, ends: Option<Instant>) {
         match ends {
             Some(ends) if !self.running.is_empty() => {
@@ -184,7 +182,7 @@ impl Session {
         }
     }
 
-    /// Talks until the connection or the worker ends. Answers until when leases hold.
+    /// Exchanges messages until the connection or the worker ends. Returns the time at which the leases expire.
     async fn converse(&self, connection: Connection) -> Instant {
         let Connection { mut incoming, outgoing, heartbeat_interval, lease, .. } = connection;
         self.link.up(outgoing.clone());
@@ -197,7 +195,7 @@ impl Session {
         loop {
             let silent = tokio::time::sleep_until(heard + lease);
             tokio::select! {
-                // A leader that was not told would assign it the slices again that it gives back.
+                // Notify the leader first, or it would reassign the returned slices to this worker.
                 () = self.end.cancelled(), if has_told => {
                     self.farewell(&outgoing).await;
                     break;
@@ -219,11 +217,11 @@ impl Session {
                         break;
                     }
                 },
-                // A connection that says nothing for a whole lease is dead; so are the leases.
+                // A connection that is silent for a whole lease period is dead, and the leases have expired.
                 () = silent => break,
                 _ = heartbeat.tick() => {
                     let beat = self.heartbeat();
-                    // Never waits: while the connection is stuck, answers must still be taken.
+                    // Never wait here: responses must still be processed while sending is blocked.
                     let _ = outgoing.try_send(message_of(ToCoordinator::Heartbeat(beat)));
                 }
                 _ = progress.tick() => {
@@ -259,7 +257,7 @@ impl Session {
                 errors: counters.errors.load(Ordering::Relaxed),
                 scanned: counters.scanned.fraction(),
             };
-            // Lost without harm.
+            // Losing a progress message is harmless.
             let _ = outgoing.try_send(message_of(ToCoordinator::Progress(progress)));
         }
     }
@@ -283,7 +281,7 @@ impl Session {
                     self.running.stop(&SliceId::from(slice));
                 }
             }
-            // Only ever the first answer; a later one changes nothing.
+            // These occur only as the first response. Ignore later ones.
             FromCoordinator::Registered(_) | FromCoordinator::NotLeader(_) => {}
         }
     }
@@ -294,11 +292,11 @@ impl Session {
             return;
         };
         let Some(task) = self.running.start(&slice) else {
-            // The same attempt is running: the assignment was sent again.
+            // This attempt is already running, so the assignment is a duplicate.
             return;
         };
         if self.shutdown.is_cancelled() {
-            // It comes from a leader that does not know yet, or is of an older version.
+            // The leader does not know of the shutdown yet, or is an older version.
             task.cancel.cancel();
         }
         let (executor, link, running, shutdown) =
@@ -314,7 +312,7 @@ impl Session {
         tokio::spawn(run.instrument(span));
     }
 
-    /// Stops all slices and gives them a moment to say so, so that others can take them at once.
+    /// Stops all slices and briefly waits for them to report it, so that other workers can take them immediately.
     async fn farewell(&self, outgoing: &mpsc::Sender<WorkerMessage>) {
         self.running.stop_all();
         let quiet = async {
@@ -330,7 +328,7 @@ fn message_of(message: ToCoordinator) -> WorkerMessage {
     WorkerMessage { message: Some(message) }
 }
 
-/// An error that ends a worker's work for reasons of its own.
+/// The error for work that ends because the worker is stopping.
 fn shutting_down() -> Error {
     Error::unavailable("the worker is shutting down")
 }

@@ -1,4 +1,4 @@
-//! The slices that this worker holds, from their assignment to the last answer to their report.
+//! The slices that this worker holds, from assignment until the last response to their report.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -38,14 +38,14 @@ struct Held {
     answers: mpsc::Sender<ReportAnswer>,
 }
 
-/// What the task of a slice works with.
+/// The handles that a slice's task uses.
 pub(super) struct SliceTask {
     pub(super) cancel: CancellationToken,
     pub(super) counters: Arc<SliceCounters>,
     pub(super) answers: mpsc::Receiver<ReportAnswer>,
 }
 
-/// All of them.
+/// All slices that the worker holds.
 pub(super) struct Running {
     held: Mutex<HashMap<SliceId, Held>>,
     pub(super) slots: Arc<Semaphore>,
@@ -56,7 +56,7 @@ impl Running {
         Self { held: Mutex::default(), slots: Arc::new(Semaphore::new(slots.max(1))) }
     }
 
-    /// Takes a slice on; `None` if this attempt or a later one is held already. An earlier attempt ends.
+    /// Registers a slice attempt and cancels any earlier attempt. Returns `None` if this attempt or a later one is already held.
     pub(super) fn start(&self, slice: &SliceRef) -> Option<SliceTask> {
         let id = SliceId::from(slice);
         let mut held = self.held.lock();
@@ -95,7 +95,7 @@ impl Running {
         self.held.lock().is_empty()
     }
 
-    /// Those that the worker means to go on with.
+    /// The slices that the worker intends to continue.
     pub(super) fn refs(&self) -> Vec<SliceRef> {
         self.held
             .lock()
@@ -109,12 +109,12 @@ impl Running {
         self.held.lock().values().map(|held| (held.slice.clone(), held.counters.clone())).collect()
     }
 
-    /// Hands an answer to the slice that waits for it.
+    /// Passes a response to the slice that is waiting for it.
     pub(super) async fn answer(&self, answer: ReportAnswer) {
         let Some(id) = answer.slice.as_ref().map(SliceId::from) else { return };
         let waiting = self.held.lock().get(&id).map(|held| held.answers.clone());
         if let Some(waiting) = waiting {
-            // A full queue holds answers to chunks that were sent twice; one of them will do.
+            // A full queue contains responses to resent chunks, and one of them is enough.
             let _ = waiting.try_send(answer);
         }
     }

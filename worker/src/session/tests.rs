@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
-//! Sessions against a coordinator that the test plays, over loopback.
+//! Tests sessions against a fake coordinator on loopback.
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::*;
 use crate::slice::{SliceCounters, SliceFailure, SliceReport};
 
-/// What `session` got, for the test to play with.
+/// The coordinator's end of a session, driven by the test.
 struct Side {
     to_worker: mpsc::Sender<Result<CoordinatorMessage, Status>>,
     from_worker: Streaming<WorkerMessage>,
@@ -69,7 +69,7 @@ impl Side {
         }
     }
 
-    /// Waits for a heartbeat that says that the worker is stopping.
+    /// Waits for a heartbeat that reports that the worker is stopping.
     async fn stopping(&mut self) {
         while !matches!(self.next().await, ToCoordinator::Heartbeat(beat) if beat.stopping) {}
     }
@@ -133,7 +133,7 @@ async fn coordinator() -> (String, mpsc::Receiver<Side>) {
     (address, received)
 }
 
-/// Does what the job's name says, and tells which were cancelled.
+/// An executor whose behavior is selected by the job's name. It reports which jobs were cancelled.
 struct Script(mpsc::UnboundedSender<String>);
 
 #[async_trait]
@@ -217,7 +217,7 @@ async fn a_report_goes_chunk_by_chunk_each_after_the_answer_to_the_one_before() 
     side.assign("report").await;
     let first = side.next_chunk().await;
     assert_eq!((first.sequence, first.data_files.len(), first.last), (0, 1, false));
-    // Held until its last chunk is answered.
+    // The slice is held until its last chunk is acknowledged.
     side.heartbeat_with(&["report"]).await;
     side.accept(&first).await;
     let last = side.next_chunk().await;
@@ -241,7 +241,7 @@ async fn a_chunk_without_an_answer_is_sent_again_on_the_next_connection() {
     side.register(LONG_LEASE).await;
     assert_eq!(side.next_chunk().await, first);
     side.accept(&first).await;
-    // A second answer to the same chunk does no harm.
+    // A duplicate response is harmless.
     side.accept(&first).await;
     assert_eq!(side.next_chunk().await.sequence, 1);
 }

@@ -1,8 +1,8 @@
-//! What a file that fails from its start should have been read with.
+//! Suggests format options for a file that fails from the start.
 //!
-//! Comes in: the events of a file that is being loaded. Goes out: the same events, where the first record, or the file
-//! as a whole, has an error, with what a look at the file says about it. A file that gives no records at all, and holds
-//! some by that look, becomes a failure: a load never passes it over in silence. Files that load cost nothing here.
+//! Takes the events of a file being loaded and passes them on. If the first record or the whole file has an error, advice from
+//! format detection is appended to it. If a file yields no records although detection finds some, it fails, so a load never
+//! skips it silently. Files that load successfully incur no cost here.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -23,13 +23,13 @@ fn encoding_advice(error: &RowError) -> Option<String> {
     error.message.ends_with("invalid UTF-8").then(|| advice.to_owned())
 }
 
-/// Looks at files that fail.
+/// Runs format detection on files that fail.
 #[derive(Debug)]
 pub(super) struct FormatAdvisor {
     store: Store,
     format: FileFormat,
     resources: WorkerResources,
-    /// The file whose rows had advice last: one look a file is enough.
+    /// The last file whose row errors received advice. One detection per file is enough.
     advised: AtomicU32,
 }
 
@@ -38,11 +38,11 @@ impl FormatAdvisor {
         Self { store, format, resources, advised: AtomicU32::new(u32::MAX) }
     }
 
-    /// The event with advice, if it calls for some.
+    /// Adds advice to the event if it needs any.
     pub(super) async fn advise(&self, task: &FileTask, event: Ready) -> Ready {
         match event {
             Ready::Rows(mut rows) => {
-                // The first record shows whether the options are right, bytes that are no text wherever they are.
+                // An error in the first record suggests wrong options, as does invalid UTF-8 in any record.
                 let is_telling = |error: &RowError| error.row == 0 || error.message.contains("UTF-8");
                 if task.part == 0
                     && let Some(first) = rows.errors.first_mut().filter(|error| is_telling(error))
@@ -74,7 +74,7 @@ impl FormatAdvisor {
         }
     }
 
-    /// Advice is best effort: a file that cannot be looked at has its own error.
+    /// Advice is best effort. If detection fails, the file already has its own error.
     async fn look(&self, task: &FileTask) -> Option<Detection> {
         detect_file(task, &self.store, None, &self.resources).await.ok()
     }
@@ -89,7 +89,7 @@ impl FormatAdvisor {
         }
     }
 
-    /// The error of a file that has records, none of which came out.
+    /// Returns an error if the file contains records but none was decoded.
     async fn missed(&self, task: &FileTask) -> Option<Error> {
         let look = self.look(task).await.map(|found| found.look).filter(|look| look.records > 0)?;
         let no_data = |format: &FileFormat| format.skip_header + u64::from(format.parse_header);

@@ -1,9 +1,9 @@
-//! What a COPY would do with files: VALIDATION_MODE and EXPLAIN COPY INTO.
+//! Dry runs of a COPY: VALIDATION_MODE and EXPLAIN COPY INTO.
 //!
-//! Comes in: the files and the table of a COPY, and what is asked: the rows that it would reject, the rows
-//! as it would load them, or where the table's columns would come from. Goes out: rows of a fixed shape
-//! (or of the table's), streamed. It reads, decodes, transforms and casts as a load does, by the same
-//! code. Must never write: no sink is made, and the message has no warehouse to make one of.
+//! Takes the files and the table of a COPY, and the kind of check: the rows that it would reject, the rows as it would load
+//! them, or the source of each table column. Streams rows with a fixed schema, or with the table's. It reads, decodes,
+//! transforms and casts with the same code as a load. It never writes: no sink is created, and the message contains no
+//! warehouse to create one from.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -34,7 +34,7 @@ use crate::transform::{target_columns, zero_text};
 /// The rows of a check and their schema.
 pub type Checked = (SchemaRef, BoxStream<'static, Result<RecordBatch>>);
 
-/// The columns of the rows that would be rejected.
+/// The result schema for rejected rows.
 static ERRORS: LazyLock<SchemaRef> = LazyLock::new(|| {
     let text = |name: &str| Field::new(name, DataType::Utf8, true);
     let number = |name: &str| Field::new(name, DataType::Int64, true);
@@ -48,7 +48,7 @@ static ERRORS: LazyLock<SchemaRef> = LazyLock::new(|| {
     ]))
 });
 
-/// The columns of the answer about columns.
+/// The result schema for the column mapping.
 static COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
     let text = |name: &str| Field::new(name, DataType::Utf8, true);
     Arc::new(Schema::new(vec![
@@ -61,13 +61,13 @@ static COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
     ]))
 });
 
-/// The columns of the answer about the columns of files.
+/// The result schema for the columns of files.
 static FILE_COLUMNS: LazyLock<SchemaRef> = LazyLock::new(|| {
     let text = |name: &str, nullable| Field::new(name, DataType::Utf8, nullable);
     Arc::new(Schema::new(vec![text("name", false), text("type", true)]))
 });
 
-/// An error of a file, of a row of it or of all of it.
+/// An error in one row or in a whole file.
 struct FileError {
     file: String,
     line: Option<u64>,
@@ -76,10 +76,10 @@ struct FileError {
 }
 
 impl SliceRunner {
-    /// The columns of the answer to a check. Reads no file.
+    /// Returns the result schema of a check without reading any file.
     ///
     /// # Errors
-    /// Internal, for a message that asks nothing known.
+    /// Internal, for an unknown kind of check.
     pub fn check_schema(check: &CopyCheck) -> Result<SchemaRef> {
         match check.kind() {
             CopyCheckKind::CheckErrors => Ok(Arc::clone(&ERRORS)),
@@ -95,10 +95,10 @@ impl SliceRunner {
         }
     }
 
-    /// Answers a check.
+    /// Runs a check.
     ///
     /// # Errors
-    /// What would fail the COPY before it reads rows. Later failures are items of the stream.
+    /// Any error that would fail the COPY before it reads rows. Later failures are items of the stream.
     pub fn check<'a>(
         &'a self,
         check: &'a CopyCheck,
@@ -130,7 +130,7 @@ impl SliceRunner {
                 }
             }
             CopyCheckKind::CheckRows => {
-                // A batch of as many rows as are wanted: what comes after them is not judged.
+                // Limit the batch to the requested number of rows, so that later rows are not validated.
                 let batch_rows = (rows > 0).then_some(rows);
                 match self.prepared(source, target, &table, settings, batch_rows).await? {
                     Prepared::Input(input) => {
@@ -160,7 +160,7 @@ impl SliceRunner {
         self.prepare(source, target, table, settings, batch_rows).await.map_err(|failure| failure.error)
     }
 
-    /// Where the columns of the table come from, and which columns of the files go nowhere.
+    /// Reports the source of each table column, and the file columns that are unused.
     async fn columns_of(
         &self,
         check: &CopyCheck,
@@ -178,13 +178,13 @@ impl SliceRunner {
         let names =
             Names { case_sensitive: scan.case_sensitive, evolves: source.evolves, in_files: inferred.len() };
         add_inferred(scan, &mut inferred);
-        // What a folder says is text to a load.
+        // A load reads Hive partition values as strings.
         inferred.iter_mut().skip(names.in_files).for_each(|column| column.ty = SqlType::String);
         let matched = match_columns(&targets, table, &inferred, &format, names);
         columns_batch(&matched)
     }
 
-    /// The columns of the files that can be read.
+    /// The columns of the readable files.
     async fn file_columns(&self, check: &CopyCheck, source: &CopySource) -> Result<RecordBatch> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (store, format) = self.source_of(scan)?;
@@ -246,7 +246,7 @@ fn errors_of(input: Input) -> BoxStream<'static, Result<RecordBatch>> {
         .boxed()
 }
 
-/// The first rows as they would be loaded; the first error among the rows looked at ends them.
+/// The first rows as they would be loaded. The first error in the examined rows ends the stream.
 fn rows_of(input: Input, most: usize, schema: SchemaRef) -> BoxStream<'static, Result<RecordBatch>> {
     let ready = input.read_all(ReadOptions::default());
     let state = Some((ready, input, schema, most));
@@ -288,7 +288,7 @@ fn errors_batch(found: &[FileError]) -> Result<RecordBatch> {
         let numbers = found.iter().map(|error| of(error).and_then(|n| i64::try_from(n).ok()));
         Arc::new(numbers.collect::<Int64Array>())
     };
-    // The name of a column ends where its type begins: the last word of a name is never a type's.
+    // Split `name type` where the type begins. The last word of a name is never part of a type.
     let column_name = |column: &str| -> String {
         let border = column.match_indices(' ').find(|(at, _)| {
             let ty = column.get(at + 1..).unwrap_or_default();
@@ -320,17 +320,17 @@ struct Matched {
     problem: Option<String>,
 }
 
-/// How the names of columns match.
+/// The rules for matching column names.
 #[derive(Debug, Clone, Copy)]
 struct Names {
     case_sensitive: bool,
     /// Nullable columns may be missing.
     evolves: bool,
-    /// Columns that the files have; folders say those behind.
+    /// The number of columns that are in the files. The rest are Hive partition columns.
     in_files: usize,
 }
 
-/// `same`, `cast`, `default` (also NULL), `ignored`, `incompatible`, `missing`.
+/// Assigns each column a status: `same`, `cast`, `default` (includes NULL), `ignored`, `incompatible` or `missing`.
 fn match_columns(
     targets: &[&Column],
     table: &TableSchema,
@@ -344,7 +344,7 @@ fn match_columns(
         folders.find(|(_, found)| found.name.eq_ignore_ascii_case(&column.name)).map(|(at, _)| at)
     };
     let in_folders = targets.iter().filter(|target| in_folder(target).is_some()).count();
-    // Records that are long enough have these columns themselves.
+    // Records with enough fields contain the partition columns themselves.
     let lacks_some = by_place && names.in_files + in_folders <= targets.len();
     let find_by_place = |place: usize, column: &Column| -> Option<usize> {
         let before = targets.get(..place).unwrap_or_default().iter();
@@ -361,7 +361,7 @@ fn match_columns(
             if names.case_sensitive { None } else { inferred.iter().position(loose) }
         })
     };
-    // As files of old Hive are loaded.
+    // ORC files from old Hive versions load by position.
     let of_old_hive = format.kind == FormatKind::Orc
         && are_of_old_hive(inferred.iter().map(|found| found.name.as_str()))
         && !targets.iter().any(|column| find_by_name(column).is_some());
@@ -391,7 +391,7 @@ fn match_columns(
         match found.and_then(|at| inferred.get(at).map(|source| (at, source))) {
             Some((at, source)) => {
                 for (n, (other, used)) in inferred.iter().zip(&mut used).enumerate() {
-                    // Another spelling of the name, of other files or records, goes there as well.
+                    // A different spelling of the name in other files or records maps to the same column.
                     let loosely = !by_place && !names.case_sensitive;
                     *used |= n == at || (loosely && other.name.eq_ignore_ascii_case(&column.name));
                 }
@@ -399,7 +399,7 @@ fn match_columns(
                 row.source_type = Some(source.ty.to_string());
                 let checked = check_field(&source.ty.to_field(&source.name, true), &column.ty);
                 row.status = match &checked {
-                    // Text is parsed straight into the column, whatever it looks like.
+                    // Text is parsed directly into the column's type, whatever type was inferred for it.
                     _ if is_parsed && source.ty == column.ty => "same",
                     _ if is_parsed => "cast",
                     Ok(()) if source.ty == column.ty => "same",
@@ -478,7 +478,7 @@ mod tests {
         statuses_of(format, case_sensitive, 4, 4)
     }
 
-    /// Of the first columns, so many of which are in the files, the others in folders.
+    /// Uses the first `most` columns, of which `in_files` are in the files and the rest are Hive partition columns.
     fn statuses_of(
         format: &FileFormat,
         case_sensitive: bool,
@@ -545,7 +545,7 @@ mod tests {
         let mut format = FileFormat::defaults(FormatKind::Csv);
         let expected = [("a", "same"), ("B", "cast"), ("c", "cast"), ("d", "same")];
         assert!(statuses(&format, false).iter().map(|(n, s)| (n.as_str(), *s)).eq(expected));
-        // Folders say b: the second field is for the column behind it.
+        // The path provides b, so the second field goes to the column after it.
         let expected = [("a", "same"), ("B", "cast"), ("c", "missing"), ("d", "missing")];
         assert!(statuses_of(&format, false, 2, 1).iter().map(|(n, s)| (n.as_str(), *s)).eq(expected));
         format.parse_header = true;

@@ -1,9 +1,9 @@
-//! COPY: files in, rows of the table out.
+//! Executes COPY: turns files into rows of the table.
 //!
-//! Files are read ahead and decoded on the CPU threads; the transform of several batches runs at a time,
-//! their order kept, so that the first error is the first in the file. A transform that goes by the types of the
-//! columns is compiled anew for files that have others. Where a bad row costs its whole
-//! file, [`whole_files`] has the rows until the file is known to be good.
+//! Files are prefetched and decoded on the CPU pool. Several batches are transformed concurrently but kept in order, so the
+//! first error reported is the first in the file. A transform that depends on column types is recompiled for files with
+//! different types. If a bad row causes its whole file to be skipped, [`whole_files`] buffers the rows until the file is known
+//! to be valid.
 
 mod epoch_units;
 
@@ -38,34 +38,34 @@ use crate::storage_access::storage_spec;
 use crate::transform::{HivePartitions, LoadRules, LoadedBatch, Transform, TransformRequest, target_columns};
 use crate::write::{BatchSink, foreign_types};
 
-/// Rows that are made ready in one go, about.
+/// The approximate number of rows transformed per job.
 const CHUNK_ROWS: usize = 4096;
 const CHUNK_BYTES: usize = 4 << 20;
-/// Files whose columns do not go with a SELECT, after which the SELECT is to blame.
+/// After this many files fail to match the SELECT, the error is attributed to the SELECT.
 const MAX_TRIED: usize = 16;
 
-/// An event with its rows made ready for the table.
+/// A file event whose rows have been transformed for the table.
 pub(super) enum Ready {
     Rows(LoadedBatch),
     Other(FileEvent),
 }
 
-/// The files of a slice on their way to rows of its table. Cheap to clone.
+/// The pipeline that turns a slice's files into table rows. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Input {
     files: Arc<[FileTask]>,
     names: Arc<[Arc<StageFile>]>,
     store: Store,
     transform: Arc<Transform>,
-    /// Makes the transforms of files whose columns `transform` was not made for.
+    /// Compiles transforms for files whose columns differ from those that `transform` expects.
     transforms: Option<Arc<Transforms>>,
     pub(super) resources: WorkerResources,
 }
 
-/// Columns of a file.
+/// The columns of a file.
 type Columns = Vec<(String, SqlType)>;
 
-/// What a transform is compiled from but for the columns of the file, and those that were compiled.
+/// The file-independent inputs for compiling a transform, and a cache of compiled transforms.
 struct Transforms {
     engine: Arc<QueryEngine>,
     source: CopySource,
@@ -75,7 +75,7 @@ struct Transforms {
     field_ids: Vec<i32>,
     settings: HashMap<String, String>,
     batch_rows: Option<usize>,
-    /// See [`Transform::with_foreign_types`].
+    /// Passed to [`Transform::with_foreign_types`].
     foreign_types: Vec<Option<DataType>>,
     folders: HivePartitions,
     rules: LoadRules,
@@ -83,7 +83,7 @@ struct Transforms {
 }
 
 impl Transforms {
-    /// The transform of files with these columns.
+    /// The transform for files with these columns.
     async fn of(self: &Arc<Self>, columns: &Columns) -> Result<Arc<Transform>> {
         if let Some(transform) = self.compiled.lock().get(columns) {
             return Ok(Arc::clone(transform));
@@ -117,13 +117,13 @@ impl Transforms {
         Ok(transform)
     }
 
-    /// The transform of a file that failed, where its columns are others than those it was read for.
+    /// The transform for a failed file, if its columns differ from those that it was read with.
     async fn of_failed(self: &Arc<Self>, task: &FileTask, input: &Input) -> Result<Option<Arc<Transform>>> {
         let columns = columns_in_sql(task, &input.store, &self.format, &input.resources).await?;
         if input.transform.spec().expected.as_deref() == Some(&ExpectedColumns::Same(columns.clone())) {
             return Ok(None);
         }
-        // The statement is good for other files.
+        // The statement is valid for other files, so the error is this file's.
         self.of(&columns).await.map(Some).map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Error::bad_data(format!(
                 "its columns do not match the SELECT: {}",
@@ -135,18 +135,18 @@ impl Transforms {
 }
 
 impl Input {
-    /// What users call a file.
+    /// The user-facing name of a file.
     pub(super) fn name(&self, file: usize) -> &str {
         self.files.get(file).map_or("", |file| file.name.as_str())
     }
 
-    /// Whether rows are found by the line they begin at.
+    /// Whether rows are identified by their starting line.
     pub(super) fn has_lines(&self) -> bool {
         self.transform.spec().format.kind.is_text()
     }
 
-    /// Has files passed over of which the WHERE wants no row, as if there were nothing in them: they stay for a load
-    /// that wants them.
+    /// Skips files that the WHERE excludes entirely, treating them as empty. They remain available to a later load that selects
+    /// them.
     fn leave_out_unwanted(&mut self) {
         let Some(wanted) = self.transform.wanted_files(&self.names) else { return };
         let size = |file: &FileTask, wanted| if wanted { file.size } else { 0 };
@@ -160,7 +160,7 @@ impl Input {
         self.read(0..self.files.len(), consumer)
     }
 
-    /// Reads some of the files, in order, each by the columns that it has. Places are those among all files.
+    /// Reads some of the files in order, each with the transform for its own columns. Indexes refer to the full file list.
     pub(super) fn read(
         &self,
         files: Range<usize>,
@@ -194,7 +194,7 @@ impl Input {
         let input = self.clone();
         ready
             .flat_map(move |(index, event)| match event {
-                // Nothing was read of a file with other columns.
+                // A file with different columns fails before any of its rows is read.
                 Ok(Ready::Other(FileEvent::Failed(error))) if error.kind() == ErrorKind::BadData => {
                     input.read_by_its_columns(index, error)
                 }
@@ -203,7 +203,7 @@ impl Input {
             .boxed()
     }
 
-    /// Reads a file that failed by the transform for its own columns, if that is another one.
+    /// Rereads a failed file with the transform for its own columns, if that transform differs.
     fn read_by_its_columns(&self, index: usize, failed: Error) -> BoxStream<'static, (usize, Result<Ready>)> {
         let input = self.clone();
         let ready = async move {
@@ -256,7 +256,7 @@ impl Input {
             };
             (index, ready)
         };
-        // What has ended is asked once more, where the last events come together.
+        // Fuse the stream, because batching the last events polls it again after it has ended.
         let reads = read_files_for(tasks, self.store.clone(), spec, self.resources.clone(), consumer).fuse();
         futures::stream::unfold(
             reads,
@@ -280,8 +280,8 @@ impl Input {
     }
 }
 
-/// The next event, and those after it that have come already, up to so many rows as are worth a hop to
-/// another thread, or so much memory: small files give few.
+/// Returns the next event plus any that are already available, up to a memory limit or enough rows to justify a handoff to
+/// another thread. Small files yield few rows each.
 async fn ready_together(reads: &mut Fuse<BoxStream<'static, FileRead>>) -> Option<Vec<FileRead>> {
     let size_of = |read: &FileRead| match &read.event {
         FileEvent::Batch(decoded) => (decoded.batch.num_rows(), decoded.memory_bytes()),
@@ -301,8 +301,8 @@ async fn ready_together(reads: &mut Fuse<BoxStream<'static, FileRead>>) -> Optio
     Some(together)
 }
 
-/// An attempt ends without a verdict on a file; another one may come to one, unless it is the statement or its
-/// credentials that are wrong.
+/// Fails the attempt without deciding the file's outcome. A retry may succeed, unless the statement or its credentials are
+/// wrong.
 pub(super) fn try_again(file: &FileState, error: Error) -> SliceFailure {
     let hopeless = matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::PermissionDenied);
     let permanent = hopeless && !error.is_retryable();
@@ -314,21 +314,21 @@ pub(super) fn try_again(file: &FileState, error: Error) -> SliceFailure {
     SliceFailure { permanent, ..failure }
 }
 
-/// The state of the file that an event is about.
+/// The state of the file that an event refers to.
 pub(super) fn state_of(states: &mut [FileState], index: usize) -> Result<&mut FileState> {
     states.get_mut(index).ok_or_else(|| Error::internal("received an event for a file that is not being read"))
 }
 
-/// What there is to load the files of a slice with.
+/// The result of preparing to load a slice's files.
 pub(super) enum Prepared {
-    /// All that it takes.
+    /// Ready to load.
     Input(Box<Input>),
-    /// No file says what its columns are; why, for each that has bytes.
+    /// No file's schema could be read. Contains the error for each non-empty file.
     Unreadable(Vec<(usize, Error)>),
 }
 
 impl SliceRunner {
-    /// Loads the files of a slice into the sink; what became of each comes back, in their order.
+    /// Loads the files of a slice into the sink. Returns a report for each file, in order.
     pub(super) async fn copy(
         &self,
         source: &CopySource,
@@ -365,7 +365,7 @@ impl SliceRunner {
         Ok(reports)
     }
 
-    /// The store and format of some files.
+    /// The store and file format of a scan.
     pub(super) fn source_of(&self, scan: &StageScan) -> Result<(Store, FileFormat)> {
         let access = scan.storage.as_ref().ok_or_else(|| missing("the store of its files"))?;
         let store = self.stores.get(&storage_spec(access)?)?;
@@ -374,7 +374,7 @@ impl SliceRunner {
         Ok((store, format))
     }
 
-    /// Compiles what turns the files of a COPY into rows of its table, in batches of `batch_rows` at most.
+    /// Compiles the pipeline that turns a COPY's files into table rows, in batches of at most `batch_rows`.
     pub(super) async fn prepare(
         &self,
         source: &CopySource,
@@ -427,8 +427,8 @@ impl SliceRunner {
         }
     }
 
-    /// The folder columns of some files. Of records without names (`targets` are the columns that they go to) the first
-    /// one tells by its length whether it has them itself.
+    /// The Hive partition columns of a scan. For records matched by position to `targets`, the length of the first record
+    /// determines whether the records contain these columns themselves.
     async fn folders_of(
         &self,
         scan: &StageScan,
@@ -448,9 +448,9 @@ impl SliceRunner {
         folders
     }
 
-    /// Expressions need the types of the columns they read, and only some formats say them; a plain load needs only
-    /// names. The first files that can be read say them, for all that have the same. Where no file can be read, why,
-    /// for each that has bytes.
+    /// Compiles the transform from the first readable files; it serves all files with the same columns. Expressions need the
+    /// column types, which only some formats declare, whereas a plain load needs only names. If no file is readable, returns
+    /// the error for each non-empty file.
     async fn first_transform(
         &self,
         transforms: &Arc<Transforms>,
@@ -474,7 +474,7 @@ impl SliceRunner {
             };
             match transforms.of(&columns).await {
                 Ok(transform) => return Ok(Ok(transform)),
-                // It may be the file whose columns do not go with the SELECT.
+                // The fault may be this file's, if its columns do not match the SELECT.
                 Err(error) if error.kind() == ErrorKind::InvalidInput => {
                     refused.get_or_insert(error);
                 }
@@ -492,7 +492,8 @@ impl SliceRunner {
     }
 }
 
-/// Adds notes about all files to their reports, which hold one each: each to the report with the shortest note so far.
+/// Adds slice-wide notes to the file reports. A report has a single note field, so each note goes to the report whose note is
+/// currently shortest.
 fn add_notes(reports: &mut [FileReport], notes: impl Iterator<Item = String>) {
     for note in notes {
         let Some(report) = reports.iter_mut().min_by_key(|report| report.note.len()) else { return };
@@ -513,7 +514,7 @@ async fn columns_in_sql(
     Ok(columns.into_iter().map(|(name, ty, _)| (name, ty)).collect())
 }
 
-/// Loads files row by row: what is good goes to the writer at once.
+/// Loads files row by row. Valid rows go to the writer immediately.
 async fn load_rows(
     input: &Input,
     policy: &mut ErrorPolicy,

@@ -1,4 +1,4 @@
-//! ON_ERROR: what a bad row or file does to its slice.
+//! ON_ERROR: how a bad row or file affects its slice.
 
 use stevedore_decode::spec::RowError;
 use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError};
@@ -8,24 +8,24 @@ use stevedore_types::file_format::FormatKind;
 use super::SliceFailure;
 use crate::read::FileTotals;
 
-/// Counts errors over the files of a slice and says when they are too many.
+/// Counts errors across the files of a slice, and fails the slice when there are too many.
 #[derive(Debug)]
 pub(super) struct ErrorPolicy {
-    /// The slice fails with this many errors; `None`: never.
+    /// The slice fails at this error count; `None` means never.
     fail_at: Option<u64>,
     seen: u64,
-    /// What people find an error by: `line` or `row`.
+    /// The unit used to locate an error: `line` or `row`.
     unit: &'static str,
 }
 
 impl ErrorPolicy {
     pub(super) fn new(on_error: Option<&OnError>, kind: FormatKind) -> Self {
         let (mode, limit) = on_error.map_or((ErrorMode::Abort, 0), |on| (on.mode(), on.limit));
-        // Under `abort_N` the coordinator adds up the errors of all slices; here a slice only stops early.
+        // Under `abort_N`, the coordinator sums the errors of all slices. This check only stops a slice early.
         let fail_at = match mode {
             ErrorMode::Unspecified | ErrorMode::Abort => Some(1),
             ErrorMode::AbortN => Some(limit.max(1)),
-            // Under `skip_file` the file is at stake, never the slice: see [`SkipRule`].
+            // Under `skip_file`, errors skip the file and never fail the slice; see [`SkipRule`].
             ErrorMode::Continue | ErrorMode::SkipFile | ErrorMode::SkipFileN | ErrorMode::SkipFilePercent => {
                 None
             }
@@ -38,7 +38,7 @@ impl ErrorPolicy {
         self.count(file, error.line, &error.message)
     }
 
-    /// Counts a file that cannot be read on: one error of that file.
+    /// Counts a failure to read the rest of a file as one error of that file.
     pub(super) fn file(&mut self, file: &mut FileState, error: &Error) -> Result<(), SliceFailure> {
         self.count(file, 0, &error.to_string())?;
         file.read_error = Some(error.message().to_owned());
@@ -68,18 +68,17 @@ impl ErrorPolicy {
     }
 }
 
-/// ON_ERROR = skip_file and its kin: when a file is left out as a whole.
+/// When ON_ERROR = skip_file and its variants skip a whole file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SkipRule {
-    /// At so many errors.
+    /// At this number of errors.
     Errors(u64),
-    /// When its errors are so many percent of its rows, those that loaded and those that are bad; never
-    /// without an error.
+    /// When errors reach this percentage of the file's loaded and rejected rows. A file without errors is never skipped.
     Percent(u64),
 }
 
 impl SkipRule {
-    /// The rule of a statement; `None`: its files are not at stake.
+    /// The rule for a statement; `None` if it never skips whole files.
     pub(super) fn of(on_error: Option<&OnError>) -> Option<Self> {
         let on_error = on_error?;
         match on_error.mode() {
@@ -90,7 +89,7 @@ impl SkipRule {
         }
     }
 
-    /// Whether the errors seen so far decide it, whatever else the file holds.
+    /// Whether the errors so far suffice to skip the file, regardless of its remaining content.
     pub(super) fn is_out_already(self, file: &FileState) -> bool {
         match self {
             Self::Errors(limit) => file.errors >= limit,
@@ -99,7 +98,7 @@ impl SkipRule {
         }
     }
 
-    /// Whether a file that was read to its end is left out.
+    /// Whether a completely read file is skipped.
     pub(super) fn is_out(self, file: &FileState) -> bool {
         match self {
             Self::Errors(_) => self.is_out_already(file),
@@ -111,7 +110,7 @@ impl SkipRule {
     }
 }
 
-/// One file task while it is loaded.
+/// The state of one file task during a load.
 #[derive(Debug)]
 pub(super) struct FileState {
     number: u32,
@@ -119,15 +118,15 @@ pub(super) struct FileState {
     name: String,
     pub(super) rows: u64,
     lines: u64,
-    /// Rows that the file has, good, bad or filtered; known at its end.
+    /// The file's total rows, including rejected and filtered ones. Known once the file ends.
     records: u64,
-    /// It was read to its end.
+    /// The file was read completely.
     pub(super) whole: bool,
-    /// No row of it is loaded, whatever it holds.
+    /// The file is skipped: none of its rows is loaded.
     left_out: bool,
     errors: u64,
     first_error: Option<(u64, String)>,
-    /// Why it could not be read to its end.
+    /// Why the file could not be read completely.
     read_error: Option<String>,
     note: String,
 }
@@ -150,7 +149,7 @@ impl FileState {
         }
     }
 
-    /// The same file task, of which nothing has been read.
+    /// A fresh state for the same file task.
     pub(super) fn anew(&self) -> Self {
         Self::new(&FileTask {
             file: self.number,
@@ -160,23 +159,23 @@ impl FileState {
         })
     }
 
-    /// What users call it.
+    /// The user-facing file name.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    /// The part of the file, from 0.
+    /// The zero-based part number.
     pub(super) fn part(&self) -> u32 {
         self.part
     }
 
-    /// It was read to its end.
+    /// Records that the file was read completely.
     pub(super) fn finished(&mut self, totals: FileTotals) {
         (self.lines, self.records, self.whole) = (totals.lines, totals.rows, true);
         self.note = totals.note;
     }
 
-    /// Counts an error; the first one is kept. Line 0: it is not of a line.
+    /// Counts an error and keeps the first one. Line 0 means that the error has no line.
     pub(super) fn count(&mut self, line: u64, message: &str) {
         self.errors += 1;
         if self.first_error.is_none() {
@@ -184,22 +183,21 @@ impl FileState {
         }
     }
 
-    /// Leaves the file out: none of its rows may have gone to the writer.
+    /// Marks the file as skipped. None of its rows may have been sent to the writer.
     pub(super) fn leave_out(&mut self) {
         (self.left_out, self.rows) = (true, 0);
     }
 
-    /// Whether it was left out.
     pub(super) fn is_left_out(&self) -> bool {
         self.left_out
     }
 
-    /// What is reported of it at its end.
+    /// The file's final report.
     pub(super) fn report(&self) -> FileReport {
         let outcome = match (self.whole, self.rows, self.records + self.errors) {
             _ if self.left_out => FileOutcome::LeftOut,
             (true, 0, 0) => FileOutcome::Empty,
-            // Rows that are in the data files are loaded, however the file went on.
+            // Rows in the data files count as loaded, whatever happened to the rest of the file.
             (false, 0, _) => FileOutcome::LeftOut,
             // Every row was rejected or filtered. Nothing can be loaded twice if the file is read again.
             (true, 0, _) if self.errors > 0 => FileOutcome::LeftOut,
@@ -294,7 +292,7 @@ mod tests {
         let mut broken = file();
         policy(ErrorMode::Continue, 0).file(&mut broken, &Error::bad_data("no footer")).unwrap();
         assert_eq!(broken.report().outcome(), FileOutcome::LeftOut);
-        // Its rows cannot be taken back: a file that breaks half-way is loaded as far as it goes.
+        // Written rows cannot be withdrawn, so a file that fails midway is loaded up to that point.
         broken.rows = 10;
         assert_eq!(broken.report().outcome(), FileOutcome::Loaded);
         assert!(broken.report().note.contains("could not be read to its end"));
@@ -332,7 +330,7 @@ mod tests {
         assert_eq!(out(10, 90, 10), (false, true));
         assert_eq!(out(100, 1, 99), (false, false));
         assert_eq!(out(100, 0, 2), (false, true));
-        // Zero percent is any bad row; a file without one is never left out.
+        // Zero percent means any bad row. A file without bad rows is never skipped.
         assert_eq!(out(0, 1000, 1), (true, true));
         assert_eq!(out(0, 1000, 0), (false, false));
         assert_eq!(out(50, 0, 0), (false, false));

@@ -1,7 +1,8 @@
-//! INSERT … SELECT and CREATE TABLE AS of columns as they are, with a WHERE: the source's data files are read as a COPY reads Parquet.
+//! A fast path for INSERT … SELECT and CREATE TABLE AS with unchanged columns and a WHERE. The source's data files are read the
+//! way COPY reads Parquet.
 //!
-//! So a row group is skipped, copied, or filtered and encoded column by column, by how many of its rows pass. Only files whose chunks
-//! could be copied are read so ([`super::pass_through`]). All others are left to the query.
+//! Each row group is skipped, copied, or filtered and encoded column by column, depending on how many of its rows pass. This
+//! applies only to files whose chunks could be copied ([`super::pass_through`]). The query reads all other files.
 
 use std::sync::Arc;
 
@@ -31,16 +32,16 @@ use crate::read::{
 };
 use crate::write::BatchSink;
 
-/// How the data files of a table are read for the rows of another.
+/// A plan for reading one table's data files into another table.
 pub(super) struct FilteredRead {
     scan: PlainScan,
     store: Store,
     filter: Arc<dyn RowFilter>,
-    /// The source's columns that are decoded: one for each of the target, then the others that the filter looks at.
+    /// The source columns to decode: one per target column, followed by any others that the filter needs.
     columns: Vec<Column>,
     spec: Arc<DecodeSpec>,
     layout: Arc<ParquetLayout>,
-    /// Of the target.
+    /// The target's schema.
     schema: SchemaRef,
 }
 
@@ -55,7 +56,7 @@ impl FilteredRead {
         let ScanFilter { rows: filter, columns, .. } = filter;
         let output = |(place, column): (usize, &Column)| OutputColumn {
             name: column.name.clone(),
-            // The others stay as they are stored, which no value can fail.
+            // The other columns keep their stored type, so no value can fail a cast.
             ty: filter.columns().contains(&place).then(|| column.ty.clone()),
             source: ColumnSource::Name(column.name.clone()),
             nullable: true,
@@ -67,7 +68,7 @@ impl FilteredRead {
         Self { scan, store, filter, columns, spec, layout, schema: target.to_arrow() }
     }
 
-    /// The task for a file, unless it is left to the query.
+    /// The task for a file, or `None` if the query must read it.
     async fn task(&self, file: &DataFile, resources: &WorkerResources) -> Result<Option<FileTask>> {
         let Ok(path) = self.store.path_of_uri(file.file_path()) else { return Ok(None) };
         let written = &self.columns[..self.schema.fields().len()];
@@ -87,7 +88,7 @@ impl FilteredRead {
         }))
     }
 
-    /// Whether the columns have their names in a file, by which the decoder finds them, and it suits the filter.
+    /// Whether the file suits the filter and has the columns under their current names, which the decoder uses to find them.
     fn can_read(&self, footer: Arc<ParquetMetaData>, resources: &WorkerResources) -> bool {
         let fields = footer.file_metadata().schema().get_fields();
         let has_name = |column: &Column| {
@@ -98,7 +99,7 @@ impl FilteredRead {
             && ParquetFile::open(footer, &self.spec).is_ok_and(|file| filters_in_memory(&file, resources))
     }
 
-    /// The rows of a batch that pass, as rows of the target. CPU work.
+    /// Converts the matching rows of a batch to rows of the target. CPU-bound.
     fn passing(&self, decoded: &DecodedBatch) -> Result<RecordBatch> {
         if let Some(error) = decoded.errors.first() {
             return Err(Error::bad_data(error.message.clone()));
@@ -109,7 +110,7 @@ impl FilteredRead {
 }
 
 impl SliceRunner {
-    /// Gives the sink the rows of files that pass, and answers the files that are left to the query.
+    /// Writes the matching rows of the files to the sink. Returns the files that the query must read.
     pub(super) async fn insert_filtered(
         &self,
         read: FilteredRead,
@@ -178,7 +179,7 @@ impl SliceRunner {
     }
 }
 
-/// The query gives every column.
+/// No defaults are needed, because the query provides every column.
 struct NoDefaults;
 
 impl ColumnDefaults for NoDefaults {

@@ -1,8 +1,7 @@
-//! Rows that wait for a verdict: in memory while there is some to be had, else in a file.
+//! Buffers rows until the caller decides whether to keep them: in memory if there is enough, otherwise in a file.
 //!
-//! Comes in: batches of one schema. Goes out: the same batches, once, or nothing where they are dropped. Memory is
-//! taken from the worker's budget, up to a limit a holder; what goes beyond it is spilled. The file has no name that
-//! outlives the process.
+//! Takes batches of one schema, and returns them once or discards them on drop. Memory comes from the worker's budget, up to a
+//! limit per buffer, and the rest is spilled. The spill file has no name that outlives the process.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Seek, SeekFrom};
@@ -17,7 +16,7 @@ use crate::health::on_disk;
 use crate::messages::owned;
 use crate::read::{MemoryBudget, Reservation};
 
-/// Bytes in memory of one holder.
+/// The memory limit per buffer, in bytes.
 const IN_MEMORY: u64 = 32 << 20;
 
 pub(super) struct HeldRows {
@@ -30,7 +29,7 @@ pub(super) struct HeldRows {
 }
 
 impl HeldRows {
-    /// Nothing yet; files go to `folder`.
+    /// Creates an empty buffer that spills to `folder`.
     pub(super) fn new(budget: MemoryBudget, folder: &Path) -> Self {
         Self {
             budget,
@@ -42,10 +41,10 @@ impl HeldRows {
         }
     }
 
-    /// Holds a batch.
+    /// Buffers a batch.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// The spill file cannot be written.
     pub(super) async fn push(&mut self, batch: RecordBatch) -> Result<()> {
         let bytes = batch.get_array_memory_size() as u64;
         if self.spilled.is_none()
@@ -73,10 +72,10 @@ impl HeldRows {
         Ok(())
     }
 
-    /// The rows, one batch after the other.
+    /// Returns a reader for the buffered batches.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// The spill file cannot be read.
     pub(super) async fn release(self) -> Result<Released> {
         let reader = match self.spilled {
             Some(writer) => Some(
@@ -96,7 +95,7 @@ impl HeldRows {
     }
 }
 
-/// Rows on their way out.
+/// A reader for buffered rows.
 pub(super) struct Released {
     folder: PathBuf,
     in_memory: std::vec::IntoIter<(RecordBatch, Reservation)>,
@@ -104,10 +103,10 @@ pub(super) struct Released {
 }
 
 impl Released {
-    /// The next batch.
+    /// Returns the next batch.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// The spill file cannot be read.
     pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>> {
         if let Some((batch, _)) = self.in_memory.next() {
             return Ok(Some(batch));
@@ -171,7 +170,7 @@ mod tests {
         assert_eq!(ids_through(roomy).await, (everything.clone(), 10));
         let tight = HeldRows { most: 20_000, ..HeldRows::new(budget.clone(), folder.path()) };
         assert_eq!(ids_through(tight).await, (everything.clone(), 2));
-        // Nothing of the budget is free: all of it is spilled.
+        // With the budget exhausted, everything is spilled.
         let taken = budget.try_reserve(budget.bytes()).unwrap();
         let poor = HeldRows::new(budget.clone(), folder.path());
         assert_eq!(ids_through(poor).await, (everything, 0));

@@ -1,8 +1,7 @@
-//! Bulk ingestion: rows that a client sends, through a coordinator, into the table.
+//! Bulk ingestion: loads rows that a client sends through a coordinator into the table.
 //!
-//! The spec says which columns the rows have, in their order; types come with the rows and are cast as those of an
-//! INSERT. The first row that does not fit fails the statement. A stream that ends without saying so was cut off, and
-//! nothing of it counts.
+//! The spec lists the rows' columns in order. The types arrive with the rows, which are cast as in an INSERT. The first invalid
+//! row fails the statement. A stream without an end marker was truncated, and none of its rows is loaded.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,11 +20,11 @@ use crate::inbox::Delivery;
 use crate::messages::{batches, failure, owned};
 use crate::write::BatchSink;
 
-/// Rows that are cast in one go: a client's batch may hold all that it has.
+/// The number of rows cast at a time. A client may send all its rows in one batch.
 const CHUNK_ROWS: usize = 64 << 10;
 
 impl SliceRunner {
-    /// Waits for the rows of an attempt and gives them to the sink.
+    /// Waits for the rows of an attempt and writes them to the sink.
     pub(super) async fn ingest(
         &self,
         attempt: AttemptKey,
@@ -45,7 +44,7 @@ impl SliceRunner {
             }
             outcome => outcome,
         };
-        // Nobody may be left to hear it.
+        // The sender may be gone.
         let _ = taken.send(outcome.clone());
         Ok(outcome?)
     }

@@ -1,7 +1,7 @@
-//! INSERT … VALUES | SELECT and CREATE TABLE AS: the rows of a query into the table.
+//! INSERT … VALUES | SELECT and CREATE TABLE AS: writes the rows of a query to the table.
 //!
-//! Columns go by position to the target's columns and are cast to their types; the others get their
-//! defaults. The first row that does not fit fails the statement.
+//! Result columns match the target columns by position and are cast to their types. The other columns get their defaults. The
+//! first invalid row fails the statement.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::transform::DefaultValue;
 use crate::write::BatchSink;
 
 impl SliceRunner {
-    /// Runs the query and gives its rows to the sink.
+    /// Runs the query and writes its rows to the sink.
     pub(super) async fn insert(
         &self,
         query: &QuerySpec,
@@ -49,7 +49,7 @@ impl SliceRunner {
         Ok(())
     }
 
-    /// A batch as rows of its table. `first` is the number of its first row, then of the next one.
+    /// Casts a batch to table rows. `first` is the number of its first row, and is advanced past the batch.
     pub(super) fn cast(
         &self,
         insert: &Arc<Insert>,
@@ -61,7 +61,7 @@ impl SliceRunner {
         async move { cpu.run(move || insert.apply(&batch, before)).await }
     }
 
-    /// Gives rows to the sink, and counts them.
+    /// Writes rows to the sink and counts them.
     pub(super) async fn take(
         &self,
         batch: RecordBatch,
@@ -76,24 +76,24 @@ impl SliceRunner {
     }
 }
 
-/// How rows that came from elsewhere, as the result of a query, become rows of a table.
+/// Converts rows from another source, such as a query result, to rows of a table.
 pub(super) struct Insert {
     columns: Vec<(Column, ValueSource)>,
     result: SchemaRef,
     schema: SchemaRef,
     cast: CastOptions,
-    /// What errors say that a row is of.
+    /// The name of the rows' source in error messages.
     rows_of: &'static str,
 }
 
 enum ValueSource {
-    /// This column of the result.
+    /// The result column at this index.
     Result(usize),
     Default(Option<Box<DefaultValue>>),
 }
 
 impl Insert {
-    /// The target's columns by position to those of the result, which are `rows_of` something.
+    /// Matches the result columns to the target columns by position. `rows_of` names the source in errors.
     pub(super) fn compile(
         engine: &QueryEngine,
         settings: &HashMap<String, String>,
@@ -140,7 +140,7 @@ impl Insert {
         Ok(Self { columns, result: result.clone(), schema: table.to_arrow(), cast, rows_of })
     }
 
-    /// The column of the result for each of the table, unless one gets its default.
+    /// The result column for each table column; `None` if any column gets its default.
     fn sources(&self) -> Option<Vec<usize>> {
         let position = |(_, source): &(Column, ValueSource)| match source {
             ValueSource::Result(position) => Some(*position),

@@ -1,17 +1,17 @@
-//! Lanes: one worker writes the files of a slice that several workers read.
+//! Lanes: several workers read the files of a slice, and one worker writes the result.
 //!
-//! A slice of very many small files is leased to one worker, which writes its data files; so ten thousand small files
-//! become a few of a good size. Where other workers have nothing to do the spec names them as helpers. The files are
-//! then cut into portions; the holder of the slice takes portions from the front, as its helpers do, until none is
-//! left. A helper reads, decodes and casts a portion as the holder would, and streams its rows here by Flight.
+//! A slice of very many small files is leased to one worker, which writes all its data files, so ten thousand small files
+//! become a few well-sized ones. If other workers are idle, the spec names them as helpers. The files are then divided into
+//! portions, which the slice's holder and its helpers take from the front until none is left. A helper reads, decodes and casts
+//! a portion as the holder would, and streams the rows to the holder over Flight.
 //!
-//! Exactly once: the rows of a helper's portion are held until all of them and their end have come; only then do they
-//! go to the writer, and the portion is done. A portion that failed, for whatever reason, goes back, its rows are
-//! dropped, its helper is not asked again, and somebody else reads it from its beginning. All files of the lane are
-//! reported under the one attempt that the holder has; they hold rows of no other one. Where the holder is lost, the
-//! attempt is lost with it, and the slice runs again.
+//! Exactly once: the rows of a helper's portion are buffered until all of them and the end marker have arrived. Only then are
+//! they passed to the writer, which completes the portion. If a portion fails for any reason, its rows are discarded, its
+//! helper is not used again, and another reader restarts it from the beginning. All files of the lane are reported under the
+//! holder's attempt and contain no rows from any other attempt. If the holder is lost, so is the attempt, and the slice runs
+//! again.
 //!
-//! Must never: let a failure of a helper fail the slice. What is wrong with a file is found again by the holder.
+//! A helper's failure must never fail the slice. If a file is at fault, the holder will hit the same error itself.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -52,29 +52,29 @@ use super::{SliceCounters, SliceFailure, SliceRunner, missing, parse_target};
 use crate::messages::{TARGET_MESSAGE_BYTES, batches, end_message, failure, owned};
 use crate::write::{BatchSink, WrittenFile};
 
-/// Most files of a portion.
+/// The maximum number of files in a portion.
 const PORTION_FILES: usize = 256;
-/// Portions that a worker reads at a time, so that one is read while the end of another is awaited.
+/// The number of portions that a worker reads concurrently, so that it can read one while waiting for the end of another.
 const PORTIONS_AT_A_TIME: usize = 2;
-/// Batches that wait for the writer.
+/// The number of batches that may wait for the writer.
 const ROWS_READY: usize = 4;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a worker has for lanes.
+/// A worker's resources for lanes.
 #[derive(Debug)]
 pub struct LaneResources {
-    /// Portions of others that are read here at a time.
+    /// Limits how many portions this worker reads concurrently for other workers.
     pub helping: Arc<Semaphore>,
 }
 
 impl LaneResources {
-    /// For a worker with so many threads.
+    /// Sized for a worker with `threads` threads.
     pub fn new(threads: usize) -> Self {
         Self { helping: Arc::new(Semaphore::new(threads.max(1) + 1)) }
     }
 }
 
-/// The portions of a slice and what became of them.
+/// The portions of a slice and their results.
 struct Portions {
     files: Vec<Range<usize>>,
     state: Mutex<State>,
@@ -99,12 +99,12 @@ impl Portions {
         self.files.get(portion).cloned().unwrap_or_default()
     }
 
-    /// The next portion to read, once there is one; `None`: all are done.
+    /// Waits for the next portion to read. Returns `None` when all are done.
     async fn next(&self) -> Option<usize> {
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
-            // From here on a change is not missed.
+            // From here on, no notification is missed.
             changed.as_mut().enable();
             {
                 let mut state = self.state.lock();
@@ -133,7 +133,7 @@ impl Portions {
         self.changed.notify_waiters();
     }
 
-    /// The reports of all files, in their order.
+    /// The reports of all files, in order.
     fn reports(self) -> Vec<FileReport> {
         self.state.into_inner().done.into_iter().flatten().flatten().collect()
     }
@@ -156,13 +156,13 @@ fn portions_of(tasks: &[FileTask], portion_bytes: u64) -> Vec<Range<usize>> {
     portions
 }
 
-/// Rows on their way to the writer of a lane.
+/// Rows sent to the writer of a lane.
 enum LaneRows {
     Batch(RecordBatch),
     Stored(Box<EncodedRowGroup>),
 }
 
-/// The end of a lane that the reader of a portion writes to.
+/// The sink into which the reader of a portion writes.
 struct LaneEnd {
     rows: mpsc::Sender<LaneRows>,
     layout: Option<Arc<ParquetLayout>>,
@@ -188,7 +188,7 @@ impl BatchSink for LaneEnd {
         self.send(LaneRows::Stored(Box::new(group))).await
     }
 
-    /// The files are the writer's.
+    /// The data files belong to the lane's writer.
     async fn finish(&mut self) -> Result<Vec<WrittenFile>> {
         Ok(Vec::new())
     }
@@ -208,8 +208,7 @@ struct Lane<'a> {
 }
 
 impl SliceRunner {
-    /// Loads the files of a slice into the sink, with the help of other workers; what became of each comes back, in
-    /// their order.
+    /// Loads the files of a slice into the sink, with other workers as helpers. Returns a report for each file, in order.
     pub(super) async fn copy_with_helpers(
         &self,
         spec: &SliceSpec,
@@ -252,10 +251,10 @@ impl SliceRunner {
         Ok(lane.portions.reports())
     }
 
-    /// Reads a portion for the holder of its slice: its rows, then what became of its files.
+    /// Reads a portion for the holder of its slice. Streams the rows, followed by the file reports.
     ///
     /// # Errors
-    /// Where the message names no table. Later failures are items of the stream.
+    /// Fails if the message names no table. Later failures are items of the stream.
     pub(crate) fn portion(
         self: Arc<Self>,
         portion: Portion,
@@ -304,7 +303,7 @@ impl SliceRunner {
 }
 
 impl Lane<'_> {
-    /// The source of a portion.
+    /// The COPY source restricted to one portion.
     fn source(&self, portion: usize) -> CopySource {
         let scan = self.source.scan.as_ref();
         let files = scan.and_then(|scan| scan.files.get(self.portions.files(portion)));
@@ -339,7 +338,7 @@ impl Lane<'_> {
         Ok(())
     }
 
-    /// Has a helper read portions until all are done, or it fails.
+    /// Sends portions to a helper until all are done or the helper fails.
     async fn read_there(
         &self,
         helper: &str,
@@ -365,7 +364,7 @@ impl Lane<'_> {
             let mut held = held.release().await?;
             while let Some(batch) = held.next().await? {
                 SliceCounters::add(&self.counters.rows, batch.num_rows() as u64);
-                // The writer failed, and says so itself.
+                // The writer failed, and reports the error itself.
                 if rows.send(LaneRows::Batch(batch)).await.is_err() {
                     return Ok(());
                 }
@@ -378,7 +377,7 @@ impl Lane<'_> {
         Ok(())
     }
 
-    /// All rows of a portion, from a helper.
+    /// Fetches all rows of a portion from a helper.
     async fn fetch(
         &self,
         client: &mut FlightServiceClient<InterceptedService<Channel, BearerToken>>,
@@ -423,7 +422,7 @@ impl Lane<'_> {
         helper: &str,
         token: Option<&str>,
     ) -> Result<FlightServiceClient<InterceptedService<Channel, BearerToken>>> {
-        // A helper that stands still must not hold the slice up for longer than it would on its own.
+        // A stalled helper must not delay the slice for longer than if it held the slice itself.
         let silence = Duration::from_millis((self.spec.lease_ms / 2).max(500));
         let endpoint = self
             .runner
@@ -468,7 +467,7 @@ mod tests {
         assert_eq!(portions.next().await, Some(1));
         let report = |file| vec![FileReport { file, ..FileReport::default() }];
         let waiting = async {
-            // Nothing is left to take, but not all is done.
+            // No portion is available, but not all are done.
             let again = portions.next().await;
             assert_eq!(again, Some(0));
             portions.finish(0, report(0));

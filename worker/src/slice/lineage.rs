@@ -1,7 +1,7 @@
-//! The columns of rewritten files that say which row each row is (`stevedore_iceberg::row_lineage`).
+//! The row lineage columns of rewritten files, which identify each row (`stevedore_iceberg::row_lineage`).
 //!
-//! Comes in: the numbers that a numbered table gave its rows. Goes out: batches with the four columns after those of
-//! the table.
+//! Takes the numbers that a numbered table scan assigned to its rows. Returns batches with the four lineage columns appended to
+//! the table's columns.
 
 use std::sync::Arc;
 
@@ -15,19 +15,19 @@ use stevedore_types::{Error, Result};
 
 use crate::query::scans::origins::Origins;
 
-/// Which rows those of a batch are. NULL: new ones.
+/// The identity of each row in a batch. NULL marks a new row.
 pub(super) struct Lineage {
-    /// The files that they were first written to, by number.
+    /// The number of the file that each row was first written to.
     pub(super) origins: Int64Array,
-    /// Their positions there.
+    /// Each row's position in that file.
     pub(super) positions: Int64Array,
     pub(super) added: Int64Array,
-    /// NULL: they change now.
+    /// NULL if the current statement updates the row.
     pub(super) updated: Int64Array,
 }
 
 impl Lineage {
-    /// From columns of a batch, as they are numbered: origin, position, added and, unless they change now, updated.
+    /// Reads the lineage from numbering columns: origin, position, added and, unless the rows are being updated now, updated.
     pub(super) fn of(columns: &[ArrayRef]) -> Result<Self> {
         let column = |index: usize| -> Result<Int64Array> {
             let column = columns.get(index).ok_or_else(|| super::missing("the lineage of its rows"))?;
@@ -38,7 +38,7 @@ impl Lineage {
         Ok(Self { origins, positions, added, updated })
     }
 
-    /// The same, where the rows of `new` are new ones.
+    /// Marks the rows selected by `new` as new.
     pub(super) fn but_new(self, new: &BooleanArray) -> Self {
         let old = NullBuffer::new(!new.values());
         let only = |column: Int64Array| {
@@ -53,7 +53,7 @@ impl Lineage {
         }
     }
 
-    /// The rows that a filter keeps.
+    /// Keeps the rows selected by `keep`.
     pub(super) fn filter(&self, keep: &BooleanArray) -> Result<Self> {
         let only = |column: &Int64Array| -> Result<Int64Array> {
             Ok(arrow::compute::filter(column, keep)?.as_primitive::<Int64Type>().clone())
@@ -66,10 +66,10 @@ impl Lineage {
         })
     }
 
-    /// Rows of the table with these columns.
+    /// Appends the lineage columns to rows of the table.
     pub(super) fn append_to(self, rows: &RecordBatch, origins: &Origins) -> Result<RecordBatch> {
         let mut names = StringBuilder::with_capacity(self.origins.len(), 0);
-        // Rows that came from one file mostly stand together.
+        // Rows from the same file are usually adjacent.
         let mut last: Option<(i64, Arc<str>)> = None;
         for origin in &self.origins {
             let Some(origin) = origin else {

@@ -1,13 +1,12 @@
-//! Runs one slice from its spec to its report.
+//! Runs one slice, from its spec to its report.
 //!
-//! Comes in: a [`SliceSpec`] (files to load, a query whose rows go into a table or a location, changes of rows that a
-//! table has, or a table that a client's rows go into) and a token that cancels. Goes out: a [`SliceReport`] whose data
-//! files are durable and uncommitted, or a
-//! [`SliceFailure`] that says whether another attempt can help. Counters say how far it is.
+//! Takes a cancellation token and a [`SliceSpec`]: files to load, a query whose rows go to a table or a location, row changes
+//! to a table, or a table that receives a client's rows. Returns a [`SliceReport`] whose data files are durable and
+//! uncommitted, or a [`SliceFailure`] that states whether a retry can help. Counters track progress.
 //!
-//! Must never: answer with a report while a file of it is not durable, keep files of a slice that failed
-//! or was cancelled (they are removed, best effort; the sweep finds the rest), load a row of a file that
-//! it reports as left out. A bad row is counted or fails the slice, as ON_ERROR has it.
+//! Never returns a report before all its files are durable, and never loads a row from a file that it reports as skipped. The
+//! files of a failed or cancelled slice are removed on a best-effort basis, and the sweep deletes the rest. A bad row is
+//! counted or fails the slice, according to ON_ERROR.
 
 mod advice;
 mod check;
@@ -60,18 +59,18 @@ use crate::storage_access::storage_spec;
 use crate::unload;
 use crate::write::{BatchSink, Encoders, TableWriter, WriteTarget, WrittenFile};
 
-/// How far an attempt is; sums since it began.
+/// The progress of an attempt, as totals since it started.
 #[derive(Debug, Default)]
 pub struct SliceCounters {
-    /// Files read to their end.
+    /// Files read completely.
     pub files_done: AtomicU64,
-    /// Rows handed to the writer.
+    /// Rows passed to the writer.
     pub rows: AtomicU64,
     /// Input bytes read.
     pub bytes: AtomicU64,
-    /// Rejected rows, tolerated ones too.
+    /// Rejected rows, including tolerated ones.
     pub errors: AtomicU64,
-    /// Of the query whose rows are inserted or unloaded.
+    /// The scan progress of the query whose rows are inserted or unloaded.
     pub scanned: Arc<ScanProgress>,
 }
 
@@ -84,11 +83,10 @@ impl SliceCounters {
 /// Why an attempt ended without a report.
 #[derive(Debug, Clone)]
 pub struct SliceFailure {
-    /// What happened.
     pub error: Error,
-    /// Another attempt cannot succeed.
+    /// Whether a retry cannot succeed.
     pub permanent: bool,
-    /// The file at fault, if one is.
+    /// The file at fault, if any.
     pub file: Option<FileReport>,
 }
 
@@ -98,7 +96,7 @@ impl From<Error> for SliceFailure {
     }
 }
 
-/// Whether only another statement, table or file would help.
+/// Whether only changing the statement, table or file would help.
 fn is_permanent(error: &Error) -> bool {
     !error.is_retryable()
         && matches!(
@@ -112,10 +110,10 @@ fn is_permanent(error: &Error) -> bool {
         )
 }
 
-/// Runs slices. The seam between the session with the coordinators and the work itself.
+/// Runs slices. This is the interface between the coordinator session and the actual work.
 #[async_trait]
 pub trait SliceExecutor: Send + Sync + 'static {
-    /// Runs an attempt to its end.
+    /// Runs an attempt to completion.
     async fn run(
         &self,
         spec: SliceSpec,
@@ -126,10 +124,10 @@ pub trait SliceExecutor: Send + Sync + 'static {
     /// Bytes of the budget in use, for the heartbeat.
     fn memory_used(&self) -> u64;
 
-    /// How its disk and memory are, for the heartbeat.
+    /// The state of the worker's disk and memory, for the heartbeat.
     fn condition(&self) -> WorkerHealth;
 
-    /// For how long the oldest query has been reading tables, for the heartbeat.
+    /// How long the oldest query has been reading tables, for the heartbeat.
     fn oldest_read(&self) -> Duration;
 }
 
@@ -137,7 +135,7 @@ pub trait SliceExecutor: Send + Sync + 'static {
 pub struct SliceRunner {
     /// Plans queries and compiles transforms.
     pub engine: Arc<QueryEngine>,
-    /// Stores already opened.
+    /// A cache of open stores.
     pub stores: Arc<Stores>,
     /// Threads and memory for reading.
     pub resources: WorkerResources,
@@ -145,15 +143,15 @@ pub struct SliceRunner {
     pub encoders: Encoders,
     /// Infers the columns of files.
     pub stages: Arc<dyn StageReader>,
-    /// Where rows are put that clients send.
+    /// Receives the rows that clients send.
     pub inbox: Arc<Inbox>,
-    /// What it takes to share the reading of a slice with other workers.
+    /// Resources for sharing a slice's reads with other workers.
     pub lanes: LaneResources,
-    /// Where rows go that the memory does not hold.
+    /// The spill directory.
     pub folder: Arc<WorkFolder>,
-    /// What other workers are shown, and show this one.
+    /// The token for calls to and from other workers.
     pub token: FlightToken,
-    /// How other workers are reached.
+    /// Connects to other workers.
     pub dialer: Dialer,
 }
 
@@ -163,7 +161,7 @@ impl std::fmt::Debug for SliceRunner {
     }
 }
 
-/// A target as the runner uses it.
+/// A parsed target table.
 struct TargetTable {
     table: TableSchema,
     schema: Schema,
@@ -171,7 +169,7 @@ struct TargetTable {
 }
 
 impl SliceRunner {
-    /// Boxed, since the compiler would look at all that is in it again for the caller, which takes it seconds.
+    /// Boxed to save seconds of compile time: otherwise the compiler would analyze the whole future again for the caller.
     fn boxed_work<'a>(
         &'a self,
         spec: SliceSpec,
@@ -233,7 +231,7 @@ impl SliceRunner {
                 filled = fill => filled,
             }
         };
-        // The rows of an ingest come once: another attempt would wait for them in vain.
+        // An ingest's rows are sent only once, so a retry would never receive them.
         let only_once = matches!(spec.source, Some(Source::Ingest(_))) && !cancel.is_cancelled();
         let filled =
             filled.map_err(|failure| SliceFailure { permanent: failure.permanent || only_once, ..failure });
@@ -250,7 +248,7 @@ impl SliceRunner {
         }
     }
 
-    /// The rows of a query into files of a location; there is no table.
+    /// Writes the rows of a query to files in a location. There is no target table.
     async fn unload(
         &self,
         spec: &SliceSpec,
@@ -298,7 +296,7 @@ impl SliceRunner {
         let objects = store
             .object_store()
             .ok_or_else(|| Error::not_supported(format!("writing tables to '{}'", store.root_uri())))?;
-        // Rows that are taken over from other files say which they are.
+        // Rows carried over from other files keep their lineage columns.
         let schema = match &spec.source {
             Some(Source::Mutation(_)) => row_lineage::with_lineage(&parsed.schema)?,
             _ => parsed.schema.clone(),
@@ -362,7 +360,7 @@ impl SliceExecutor for SliceRunner {
     }
 }
 
-/// The report of a slice that changed rows: what it counts are the changes.
+/// Adapts the report of a slice that changed rows, so that it counts the changes.
 fn with_changes(mut report: SliceReport, mutated: Mutated) -> SliceReport {
     report.removed_files = mutated.removed;
     report.totals.removed_files = report.removed_files.len() as u64;
@@ -372,10 +370,10 @@ fn with_changes(mut report: SliceReport, mutated: Mutated) -> SliceReport {
     report
 }
 
-/// The attempt that a message names.
+/// The attempt that a message refers to.
 ///
 /// # Errors
-/// Invalid input for a job id that is none.
+/// Invalid input for a malformed job id.
 pub fn attempt_key(slice: &SliceRef) -> Result<AttemptKey> {
     Ok(AttemptKey {
         slice: SliceKey { job: slice.job_id.parse()?, slice: SliceIndex(slice.slice) },

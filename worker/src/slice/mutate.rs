@@ -1,15 +1,15 @@
-//! DELETE, UPDATE and MERGE INTO, by copy on write.
+//! DELETE, UPDATE and MERGE INTO, using copy-on-write.
 //!
-//! Comes in: a query with a row for each change, over the numbered rows of a share of the table's files. Goes
-//! out: data files with the rows that are new or have new values, and with those of the touched files that stay
-//! as they were, each with which row it is; and which files they stand for. Small files are written together in the
-//! same way, without a change. Files without a change are not written
-//! again, those that lose all their rows are not even read. Keeps in memory which rows of the slice's files change: a
-//! bit for each row of the touched ones at most (a million rows take 125 kB), less where few change, within the memory
-//! of queries; what does not fit fails the statement.
+//! Takes a query that returns one row per change, over the numbered rows of a subset of the table's files. Returns new data
+//! files and the files that they replace. The new files contain the inserted and updated rows and the unchanged rows of the
+//! affected files, each with its lineage. Compaction rewrites small files in the same way, with no changes. Unaffected files
+//! are not rewritten, and files that lose all their rows are not even read.
 //!
-//! Must never: change a row twice (the statement fails), lose or double a row of a touched file, forget which row
-//! one is that it copies or changes.
+//! The set of changed rows is kept in memory. It takes at most one bit per row of the affected files (125 kB per million rows),
+//! and less if few rows change. It counts against query memory, and the statement fails if it does not fit.
+//!
+//! Never changes a row twice (the statement fails instead), loses or duplicates a row of an affected file, or loses the lineage
+//! of a row that it copies or changes.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -34,25 +34,25 @@ use crate::query::scans::row_set::RowSet;
 use crate::query::scans::table_scan::DataFileInfo;
 use crate::write::BatchSink;
 
-/// Columns before those of the new row: file, row, action; then which row it was.
+/// The columns that precede the new row's values: file, row and action, followed by the row's lineage.
 const LEADING: usize = 3;
 const LINEAGE: usize = 3;
 
-/// What a statement did to the rows of its share.
+/// The changes that a statement made to the rows of this slice.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Mutated {
-    /// Locations of the files that others stand for now.
+    /// The locations of the files that were replaced.
     pub(super) removed: Vec<String>,
     pub(super) inserted: u64,
     pub(super) updated: u64,
     pub(super) deleted: u64,
 }
 
-/// Which rows of which files change, and how many.
+/// The changed rows of each file, and their counts.
 struct Changes {
     files: Vec<DataFileInfo>,
     marks: BTreeMap<u32, RowSet>,
-    /// What these take.
+    /// The memory used by the row sets.
     bytes: u64,
     memory: MemoryReservation,
     done: Mutated,
@@ -63,7 +63,7 @@ impl Changes {
         Self { files, marks: BTreeMap::new(), bytes: 0, memory, done: Mutated::default() }
     }
 
-    /// Notes the changes of a batch; answers the rows that bring a new row, and those that are new themselves.
+    /// Records the changes in a batch. Returns two masks: rows that carry new values (updates and inserts), and inserts.
     fn note(&mut self, batch: &RecordBatch, table: &str) -> Result<(BooleanArray, BooleanArray)> {
         let column = |index: usize| -> Result<Int64Array> {
             let column = batch.columns().get(index).ok_or_else(|| missing("its row numbers"))?;
@@ -110,7 +110,7 @@ impl Changes {
         Ok((BooleanArray::from(brings_new), BooleanArray::from(is_new)))
     }
 
-    /// Has files written again although no row of them changes.
+    /// Marks files for rewriting although none of their rows changes.
     fn rewrite(&mut self, locations: &[String]) -> Result<()> {
         let wanted: HashSet<&str> = locations.iter().map(String::as_str).collect();
         let found = (0..).zip(&self.files).filter(|(_, facts)| wanted.contains(facts.location.as_str()));
@@ -121,7 +121,7 @@ impl Changes {
         Err(Error::conflict("the files to compact are no longer part of the table"))
     }
 
-    /// Files of which some rows stay, by place.
+    /// The indexes of affected files that keep some rows.
     fn to_copy(&self) -> Vec<u32> {
         let stays = |(place, marks): (&u32, &RowSet)| {
             let facts = self.files.get(*place as usize)?;
@@ -130,7 +130,7 @@ impl Changes {
         self.marks.iter().filter_map(stays).collect()
     }
 
-    /// The rows of a numbered batch that stay.
+    /// A mask of the unchanged rows in a numbered batch.
     fn staying(&self, files: &Int64Array, rows: &Int64Array) -> BooleanArray {
         let stays = |index: usize| {
             let marks = u32::try_from(files.value(index)).ok().and_then(|place| self.marks.get(&place));
@@ -146,7 +146,7 @@ impl Changes {
     }
 }
 
-/// The scan of the relation that changes.
+/// The scan of the table being modified.
 fn target_scan<'a>(query: &'a QuerySpec, target: &str) -> Result<&'a TableScan> {
     let relation = query.relations.iter().find(|relation| relation.name == target);
     match relation.and_then(|relation| relation.relation.as_ref()) {
@@ -155,7 +155,7 @@ fn target_scan<'a>(query: &'a QuerySpec, target: &str) -> Result<&'a TableScan> 
     }
 }
 
-/// The columns of a batch from a place on.
+/// The columns of a batch from index `first` onwards.
 fn columns_from(batch: &RecordBatch, first: usize) -> Result<RecordBatch> {
     let indices: Vec<usize> = (first..batch.num_columns()).collect();
     Ok(batch.project(&indices)?)
@@ -219,7 +219,7 @@ impl SliceRunner {
         Ok(changes.finish())
     }
 
-    /// Writes the rows of the touched files that stay as they were.
+    /// Writes the unchanged rows of the affected files.
     #[allow(clippy::too_many_arguments, reason = "what a slice works with, and what is found by then")]
     async fn copy_staying(
         &self,
@@ -249,7 +249,7 @@ impl SliceRunner {
             let metadata = self.engine.table(target_scan(query, &source.target)?).await?.metadata();
             planned = planned.sorted_by(|rows| sort_order::keys(&metadata, rows))?;
         }
-        // The numbers of the rows stand last.
+        // The row numbering columns come last.
         let width = planned.schema().fields().len().saturating_sub(Number::ALL.len());
         let kept: Vec<_> = planned.schema().fields().iter().take(width).cloned().collect();
         let all = Insert::compile(

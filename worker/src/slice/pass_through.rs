@@ -1,8 +1,9 @@
-//! INSERT … SELECT and CREATE TABLE AS of columns as they are: the chunks of the source's data files are copied.
+//! A fast path for INSERT … SELECT and CREATE TABLE AS with unchanged columns: copies the column chunks of the source's data
+//! files.
 //!
-//! Only files that workers wrote are taken so, since their statistics are believed and their values fit their types. Their row
-//! groups must be worth keeping, and their columns stored as the target stores its own. All other files are left to the query.
-//! With a WHERE, [`super::filtered_files`] reads them.
+//! This applies only to files written by workers, because their statistics are trusted and their values fit their types. The
+//! row groups must be large enough to keep, and the columns must be stored the way the target stores its own. The query reads
+//! all other files. With a WHERE, [`super::filtered_files`] reads the eligible files instead.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,12 +29,12 @@ use crate::query::scans::plain_scan::PlainScan;
 use crate::storage_access::storage_spec;
 use crate::write::{BatchSink, is_written_by_worker};
 
-/// Row groups that are read at a time; one more is being written.
+/// The number of row groups read concurrently, in addition to the one being written.
 const GROUPS_AHEAD: usize = 2;
-/// A row group of so many bytes is worth keeping, however few its rows are.
+/// A row group of this size is worth keeping, however few rows it has.
 const MIN_BYTES: u64 = 2 << 20;
 
-/// A row group to copy: for each column of the target its chunk in the source.
+/// A row group to copy, with the source chunk for each target column.
 struct Group {
     rows: u64,
     chunks: Vec<ColumnChunkMetaData>,
@@ -45,15 +46,15 @@ impl Group {
     }
 }
 
-/// A data file of which all row groups can be copied.
+/// A data file whose row groups can all be copied.
 pub(super) struct Copyable {
     pub(super) footer: Arc<ParquetMetaData>,
     groups: Vec<Group>,
 }
 
 impl SliceRunner {
-    /// Takes what it can of a query's rows straight from data files, and answers the query for the others. `sources` has the column
-    /// of the result for each of the table.
+    /// Copies as many of a query's rows as possible directly from data files, and returns a query for the rest. `sources` gives
+    /// the result column for each table column.
     pub(super) async fn pass_through(
         &self,
         query: &QuerySpec,
@@ -93,7 +94,7 @@ impl SliceRunner {
         planned.reading(source.with_files(files))
     }
 
-    /// The store of the one table that a query reads.
+    /// The store of the single table that a query reads.
     fn warehouse_of(&self, query: &QuerySpec) -> Result<Option<Store>> {
         let [Relation { relation: Some(relation::Relation::Table(table)), .. }] = query.relations.as_slice()
         else {
@@ -102,7 +103,7 @@ impl SliceRunner {
         table.warehouse.as_ref().map(|access| self.stores.get(&storage_spec(access)?)).transpose()
     }
 
-    /// Gives the sink the row groups of files, and answers the files that are left to the query.
+    /// Writes the files' row groups to the sink. Returns the files that the query must read.
     async fn copy_chunks(
         &self,
         scan: &PlainScan,
@@ -136,14 +137,14 @@ impl SliceRunner {
     }
 }
 
-/// `columns` has the source's column for each of the target.
+/// `columns` gives the source column for each target column.
 pub(super) async fn copyable(
     scan: &PlainScan,
     file: &DataFile,
     columns: &[Column],
     layout: &ParquetLayout,
 ) -> Result<Option<Copyable>> {
-    // A manifest counts the NaNs of a file, whose row groups may go to several.
+    // A manifest counts NaNs per file, but a file's row groups may be copied to several files.
     let has_nans = |column: &Column| {
         column.ty.to_arrow().is_floating() && file.nan_value_counts().get(&column.id) != Some(&0)
     };
@@ -156,7 +157,7 @@ pub(super) async fn copyable(
         let chunks = columns.iter().enumerate().map(|(place, column)| layout.adopt(place, group, column.id));
         Some(Group { rows: group.num_rows().unsigned_abs(), chunks: chunks.collect::<Option<_>>()? })
     };
-    // The last one may be small.
+    // The last row group may be small.
     let are_large = footer.num_row_groups() as u64 <= large_groups + 1;
     let groups = footer.row_groups().iter().map(to_copy).collect::<Option<_>>().filter(|_| are_large);
     Ok(groups.map(|groups| Copyable { footer, groups }))

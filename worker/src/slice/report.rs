@@ -1,33 +1,32 @@
-//! A report, and its cutting into chunks that fit a replicated command.
+//! A slice report, and how it is split into chunks that fit in a replicated command.
 
 use stevedore_proto::v1::{FileReport, ReportChunk, SliceRef, SliceTotals};
 
-/// Bytes of a chunk as the replicated command has it, JSON, which must stay under 64 KiB.
+/// The size limit of a chunk as JSON in the replicated command, which must stay under 64 KiB.
 const CHUNK_BYTES: usize = 44 << 10;
-/// The same of a file's report, beside the texts of its first error and its note: names and numbers.
+/// The JSON size of a file's report, excluding its first error and its note: only field names and numbers.
 const FILE_BYTES: usize = 256;
-/// Of a whole file without errors or note, whose other fields are left out.
+/// The JSON size for a whole file without errors or a note, whose other fields are omitted.
 const GOOD_FILE_BYTES: usize = 88;
-/// Characters of an error's text.
+/// The maximum number of characters kept of an error message.
 const ERROR_LENGTH: usize = 2000;
-/// The same of a note, as much as is kept of it.
+/// The maximum number of characters kept of a note.
 const NOTE_LENGTH: usize = 300;
 
-/// What an attempt did: its data files are durable and in no snapshot.
+/// The result of an attempt. Its data files are durable but not yet in any snapshot.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SliceReport {
-    /// One for each file task, in their order; none for a query.
+    /// One report per file task, in order. Empty for a query.
     pub files: Vec<FileReport>,
     /// Iceberg data files as JSON.
     pub data_files: Vec<String>,
-    /// Locations of data files that those stand for.
+    /// The locations of the data files that `data_files` replace.
     pub removed_files: Vec<String>,
-    /// Sums.
     pub totals: SliceTotals,
 }
 
 impl SliceReport {
-    /// As coordinators understand it that know no level: removed files are told among those that were written.
+    /// Converts the report for coordinators that predate feature levels: removed files are listed among the written ones.
     fn at_level_0(mut self) -> Self {
         let removed = self.removed_files.drain(..);
         self.data_files
@@ -36,7 +35,8 @@ impl SliceReport {
         self
     }
 
-    /// The chunks in order, for a cluster of a feature level. There is always one: the last, with the totals.
+    /// Splits the report into ordered chunks for a cluster at feature level `level`. There is always at least the last chunk,
+    /// which has the totals.
     pub fn chunks(self, slice: &SliceRef, level: u32) -> Vec<ReportChunk> {
         let report = if level == 0 { self.at_level_0() } else { self };
         let empty = || ReportChunk { slice: Some(slice.clone()), ..ReportChunk::default() };
@@ -84,7 +84,7 @@ fn shorten(text: &mut String, characters: usize) {
     }
 }
 
-/// What a text takes in JSON, escaped.
+/// The size of a string in JSON, including escapes.
 fn json_bytes(text: &str) -> usize {
     text.chars()
         .map(|c| match c {

@@ -1,4 +1,4 @@
-//! A table's sort order as the keys by which a compaction sorts its rows.
+//! Converts a table's sort order to the keys by which compaction sorts rows.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use stevedore_types::Result;
 use crate::query::to_datafusion;
 use crate::write::{TransformedField, to_storage};
 
-/// The keys over rows that begin with the table's columns; none, for a table without an order.
+/// The sort keys for rows that start with the table's columns. Empty if the table has no sort order.
 ///
 /// # Errors
 /// Unsupported, for a transform that this version does not know.

@@ -1,8 +1,8 @@
-//! Stage files as queries see them: [`StageReader`] over the reading of slices.
+//! Exposes stage files to queries: implements [`StageReader`] with the same readers that slices use.
 //!
-//! Columns of Parquet, ORC, Avro and Arrow come from the schema in the first file or, where MISSING_FIELD_AS is set,
-//! in all of them; so do those of CSV and TSV from headers. Those of JSON come from the first records of the first files,
-//! as `infer` has them.
+//! For Parquet, ORC, Avro and Arrow, the columns come from the schema of the first file, or of all files if MISSING_FIELD_AS is
+//! set. CSV and TSV headers are used in the same way. JSON columns are inferred by `infer` from the first records of the first
+//! files.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,10 +31,10 @@ use crate::read::{
 };
 use crate::storage_access::storage_spec;
 
-/// JSON records that are looked at, of a file and of all.
+/// The number of JSON records sampled per file, and in total.
 const SAMPLE_FILE: usize = 1000;
 const SAMPLE_RECORDS: usize = 10_000;
-/// JSON files that are looked at.
+/// The number of JSON files sampled.
 const SAMPLE_FILES: usize = 64;
 
 /// Reads stage files for queries.
@@ -45,7 +45,7 @@ pub struct StageFiles {
 }
 
 impl StageFiles {
-    /// A reader that shares stores, threads and memory with the slices.
+    /// Creates a reader that shares stores, threads and memory with the slices.
     pub fn new(stores: Arc<Stores>, resources: WorkerResources) -> Self {
         Self { stores, resources }
     }
@@ -58,7 +58,7 @@ impl StageFiles {
         self.stores.get(&storage_spec(access)?)
     }
 
-    /// The columns of all files.
+    /// The merged columns of all files.
     async fn merged_columns(&self, scan: &StageScan, format: &FileFormat) -> Result<Vec<(String, SqlType)>> {
         let files: Vec<FileTask> = scan.files.iter().filter(|file| file.size > 0).cloned().collect();
         let store = self.store(scan)?;
@@ -67,7 +67,7 @@ impl StageFiles {
         Ok(columns.into_iter().map(|column| (column.name, column.ty)).collect())
     }
 
-    /// The columns that headers name: that of the first file that has one or, where files may lack columns, all.
+    /// The column names from the first file that has a header, or from all headers if files may lack columns.
     async fn header_columns(&self, scan: &StageScan, format: &FileFormat) -> Result<Vec<String>> {
         let (store, case_sensitive) = (self.store(scan)?, scan.case_sensitive);
         if format.missing_field_as != MissingFieldAs::Error {
@@ -88,10 +88,10 @@ impl StageFiles {
         Ok(Vec::new())
     }
 
-    /// Where a legacy encoding was detected for some file, states the encoding of the UTF-8 files in `found`.
+    /// If a legacy encoding was detected for any file, sets the encoding explicitly for the UTF-8 files in `found`.
     ///
     /// # Errors
-    /// Bad data for a UTF-8 file that is not among them, and so would be read in that encoding.
+    /// Bad data for a UTF-8 file that is not in `found`, and so would be read in the legacy encoding.
     async fn protect_utf8(&self, scan: &StageScan, store: &Store, found: &mut [FileDetection]) -> Result<()> {
         let is_detected = |file: &&FileDetection| {
             let look = &file.detection.look;
@@ -141,11 +141,11 @@ impl StageFiles {
                 for record in
                     rows.into_iter().flat_map(|rows| rows.iter().flatten()).take(SAMPLE_FILE - of_file)
                 {
-                    // The decoder has parsed it: it is an object or, of some other kind, has no columns.
+                    // The decoder has validated the record, so this fails only for a non-object, which has no columns.
                     let _ = columns.add(record);
                     of_file += 1;
                 }
-                // Dropping the batches stops the reading of this file.
+                // Dropping the stream stops reading this file.
                 if of_file >= SAMPLE_FILE {
                     break;
                 }
@@ -161,7 +161,7 @@ impl StageFiles {
     }
 }
 
-/// Of columns whose names differ only in case, a query finds the first by name: that should be the one in lower case.
+/// Among columns whose names differ only in case, a query resolves a name to the first. Put the lowercase one first.
 fn lower_case_first<T>(columns: &mut [(String, T)]) {
     let mut first: HashMap<String, usize> = HashMap::new();
     for place in 0..columns.len() {
@@ -214,7 +214,7 @@ impl StageReader for StageFiles {
         let mut columns =
             infer_columns(&scan.files, &store, &format, scan.case_sensitive, max_records, &self.resources)
                 .await?;
-        // A format that does not state its ENCODING has garbled the names.
+        // A format without an explicit ENCODING has garbled the names.
         if format.kind.is_text()
             && columns.iter().any(|column| column.name.contains([char::REPLACEMENT_CHARACTER, '\0']))
             && let Some(first) = self.look(scan, 1).await?.pop()

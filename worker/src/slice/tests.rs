@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
-//! Slices end to end on a local folder: files and queries in, Parquet and reports out.
+//! End-to-end slice tests on a local directory, from files and queries to Parquet files and reports.
 
 mod epoch_units;
 mod skip_file;
@@ -85,7 +85,7 @@ impl Fixture {
         Self { folder, runner, columns }
     }
 
-    /// Queries have so much memory from here on.
+    /// Sets the memory limit for subsequent queries.
     fn limit_queries(&mut self, memory_bytes: usize) {
         let spill = self.path().join("spill");
         let SliceRunner { stores, stages, .. } = &self.runner;
@@ -335,7 +335,7 @@ async fn a_cancelled_slice_leaves_no_file() {
     assert!(fixture.data_files().is_empty());
 }
 
-/// The rows that a check answers, each as `a|b|c`; the last one may be the error that ended them.
+/// The rows that a check returns, each as `a|b|c`. The last entry may be the error that ended the stream.
 async fn checked(fixture: &Fixture, kind: CopyCheckKind, rows: u64, files: Vec<FileTask>) -> Vec<String> {
     let spec = fixture.copy(files, "", ErrorMode::Abort);
     let Some(Source::Copy(copy)) = spec.source else { unreachable!() };
@@ -384,7 +384,7 @@ async fn a_check_answers_errors_rows_and_columns_and_writes_nothing() {
             "b.csv|2|2|id|700|out of range"
         ]
     );
-    // As many rows as are wanted, however it goes on; defaults are filled in.
+    // Only the requested rows are returned, whatever follows them, and defaults are filled in.
     assert_eq!(checked(&fixture, CopyCheckKind::CheckRows, 2, files()).await, ["1|one|42", "2|two|42"]);
     let three = checked(&fixture, CopyCheckKind::CheckRows, 3, files()).await;
     assert_eq!(three.len(), 1, "{three:?}");

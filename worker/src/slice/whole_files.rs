@@ -1,14 +1,12 @@
-//! ON_ERROR = skip_file, skip_file_N and skip_file_N%: a file is loaded whole, or left out whole.
+//! ON_ERROR = skip_file, skip_file_N and skip_file_N%: a file is either loaded or skipped as a whole.
 //!
-//! Comes in: the events of files, in order. Goes out: the rows of good files to the sink. A row reaches the
-//! sink only when its file is known to be good, since the sink cannot take it back. Until then a file's
-//! batches are held, within `held_bytes` and the budget of memory. A file that takes more is decoded to its
-//! end to be judged, and read a second time to be loaded. What is reported of it is what the second
-//! reading gave, and is judged again: should it come out otherwise (the file was replaced in a store that
-//! cannot pin versions, or an expression of the transform is random), the attempt ends and its data files
-//! with it, and another one judges anew.
+//! Takes file events in order, and writes the rows of accepted files to the sink. The sink cannot undo a write, so rows reach
+//! it only once their file is accepted. Until then the file's batches are buffered, within `held_bytes` and the memory budget.
+//! A larger file is decoded once to validate it, and read a second time to load it. The report reflects the second read, which
+//! is validated again. If the result differs (the file was replaced in a store that cannot pin versions, or the transform is
+//! non-deterministic), the attempt fails, its data files are discarded, and a new attempt validates the file again.
 //!
-//! Must never: load a part of a file, wait for memory while it holds some.
+//! Never loads part of a file, or waits for memory while holding some.
 
 use arrow::array::RecordBatch;
 use futures::StreamExt;
@@ -22,11 +20,11 @@ use crate::read::{
 };
 use crate::write::BatchSink;
 
-/// What a slice may hold whatever the budget says, so that small files are not read twice because other
-/// slices read ahead.
+/// A slice may buffer this much regardless of the budget, so that read-ahead by other slices does not force small files to be
+/// read twice.
 const FREE_BYTES: u64 = 1 << 20;
 
-/// Loads the files that the rule lets pass.
+/// Loads the files that pass the rule.
 pub(super) async fn load(
     input: &Input,
     rule: SkipRule,
@@ -41,7 +39,7 @@ pub(super) async fn load(
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;
         if file.is_left_out() {
-            // It was on its way when the file was given up.
+            // This event was already in flight when the file was skipped.
             continue;
         }
         match event? {
@@ -100,10 +98,10 @@ pub(super) async fn load(
     Ok(())
 }
 
-/// Reads a file that was found good once more, now into the sink.
+/// Reads a validated file a second time, now into the sink.
 ///
 /// # Errors
-/// It is not good any more, or cannot be read; the attempt cannot go on then.
+/// The file is no longer valid or cannot be read. The attempt cannot continue in that case.
 pub(super) async fn load_again(
     input: &Input,
     index: usize,
@@ -147,13 +145,13 @@ pub(super) async fn load_again(
     Ok(file)
 }
 
-/// The rows of the file at hand, until it is known to be good.
+/// Buffers the rows of the current file until it is accepted.
 #[derive(Debug, Default)]
 struct Held {
-    /// Each with its part of the budget.
+    /// Each batch with its memory reservation.
     batches: Vec<(RecordBatch, Option<Reservation>)>,
     bytes: u64,
-    /// They did not fit, and none is held.
+    /// The rows did not fit, so none is buffered.
     too_much: bool,
 }
 

@@ -1,11 +1,10 @@
-//! Compilation: the SELECT of a COPY to expressions over decoded columns.
+//! Compiles the SELECT of a COPY into expressions over decoded columns.
 //!
-//! A column that is only cast (or loaded as it is) is decoded straight to its type, so that text is
-//! parsed once. With a WHERE that is left alone: rows that it drops must not be rejected for a value that
-//! nobody asked for.
+//! A column that is only cast, or loaded unchanged, is decoded directly to its final type, so text is parsed once. This
+//! optimization is disabled if there is a WHERE, because rows that it filters out must not be rejected for an invalid value.
 //!
-//! Where the types or the number of a file's columns matter to the SELECT, the transform is good for files of those
-//! columns only, and the decoder is told so.
+//! If the SELECT depends on the types or the number of a file's columns, the transform is valid only for files with those
+//! columns, and the decode spec records this.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -49,16 +48,16 @@ use crate::query::scans::stage_scan::{WHOLE_ROW, position};
 use crate::query::session::{QueryEngine, simplified};
 
 impl Transform {
-    /// Compiles what a COPY does to its rows.
+    /// Compiles the row transform of a COPY.
     ///
     /// # Errors
-    /// Invalid input for unknown columns, a wrong number of expressions, types that can never be cast;
-    /// not supported for anything but a plain SELECT … WHERE.
+    /// Invalid input for unknown columns, a wrong number of expressions, or types that can never be cast. Not supported for
+    /// anything other than a plain SELECT … WHERE.
     pub async fn compile(engine: &QueryEngine, request: TransformRequest<'_>) -> Result<Self> {
         Self::compile_with(engine, request, &LoadRules::default()).await
     }
 
-    /// As [`Transform::compile`], under the rules of a load.
+    /// Like [`Transform::compile`], with the rules of a load.
     pub(crate) async fn compile_with(
         engine: &QueryEngine,
         request: TransformRequest<'_>,
@@ -141,7 +140,7 @@ impl Transform {
     }
 }
 
-/// For each column of the table the decoded one that it is, or none for its default; unless something is computed.
+/// Maps each table column to its decoded column, or to `None` for its default. Returns `None` if any column is computed.
 fn decoded_columns(outputs: &[Output], spec: &DecodeSpec) -> Option<Vec<Option<usize>>> {
     let columns = outputs.iter().map(|output| match &output.source {
         OutputSource::Default => Some(None),
@@ -154,7 +153,7 @@ fn decoded_columns(outputs: &[Output], spec: &DecodeSpec) -> Option<Vec<Option<u
     columns.collect()
 }
 
-/// What the two ways of compiling have in common.
+/// The common result of both compilation paths.
 struct Compiled {
     spec: DecodeSpec,
     file_columns: Vec<FileColumn>,
@@ -163,11 +162,11 @@ struct Compiled {
     filter: Option<Arc<dyn PhysicalExpr>>,
     /// One for each target column.
     sources: Vec<OutputSource>,
-    /// For each decoded column, the target column that it is decoded for, if it is for one alone.
+    /// For each decoded column, its target column, if it feeds exactly one.
     decoded_for: Vec<Option<usize>>,
 }
 
-/// The columns of a table with these ids; all of them where there are none.
+/// The table columns with these ids, or all columns if there are no ids.
 pub(crate) fn target_columns<'a>(table: &'a TableSchema, field_ids: &[i32]) -> Result<Vec<&'a Column>> {
     if field_ids.is_empty() {
         return Ok(table.columns.iter().collect());
@@ -181,9 +180,9 @@ pub(crate) fn target_columns<'a>(table: &'a TableSchema, field_ids: &[i32]) -> R
     field_ids.iter().map(column).collect()
 }
 
-/// Whether FIELD_DEFAULT is a value for a column: its DEFAULT or, where it is NOT NULL, the zero of its type. A table
-/// that takes new columns asks for the defaults of those that a file lacks, whatever MISSING_FIELD_AS says; that is not
-/// meant for columns that are NOT NULL.
+/// Whether a column has a value for FIELD_DEFAULT: its DEFAULT or, if it is NOT NULL, the zero of its type. With schema
+/// evolution, columns missing from a file get their defaults regardless of MISSING_FIELD_AS, but that must not turn into a zero
+/// for a NOT NULL column.
 fn has_default(column: &Column, request: &TransformRequest<'_>) -> bool {
     let is_asked_for = !request.evolves || request.format.missing_field_as == MissingFieldAs::FieldDefault;
     column.default.is_some() || !column.nullable && is_asked_for
@@ -212,7 +211,7 @@ fn by_match(
                 of_file.push(index);
                 continue;
             }
-            // Where records have a field for each column, they have these too.
+            // Positional records with a field for every column contain the partition columns too.
             if !positional {
                 stand_ins.push(PathFallback { column: columns.len(), folder });
             }
@@ -230,7 +229,7 @@ fn by_match(
         });
         decoded.push(index);
     }
-    // Places in the input: decoded columns first.
+    // The input order, with decoded columns first.
     let order: Vec<usize> = decoded.iter().chain(&of_file).copied().collect();
     let fields: Vec<Field> = order
         .iter()
@@ -263,7 +262,7 @@ fn by_match(
     Ok(Compiled { spec, file_columns, stand_ins, input, filter: None, sources, decoded_for })
 }
 
-/// Has a decoder mark the rows that lack a column for which a folder stands in.
+/// Makes the decoder mark rows that lack a column whose value can come from the path.
 fn stand_in(spec: &mut DecodeSpec, stand_ins: &[PathFallback]) {
     for stand_in in stand_ins {
         if let Some(column) = spec.columns.get_mut(stand_in.column) {
@@ -273,7 +272,7 @@ fn stand_in(spec: &mut DecodeSpec, stand_ins: &[PathFallback]) {
     }
 }
 
-/// A column that the SELECT may name.
+/// A column that the SELECT may refer to.
 #[derive(Debug, Clone)]
 enum SourceColumn {
     Decoded(OutputColumn),
@@ -323,7 +322,7 @@ async fn by_select(
         .map(|(expr, cast)| with_epochs(expr.unalias(), &cast.epochs))
         .collect();
     let mut direct: Vec<Option<String>> = vec![None; projection.len()];
-    // People know a column that is decoded for one target by that one's number.
+    // A column decoded for a single target is identified in messages by that target's number.
     let mut numbers: HashMap<String, usize> = HashMap::new();
     if filter.is_none() {
         for (index, ((expr, target), direct)) in
@@ -350,7 +349,7 @@ async fn by_select(
                 continue;
             }
             if lossless && innermost.is_some() {
-                // The decoder would refuse what this cast may change.
+                // The decoder would reject values that this explicit cast is allowed to change.
                 continue;
             }
             numbers.insert(name.clone(), index + 1);
@@ -384,7 +383,7 @@ async fn by_select(
     let filter =
         filter.map(|filter| Ok::<_, Error>(physical(state, filter, &df_schema, now)?.0)).transpose()?;
 
-    // Only what is used is decoded, so the places of the columns change.
+    // Only used columns are decoded, so the column indexes change.
     let used: HashSet<usize> =
         exprs.iter().chain(&filter).flat_map(collect_columns).map(|column| column.index()).collect();
     let mut columns = Vec::new();
@@ -397,7 +396,7 @@ async fn by_select(
             match source {
                 _ if !used.contains(&index) => {}
                 SourceColumn::Decoded(column) if !pass_file => {
-                    // The others have the type that is asked for, whatever that of the file.
+                    // The other columns have the requested type, whatever their type in the file.
                     own_types |= column.source != ColumnSource::WholeRow && !numbers.contains_key(name);
                     columns.push(column.clone());
                     let column_number = numbers.get(name).copied().unwrap_or(columns.len());
@@ -443,13 +442,13 @@ async fn by_select(
     Ok(Compiled { spec, file_columns, stand_ins, input, filter, sources, decoded_for })
 }
 
-/// Source columns in order, by the name that the SELECT has for them.
+/// The source columns in order, keyed by their names in the SELECT.
 #[derive(Debug, Default)]
 struct Sources {
     columns: Vec<(String, SourceColumn)>,
-    /// Names of those that the file lacks, which * does not stand for.
+    /// The names of columns that the file lacks, which * does not expand to.
     lacking: HashSet<String>,
-    /// The folders that stand in where records lack a column, by the name of the column.
+    /// By column name, the Hive partition key that provides the value when a record lacks the column.
     stand_ins: HashMap<String, String>,
 }
 
@@ -469,7 +468,7 @@ impl Sources {
     }
 }
 
-/// Whether the name may be that of a column in a file that has named ones.
+/// Whether `name` could refer to a column of a file with named columns.
 fn may_be_named(name: &str) -> bool {
     let numbered = name.strip_prefix('$').is_some_and(|n| n.bytes().all(|byte| byte.is_ascii_digit()));
     !numbered && Metadata::of_name(name).is_none()
@@ -485,7 +484,7 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
             sources.add(&name, &name, SqlType::String, ColumnSource::Position(n - 1));
         }
         if request.format.parse_header {
-            // Each file says by its header whether it has them.
+            // Each file's header determines whether it has these columns.
             for name in mentioned.iter().filter(|name| may_be_named(name)) {
                 sources.add(name, name, SqlType::String, ColumnSource::Name(name.clone()));
             }
@@ -504,7 +503,7 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
             for ((name, ty), planned) in request.source_columns.iter().zip(planned) {
                 sources.add(&planned, name, ty.clone(), ColumnSource::Name(name.clone()));
             }
-            // Whether a file may lack a column is for MISSING_FIELD_AS to say.
+            // MISSING_FIELD_AS determines whether a file may lack a column.
             let may_lack = request.format.missing_field_as != MissingFieldAs::Error;
             let in_folder =
                 |name: &str| request.folders.names.iter().any(|folder| is_same_name(folder, name));
@@ -531,7 +530,7 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
         .iter()
         .filter(|folder| sources.get_mut(&folder.to_lowercase()).is_none())
         .collect();
-    // A * stands for the columns of the files, and for those of folders too where the target has as many.
+    // A * expands to the files' columns, plus the Hive partition columns if the total then matches the target.
     let known = request.source_columns.len();
     let in_star = names::has_star(statement) && known > 0 && known + folders.len() == targets;
     for folder in folders {
@@ -547,7 +546,7 @@ fn source_columns(statement: &Statement, request: &TransformRequest<'_>, targets
     sources
 }
 
-/// Why a COPY has no `SELECT *` from files of this format, if it has none.
+/// The reason why a COPY does not support `SELECT *` for this format, if it does not.
 fn star_refused(format: &FileFormat) -> Option<&'static str> {
     match (format.kind.is_delimited(), format.parse_header) {
         (false, _) => None,
@@ -558,7 +557,7 @@ fn star_refused(format: &FileFormat) -> Option<&'static str> {
     }
 }
 
-/// The projection and the filter of the SELECT, types coerced, columns unqualified.
+/// The projection and filter of the SELECT, with types coerced and columns unqualified.
 async fn analyzed(
     state: &SessionState,
     statement: &mut Statement,
@@ -655,7 +654,7 @@ fn count_columns(expr: &Expr, uses: &mut HashMap<String, usize>) -> Result<()> {
     .map_err(|e| from_datafusion(&e))
 }
 
-/// For a column under nothing but casts: its name, and the type of the innermost cast.
+/// If the expression is a column wrapped only in casts, returns its name and the type of the innermost cast.
 fn cast_chain(expr: &Expr) -> Option<(String, Option<SqlType>)> {
     match expr {
         Expr::Column(column) => Some((column.name.clone(), None)),
@@ -671,8 +670,7 @@ fn cast_chain(expr: &Expr) -> Option<(String, Option<SqlType>)> {
     }
 }
 
-/// The expression with the casts of columns reading numbers and dates as the format has them. Those of texts in the
-/// statement read them as SQL does.
+/// Makes casts of columns parse numbers and dates in the file format's notation. Casts of string literals keep the SQL rules.
 fn casts_of_fields(expr: Expr, notation: Notation) -> Result<Expr> {
     if notation == Notation::default() {
         return Ok(expr);
@@ -710,7 +708,7 @@ fn drop_innermost_cast(expr: Expr) -> Result<Expr> {
     .map_err(|e| from_datafusion(&e))
 }
 
-/// An expression ready to be evaluated, and the field that describes its values.
+/// Creates a physical expression and the field that describes its result.
 pub(super) fn physical(
     state: &SessionState,
     expr: Expr,

@@ -1,8 +1,7 @@
 //! DEFAULT expressions of columns.
 //!
-//! Comes in: the SQL text of a default and its column. Goes out: values of the column's type for any
-//! number of rows. What varies by row (`uuid()`) is evaluated for each, `now()` is the start of the
-//! statement.
+//! Takes the SQL text of a default and its column, and produces values of the column's type for any number of rows. Volatile
+//! expressions such as `uuid()` are evaluated per row. `now()` is the start time of the statement.
 
 use std::sync::Arc;
 
@@ -34,7 +33,7 @@ pub struct DefaultValue {
 }
 
 impl DefaultValue {
-    /// Compiles the default of a column; `None` where it has none.
+    /// Compiles the default of a column. Returns `None` if it has none.
     ///
     /// # Errors
     /// Invalid input that names the column.
@@ -57,8 +56,8 @@ impl DefaultValue {
         Ok(Some(Self { expr, field, ty: column.ty.clone(), context, cast: cast.clone() }))
     }
 
-    /// What FIELD_DEFAULT is for a NOT NULL column without a DEFAULT: 0, the empty text, false, 1970-01-01, and
-    /// nested values of these.
+    /// The FIELD_DEFAULT of a NOT NULL column without a DEFAULT: 0, the empty string, false, 1970-01-01, or nested values made
+    /// of these.
     pub(crate) fn zero(
         state: &SessionState,
         column: &Column,
@@ -70,10 +69,10 @@ impl DefaultValue {
         Self::compile(state, &Column { default: Some(text), ..column.clone() }, number, cast, now)
     }
 
-    /// The values for some rows.
+    /// Evaluates the default for `rows` rows.
     ///
     /// # Errors
-    /// Invalid input where the value does not fit the column.
+    /// Invalid input if the value does not fit the column.
     pub fn values(&self, rows: usize) -> Result<ArrayRef> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
@@ -90,7 +89,7 @@ impl DefaultValue {
     }
 }
 
-/// The zero of a type as a text that is cast to it.
+/// A string that casts to the zero value of a type.
 pub(crate) fn zero_text(ty: &SqlType) -> String {
     match ty {
         SqlType::String | SqlType::Binary => String::new(),

@@ -1,7 +1,7 @@
-//! Evaluation: a decoded batch in, rows of the table and rejects out.
+//! Evaluates a transform on a decoded batch, producing table rows and rejected rows.
 //!
-//! An expression fails as a whole where one row is bad, so on failure the batch is cut in halves until
-//! the rows are found. Casts at the top of an expression know their bad rows and need none of that.
+//! One bad row fails an expression for the whole batch, so on failure the batch is bisected until the bad rows are found. A
+//! cast at the top of an expression reports its bad rows directly and needs no bisection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,10 +28,10 @@ use crate::query::scans::hive_partitions::{HivePartitionColumn, HivePartitionVal
 use crate::query::scans::stage_scan::StageFile;
 use crate::write::to_storage;
 
-/// What the values of an expression may take for a batch of rows.
+/// The memory limit for one expression's values in a batch.
 const COLUMN_BYTES: usize = 512 << 20;
 
-/// Messages by row of the batch at hand; the first of a row stays.
+/// Error messages by row index in the current batch. The first message for a row is kept.
 type Rejects = BTreeMap<usize, String>;
 
 pub(super) fn apply(transform: &Transform, decoded: DecodedBatch, file: &StageFile) -> Result<LoadedBatch> {
@@ -119,8 +119,8 @@ fn input_batch(
         .map_err(|e| Error::internal(format!("a decoded batch does not match the requested schema: {e}")))
 }
 
-/// Puts what a folder says into the rows that lack a column. Where no folder of the path has its name, the rows are
-/// what MISSING_FIELD_AS says.
+/// Fills in the Hive partition value for rows that lack a column. If no directory in the path provides it, MISSING_FIELD_AS
+/// applies.
 fn fill_from_folder(
     transform: &Transform,
     folder: &HivePartitionColumn,
@@ -138,7 +138,7 @@ fn fill_from_folder(
         HivePartitionValues::Absent if is_required(transform) => {
             reject_all(lacking(), &not_there(folder), rejects)
         }
-        // NULL, as it is.
+        // The value is already NULL.
         HivePartitionValues::Absent if transform.spec.format.missing_field_as == MissingFieldAs::Null => {}
         HivePartitionValues::Absent => *marked = Some(mask),
     }
@@ -162,7 +162,7 @@ fn reject_all(rows: impl Iterator<Item = usize>, why: &str, rejects: &mut Reject
     }
 }
 
-/// One column of the table, of its type; rows in `rejects` hold anything.
+/// Computes one table column in its type. Rows in `rejects` have arbitrary values.
 fn column(
     output: &Output,
     input: &RecordBatch,
@@ -201,7 +201,7 @@ fn column(
     Ok(values)
 }
 
-/// Rejects the rows whose values the table cannot store. Those that are rejected already hold anything.
+/// Rejects rows whose values the table cannot store. Rows that are already rejected have arbitrary values.
 fn reject_foreign(output: &Output, values: &ArrayRef, stored: &DataType, rejects: &mut Rejects) {
     if to_storage(values, stored).is_ok() {
         return;
@@ -223,7 +223,7 @@ pub(super) fn default_values(output: &Output, rows: usize) -> Result<ArrayRef> {
     }
 }
 
-/// Puts defaults where they were asked for, each row its own.
+/// Fills in defaults for the masked rows, evaluated separately for each row.
 fn fill(values: &ArrayRef, mask: &BooleanArray, output: &Output) -> Result<ArrayRef> {
     let defaults = default_values(output, mask.true_count())?;
     let mut next = 0;
@@ -240,7 +240,7 @@ fn fill(values: &ArrayRef, mask: &BooleanArray, output: &Output) -> Result<Array
     Ok(interleave(&[values.as_ref(), defaults.as_ref()], &places)?)
 }
 
-/// Evaluates an expression; rows that fail are NULL and in `rejects`, with what `place` makes of the messages.
+/// Evaluates an expression. Rows that fail become NULL and are added to `rejects`, with messages formatted by `place`.
 fn evaluate(
     expr: &Arc<dyn PhysicalExpr>,
     batch: &RecordBatch,
@@ -251,7 +251,7 @@ fn evaluate(
     FallibleExpr { expr, ty, place }.evaluate(batch, 0, rejects)
 }
 
-/// An expression whose rows may fail.
+/// An expression that may fail for individual rows.
 struct FallibleExpr<'a> {
     expr: &'a Arc<dyn PhysicalExpr>,
     ty: DataType,

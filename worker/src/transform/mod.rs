@@ -1,11 +1,12 @@
-//! From decoded rows to rows of the table: the SELECT of a COPY, casts into the target's types, defaults,
+//! Turns decoded rows into table rows: applies the SELECT of a COPY, casts to the target types, fills in defaults and enforces
 //! NOT NULL.
 //!
-//! Owns: what to ask of the decoder (only the columns that are used, straight in their final type where
-//! that is the same), the evaluation of expressions on batches, the finding of the rows that fail.
-//! Comes in: the source of a COPY and the table. Goes out: batches with every column of the table, in
-//! order, and the rejected rows with line and message. Must never fail a batch because of a row, nor
-//! aggregate, join or sort: the coordinator refuses those, and so does compilation here.
+//! This module decides what to decode (only the columns that are used, directly in their final type if the result is the same),
+//! evaluates expressions on batches, and finds the rows that fail. It takes the source of a COPY and the table. It returns
+//! batches with every table column in order, and the rejected rows with their lines and messages.
+//!
+//! A bad row never fails a batch. A transform never aggregates, joins or sorts: both the coordinator and the compilation here
+//! reject such queries.
 
 mod compile;
 mod defaults;
@@ -35,45 +36,44 @@ use crate::query::scans::hive_partitions::{HivePartitionColumn, HivePartitionVal
 use crate::query::scans::stage_scan::StageFile;
 use crate::read::FileDefaults;
 
-/// What a transform is compiled from.
+/// The inputs for compiling a transform.
 #[derive(Debug, Clone, Copy)]
 pub struct TransformRequest<'a> {
-    /// The format of the files.
     pub format: &'a FileFormat,
     /// COLUMN_MATCH_MODE = CASE_SENSITIVE.
     pub case_sensitive: bool,
-    /// Rendered `SELECT … FROM "<relation>" [WHERE …]`; empty: columns match by name or position.
+    /// The rendered `SELECT … FROM "<relation>" [WHERE …]`. If empty, columns match by name or position.
     pub sql: &'a str,
-    /// The name of the relation in it.
+    /// The name of the relation in `sql`.
     pub relation: &'a str,
-    /// The columns of the files, for formats whose files say them (Parquet, ORC, Avro) and where `sql` is
-    /// not empty. Columns of NDJSON are VARIANT there.
+    /// The files' columns, for formats with an embedded schema (Parquet, ORC, Avro) when `sql` is not empty. NDJSON columns are
+    /// VARIANT.
     pub source_columns: &'a [(String, SqlType)],
     pub table: &'a TableSchema,
-    /// The table's columns that the source's columns go to, in order; empty: all.
+    /// The table columns that the source columns map to, in order. Empty means all.
     pub field_ids: &'a [i32],
-    /// Settings of the statement.
+    /// The statement's settings.
     pub settings: &'a HashMap<String, String>,
     /// DISABLE_VARIANT_CHECK.
     pub disable_variant_check: bool,
-    /// LOSSLESS: of what goes into the columns of the table. A cast that the SELECT asks for may change a value.
+    /// LOSSLESS. It applies to the casts into table columns; an explicit cast in the SELECT may still change a value.
     pub lossless: bool,
-    /// The table takes new columns, and has those that are known of.
+    /// Schema evolution is enabled, and the table already includes the new columns found so far.
     pub evolves: bool,
-    /// Columns that the folders of the files' paths say.
+    /// The Hive partition columns in the files' paths.
     pub folders: &'a HivePartitions,
 }
 
-/// The folder columns of some files.
+/// The Hive partition columns of a set of files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HivePartitions {
     pub names: Vec<String>,
-    /// CSV and TSV: records have a field for each column of the target but these.
+    /// For CSV and TSV: records have a field for every target column except these.
     pub records_lack_them: bool,
 }
 
 impl HivePartitions {
-    /// The folder that says a column of the table.
+    /// The Hive partition key that provides a table column.
     pub(crate) fn of_column(&self, column: &Column, case_sensitive: bool) -> Option<&str> {
         let same = |name: &&String| match case_sensitive {
             true => **name == column.name,
@@ -83,10 +83,10 @@ impl HivePartitions {
     }
 }
 
-/// A decoded column for which a folder stands in where a file lacks it.
+/// A decoded column whose value comes from the path if a file lacks it.
 #[derive(Debug)]
 struct PathFallback {
-    /// Its place among the decoded columns.
+    /// Its index among the decoded columns.
     column: usize,
     folder: HivePartitionColumn,
 }
@@ -98,29 +98,29 @@ pub struct Transform {
     /// Appended to the decoded columns, in order.
     file_columns: Vec<FileColumn>,
     stand_ins: Vec<PathFallback>,
-    /// The schema of the decoded columns and those of the file, as expressions see it.
+    /// The schema that expressions see: the decoded columns followed by the per-file columns.
     input: SchemaRef,
     filter: Option<Arc<dyn PhysicalExpr>>,
-    /// What the decoder can do of the filter.
+    /// The part of the filter that the decoder can apply.
     row_filter: Option<Arc<dyn RowFilter>>,
-    /// Whether that is all of it.
+    /// Whether `row_filter` is the entire filter.
     is_filtered_by_decoder: bool,
-    /// For each column of the table the decoded one that it is, or none for its default; unless something is computed.
+    /// Maps each table column to its decoded column, or to `None` for its default. `None` if any column is computed.
     decoded_columns: Option<Vec<Option<usize>>>,
     /// One for each column of the table.
     outputs: Vec<Output>,
     schema: SchemaRef,
-    /// What the values of columns have to be as well, by place; empty: nothing.
+    /// By column index, the storage type that values must also fit. Empty if there are no such constraints.
     foreign_types: Vec<Option<DataType>>,
     cast: CastOptions,
     scan_start_us: i64,
 }
 
-/// How a column of the table is made.
+/// How a table column is computed.
 #[derive(Debug)]
 struct Output {
     column: Column,
-    /// Its number in messages, from 1.
+    /// Its one-based number in messages.
     number: usize,
     source: OutputSource,
     default: Option<DefaultValue>,
@@ -129,49 +129,50 @@ struct Output {
 
 #[derive(Debug)]
 enum OutputSource {
-    /// An expression over the input; `direct` where it is a column as decoded, which may ask for the default.
+    /// An expression over the input. `direct` is set if it is just a decoded column, whose rows may request the default.
     Expression { expr: Arc<dyn PhysicalExpr>, direct: Option<usize> },
-    /// No source column goes there.
+    /// No source column maps to this column.
     Default,
 }
 
 /// Rows ready for the writer.
 #[derive(Debug, Clone)]
 pub struct LoadedBatch {
-    /// The good rows: every column of the table, in order.
+    /// The valid rows, with every table column in order.
     pub batch: RecordBatch,
-    /// The rejected rows of the decoder and of the transform, by row.
+    /// The rows rejected by the decoder and the transform, ordered by row.
     pub errors: Vec<RowError>,
-    /// As [`DecodedBatch::input_bytes`].
+    /// Copied from [`DecodedBatch::input_bytes`].
     pub input_bytes: u64,
 }
 
 impl Transform {
-    /// What to ask of the decoder.
+    /// The spec to pass to the decoder.
     pub fn spec(&self) -> &DecodeSpec {
         &self.spec
     }
 
-    /// The same with batches of so many decoded rows, if they were larger.
+    /// Limits decoded batches to at most `rows` rows.
     #[must_use]
     pub fn with_batch_rows(mut self, rows: usize) -> Self {
         self.spec.batch_rows = self.spec.batch_rows.min(rows.max(1));
         self
     }
 
-    /// The same for a table whose columns take less than their SQL types: rows with other values are rejected.
+    /// Sets storage types that are narrower than the columns' SQL types. Rows with values that do not fit are rejected.
     #[must_use]
     pub(crate) fn with_foreign_types(mut self, types: Vec<Option<DataType>>) -> Self {
         self.foreign_types = types;
         self
     }
 
-    /// The schema of the batches: every column of the table, with field ids.
+    /// The output schema: every table column, with field ids.
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
     }
 
-    /// Whether each file may have rows that pass the WHERE, by what it says of folder columns alone; `None`: nothing.
+    /// For each file, whether any row could pass the WHERE, judging only by Hive partition columns. `None` if the WHERE does
+    /// not constrain them.
     pub(crate) fn wanted_files(&self, files: &[Arc<StageFile>]) -> Option<Vec<bool>> {
         let columns: Vec<(usize, &FileColumn)> = (self.spec.columns.len()..)
             .zip(&self.file_columns)
@@ -180,13 +181,13 @@ impl Transform {
         wanted_files(self.filter.as_ref()?, &self.input, &columns, files, &self.cast)
     }
 
-    /// Which rows the decoder may leave out. The filter is evaluated on the others all the same.
+    /// A filter that the decoder may use to skip rows. The WHERE is still evaluated on the remaining rows.
     pub fn row_filter(&self) -> Option<&Arc<dyn RowFilter>> {
         self.row_filter.as_ref()
     }
 
-    /// Where each column of the table is a decoded column of its type or a default, and only the decoder drops rows:
-    /// which is which, so that row groups may be taken column by column.
+    /// Returns the column mapping for loading row groups column by column. This requires that every table column is a default
+    /// or a decoded column of the same type, and that only the decoder filters rows.
     pub fn stored_target(transform: &Arc<Self>, layout: Arc<ParquetLayout>) -> Option<PassthroughTarget> {
         if transform.filter.is_some() && !transform.is_filtered_by_decoder {
             return None;
@@ -196,14 +197,14 @@ impl Transform {
         Some(PassthroughTarget { layout, columns, defaults, least_rows: MIN_ROWS })
     }
 
-    /// Whether [`Transform::as_decoded`] takes good rows.
+    /// Whether [`Transform::as_decoded`] can handle valid rows.
     pub(crate) fn takes_decoded(&self) -> bool {
         self.filter.is_none()
             && self.foreign_types.iter().all(Option::is_none)
             && self.decoded_columns.as_ref().is_some_and(|columns| columns.iter().all(Option::is_some))
     }
 
-    /// The same as [`Transform::apply`] for rows that are good as they were decoded. Looks at no value.
+    /// Equivalent to [`Transform::apply`] for rows that are valid as decoded. Inspects no values.
     pub(crate) fn as_decoded(&self, decoded: &DecodedBatch) -> Option<LoadedBatch> {
         let is_good = decoded.errors.is_empty() && decoded.defaulted.iter().all(Option::is_none);
         if !is_good || !self.takes_decoded() {
@@ -214,23 +215,22 @@ impl Transform {
             .as_ref()?
             .iter()
             .map(|column| decoded.batch.columns().get((*column)?).cloned());
-        // This refuses NULL in a column that is NOT NULL.
+        // This rejects NULL in a NOT NULL column.
         let batch = RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Option<_>>()?).ok()?;
         Some(LoadedBatch { batch, errors: Vec::new(), input_bytes: decoded.input_bytes })
     }
 
-    /// Makes table rows of decoded ones. CPU work.
+    /// Converts decoded rows to table rows. CPU-bound.
     ///
     /// # Errors
-    /// Only where the batch is not what [`Transform::spec`] asks for, or memory runs out; bad rows are in
-    /// the answer.
+    /// Fails only if the batch does not match [`Transform::spec`] or memory runs out. Bad rows are part of the result.
     pub fn apply(&self, decoded: DecodedBatch, file: &StageFile) -> Result<LoadedBatch> {
         evaluate::apply(self, decoded, file)
     }
 }
 
 impl Transform {
-    /// The defaults of each file's rows, where folders stand in for columns.
+    /// The per-file defaults, if any columns take their values from the path.
     pub(crate) fn defaults_of_files(transform: &Arc<Self>, files: &[Arc<StageFile>]) -> Option<FileDefaults> {
         let of_file = |file: &Arc<StageFile>| -> Arc<dyn ColumnDefaults> {
             Arc::new(OfFile { transform: Arc::clone(transform), file: Arc::clone(file) })
@@ -259,14 +259,14 @@ impl ColumnDefaults for Transform {
     }
 }
 
-/// What the rows of one file have where it lacks a column.
+/// The values for columns that one file lacks.
 struct OfFile {
     transform: Arc<Transform>,
     file: Arc<StageFile>,
 }
 
 impl ColumnDefaults for OfFile {
-    /// Fails where rows are to be rejected, which is done row by row.
+    /// Fails if rows would be rejected, because that requires row-by-row loading.
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef> {
         let output = self.transform.output(column)?;
         let Some(folder) = self.transform.stand_in(output) else {

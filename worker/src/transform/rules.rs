@@ -1,5 +1,5 @@
-//! What a load applies column by column, and shares between its transforms: the epoch unit, exactness for types that
-//! schema evolution inferred, and the notes that result.
+//! Per-column rules that all transforms of a load share: the epoch unit, lossless casts for types that schema evolution
+//! inferred, and the resulting notes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use stevedore_types::sql_type::SqlType;
 use crate::query::from_datafusion;
 use crate::query::functions::cast_with_epochs;
 
-/// The rules of one load. The default treats all columns alike.
+/// The rules of one load. The default treats all columns the same.
 #[derive(Debug, Default)]
 pub(crate) struct LoadRules {
     columns: Vec<ColumnRules>,
@@ -36,7 +36,7 @@ struct ColumnRules {
 }
 
 impl LoadRules {
-    /// For a table with these properties.
+    /// Creates the rules for a table with these properties.
     pub(crate) fn new(
         table: &TableSchema,
         properties: &HashMap<String, String>,
@@ -53,7 +53,7 @@ impl LoadRules {
         Self { columns, stated: stated.unwrap_or_default(), findings: Some(Arc::default()) }
     }
 
-    /// The settings of the casts into a column, given those of the statement.
+    /// The cast options for a column, derived from the statement's.
     pub(super) fn cast_of(&self, column: &Column, statement: &CastOptions) -> CastOptions {
         let Some(rules) = self.columns.iter().find(|rules| rules.id == column.id) else {
             return statement.clone();
@@ -66,7 +66,7 @@ impl LoadRules {
         }
     }
 
-    /// An expression whose casts of fields read numbers in the stated EPOCH_UNIT.
+    /// Makes the expression's casts of fields read numbers in the specified EPOCH_UNIT.
     pub(super) fn with_stated_unit(&self, expr: Expr) -> Result<Expr> {
         if self.stated == Epochs::ByMagnitude {
             return Ok(expr);
@@ -76,7 +76,7 @@ impl LoadRules {
             .map_err(|e| from_datafusion(&e))
     }
 
-    /// The units of the columns that have had numbers and are not decided yet.
+    /// The undecided units of columns in which numbers have appeared.
     pub(crate) fn pending_units(&self) -> impl Iterator<Item = (&str, &Arc<InferredUnit>)> {
         self.units().filter(|(_, unit)| unit.is_pending())
     }
@@ -85,7 +85,7 @@ impl LoadRules {
         self.columns.iter().filter_map(|rules| Some((rules.name.as_str(), rules.unit.as_ref()?)))
     }
 
-    /// What the user should know about the files that were read so far.
+    /// Notes for the user about the files read so far.
     pub(crate) fn notes(&self) -> Vec<String> {
         let mut notes = self.findings.as_ref().map_or(Vec::new(), |findings| findings.notes());
         let units: Vec<String> =
@@ -98,7 +98,7 @@ impl LoadRules {
     }
 }
 
-/// Whether a type has parts with names, whose units may well differ.
+/// Whether a type has named fields, which may use different units.
 fn has_fields(ty: &SqlType) -> bool {
     match ty {
         SqlType::Tuple(_) | SqlType::Map(..) => true,
@@ -107,7 +107,7 @@ fn has_fields(ty: &SqlType) -> bool {
     }
 }
 
-/// If the expression is a cast of a field, the same cast with a rule for numbers.
+/// If the expression is a cast of a field, adds the epoch rule for numbers to that cast.
 pub(super) fn with_epochs(expr: Expr, epochs: &Epochs) -> Expr {
     match expr {
         Expr::ScalarFunction(call) if call.args.first().is_some_and(is_field) => {
@@ -118,7 +118,8 @@ pub(super) fn with_epochs(expr: Expr, epochs: &Epochs) -> Expr {
     }
 }
 
-/// A column, or what functions take out of it, such as `$1:at` or `trim($2)`. Arithmetic changes the unit.
+/// Whether the expression is a column or a value extracted from one, such as `$1:at` or `trim($2)`. Arithmetic does not count,
+/// because it changes the unit.
 fn is_field(expr: &Expr) -> bool {
     match expr {
         Expr::Column(_) => true,

@@ -57,7 +57,7 @@ async fn compile_with(
     Transform::compile(&fixture.engine, request).await
 }
 
-/// What a decoder would give for columns of text, cast as the spec says.
+/// Simulates a decoder's output for string columns, cast according to the spec.
 fn decoded(spec: &DecodeSpec, columns: Vec<Vec<Option<&str>>>) -> DecodedBatch {
     let arrays: Vec<ArrayRef> = spec
         .columns
@@ -192,7 +192,7 @@ async fn what_an_expression_cannot_compute_is_an_error_of_its_row_and_column() {
     let columns = vec![
         vec![Some("1"), Some("9223372036854775807"), Some("3"), Some("4"), Some("x"), Some("6"), Some("7")],
         vec![Some("a"), Some("a"), Some("x("), Some("a"), Some("a"), Some("b"), None],
-        // Together the last take more than may be, each of them does not.
+        // The last two values exceed the memory limit together, but not individually.
         vec![
             Some("3"),
             Some("3"),

@@ -1,4 +1,4 @@
-//! The bytes of text files, compressed as they come.
+//! Streaming compression for unloaded text files.
 
 use std::io::{self, Write};
 
@@ -32,7 +32,7 @@ fn failed(error: io::Error) -> Error {
 }
 
 impl Compressor {
-    /// AUTO is none.
+    /// AUTO means no compression.
     pub(super) fn new(compression: Compression) -> Result<Self> {
         let out = Vec::new();
         Ok(match compression {
@@ -82,7 +82,7 @@ impl Compressor {
         }
     }
 
-    /// Bytes that came out and were not taken.
+    /// The number of compressed bytes that have not been taken yet.
     pub(super) fn waiting(&self) -> usize {
         match self {
             Self::None(out) => out.len(),

@@ -1,19 +1,18 @@
-//! The fields of CSV and TSV, written so that the same options read each as it was.
+//! Writes CSV and TSV fields so that they round-trip with the same format options.
 //!
-//! Comes in: the text of a value, or NULL. Goes out: a field, quoted or escaped where it would be read as something
-//! else. Where the options give no way to write it, the statement fails: with an error that names the column, the
-//! value and the option.
+//! Takes a value's string form, or NULL. Writes a field, quoted or escaped if it would otherwise be read differently. If the
+//! options cannot represent a value, the statement fails with an error that names the column, the value and the option.
 
 use stevedore_decode::errors::cut;
 use stevedore_types::file_format::{EmptyFieldAs, FileFormat, FormatKind, QuoteStyle};
 use stevedore_types::{Error, Result};
 
-/// What a text is of.
+/// The kind of value that a string represents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Value {
-    /// VARCHAR, where the empty text is a value.
+    /// VARCHAR, for which the empty string is a value.
     String,
-    /// What QUOTE_STYLE = NON_NUMERIC does not quote.
+    /// A value that QUOTE_STYLE = NON_NUMERIC does not quote.
     Number,
     Other,
 }
@@ -22,18 +21,18 @@ pub(super) enum Value {
 #[derive(Debug)]
 pub(super) struct Delimited {
     format: FileFormat,
-    /// The starts of the delimiter that make it begin too early where a text ends in them, as `|` of `||`.
+    /// Prefixes of the delimiter that make it match too early if a value ends with them, such as `|` for `||`.
     early: Vec<String>,
-    /// By byte: whether a quote, an escape, a delimiter or a line break begins with it.
+    /// For each byte, whether a quote, an escape, a delimiter or a line break begins with it.
     may_break: [bool; 256],
-    /// A line with nothing in it is no record of CSV.
+    /// Whether an empty field would make an empty line, which is not a CSV record.
     blank_is_lost: bool,
-    /// The field that is NULL; `None`: there is none.
+    /// The field that represents NULL, if there is one.
     null: Option<String>,
 }
 
 impl Delimited {
-    /// For records of so many columns.
+    /// `columns` is the number of fields per record.
     pub(super) fn new(format: &FileFormat, columns: usize) -> Self {
         let delimiter = &format.field_delimiter;
         let starts = delimiter.char_indices().skip(1).map(|(at, _)| delimiter.split_at(at));
@@ -62,11 +61,11 @@ impl Delimited {
             return None;
         }
         if format.kind == FormatKind::Tsv {
-            // The format was validated: nothing in it ends the field.
+            // Format validation guarantees that NULL_DISPLAY contains nothing that ends a field.
             return (!self.begins_delimiter(null)).then(|| null.clone());
         }
         let is_blank = null.is_empty() && self.blank_is_lost;
-        // A quote that does not begin the field is a character like others.
+        // A quote that is not at the start of the field is an ordinary character.
         let breaks = self.ends_field(null) || null.starts_with(format.quote);
         if !is_blank && !breaks {
             return Some(null.clone());
@@ -83,7 +82,7 @@ impl Delimited {
     /// Writes NULL.
     ///
     /// # Errors
-    /// Bad data where no field is NULL.
+    /// Bad data if no field can represent NULL.
     pub(super) fn null(&self, line: &mut Vec<u8>, column: &str) -> Result<()> {
         let Some(field) = &self.null else { return Err(self.no_null(column)) };
         line.extend_from_slice(field.as_bytes());
@@ -109,10 +108,10 @@ impl Delimited {
         .hint("set NULL_DISPLAY to a string that does not occur as a value, such as '\\\\N'")
     }
 
-    /// Writes a text that is there.
+    /// Writes a non-NULL value.
     ///
     /// # Errors
-    /// Bad data where it would be read as something else.
+    /// Bad data if it would be read back differently.
     #[inline]
     pub(super) fn value(&self, line: &mut Vec<u8>, text: &str, value: Value, column: &str) -> Result<()> {
         let start = line.len();
@@ -139,10 +138,10 @@ impl Delimited {
         }
     }
 
-    /// Writes the name of a column, which readers skip.
+    /// Writes a column name for the header, which readers skip.
     ///
     /// # Errors
-    /// Bad data for one that ends the field or the record.
+    /// Bad data if the name would end the field or the record.
     pub(super) fn name(&self, line: &mut Vec<u8>, name: &str) -> Result<()> {
         if self.format.kind == FormatKind::Tsv {
             self.escape(line, name);
@@ -160,13 +159,13 @@ impl Delimited {
         Ok(())
     }
 
-    /// Whether NULL_IF has the text.
+    /// Whether `text` is listed in NULL_IF.
     #[inline]
     fn is_null_if(&self, text: &str) -> bool {
         self.format.null_if.iter().any(|null| null == text)
     }
 
-    /// Whether a line that begins with the text is a comment.
+    /// Whether a line that begins with `text` is a comment.
     #[inline]
     fn begins_comment(&self, text: &str) -> bool {
         let comment = &self.format.comment_prefix;
@@ -178,7 +177,7 @@ impl Delimited {
         format!("lines that begin with '{}' are comments (COMMENT_PREFIX)", self.format.comment_prefix)
     }
 
-    /// Whether the text, as it stands, would end its field or its record, or begin a quoted one.
+    /// Whether `text`, written verbatim, would end its field or record, or start a quoted field.
     #[inline]
     fn breaks(&self, text: &str) -> bool {
         let may_break =
@@ -186,7 +185,7 @@ impl Delimited {
         may_break && (text.contains(self.format.quote) || self.ends_field(text) || self.has_escape(text))
     }
 
-    /// Whether a reader would take a backslash in the unquoted text for an escape.
+    /// Whether a reader would treat a backslash in the unquoted `text` as an escape.
     #[inline]
     fn has_escape(&self, text: &str) -> bool {
         self.format.escape.is_some() && (text.ends_with('\\') || text.contains("\\\\"))
@@ -201,7 +200,7 @@ impl Delimited {
             || self.begins_delimiter(text)
     }
 
-    /// Whether the delimiter behind the text would be found too early.
+    /// Whether the delimiter after `text` would match too early.
     #[inline]
     fn begins_delimiter(&self, text: &str) -> bool {
         self.early.iter().any(|start| text.ends_with(start.as_str()))
@@ -216,7 +215,7 @@ impl Delimited {
         }
     }
 
-    /// Whether the empty text is read back without quotes only.
+    /// Whether the empty string round-trips only without quotes.
     fn is_better_bare(&self, value: Value) -> bool {
         let format = &self.format;
         value == Value::String
@@ -225,7 +224,7 @@ impl Delimited {
             && !self.blank_is_lost
     }
 
-    /// Why a text that was written in CSV would be read as something else.
+    /// The reason why a string written as CSV would be read back differently, if any.
     #[cold]
     fn lost_in_csv(&self, text: &str, quoted: bool, value: Value) -> Option<String> {
         let format = &self.format;
@@ -263,7 +262,7 @@ impl Delimited {
             .then(|| format!("{option} is {meaning}{and_never}"))
     }
 
-    /// Why a text that was written in TSV would be read as something else.
+    /// The reason why a string written as TSV would be read back differently, if any.
     #[inline]
     fn lost_in_tsv(&self, field: &[u8], text: &str) -> Option<String> {
         let format = &self.format;
@@ -282,7 +281,7 @@ impl Delimited {
         for (option, delimiter) in
             [("FIELD_DELIMITER", &format.field_delimiter), ("RECORD_DELIMITER", &format.record_delimiter)]
         {
-            // After a backslash these letters are control characters.
+            // After a backslash, these letters denote control characters.
             if delimiter.starts_with(['b', 'f', 'n', 'r', 't', '0']) && text.contains(&delimiter[..1]) {
                 return Some(format!(
                     "{option} is '{delimiter}', and a backslash before it means another character"
@@ -316,7 +315,8 @@ impl Delimited {
                 '\0' => Some('0'),
                 '\u{8}' => Some('b'),
                 '\u{c}' => Some('f'),
-                // Without its first character no delimiter begins; a backslash before the others would stay.
+                // Escaping a delimiter's first character is enough. A backslash before the other characters would be read
+                // literally.
                 c if self.format.field_delimiter.starts_with(c)
                     || self.format.record_delimiter.starts_with(c) =>
                 {
@@ -335,7 +335,7 @@ impl Delimited {
 const BREAKS: &str = "it contains a delimiter, a quote or a line break, and QUOTE_STYLE is NEVER";
 const TRIMMED: &str = "TRIM_SPACE = true removes its surrounding whitespace";
 
-/// Whether TRIM_SPACE takes something off.
+/// Whether TRIM_SPACE would remove any characters.
 fn is_trimmed(text: &[u8]) -> bool {
     text.trim_ascii().len() < text.len()
 }

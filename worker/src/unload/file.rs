@@ -1,4 +1,4 @@
-//! One file that is being written under its hidden name.
+//! Writes one unload file under its hidden name.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use super::parquet::ParquetEncoder;
 use super::text::TextEncoder;
 use super::{UnloadTarget, UnloadedFile};
 
-/// Encoded bytes are handed to the store in pieces of at least this size.
+/// Encoded bytes are sent to the store in pieces of at least this size.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Rows into bytes.
+/// Encodes rows into bytes.
 enum Encoder {
     Text(Box<TextEncoder>),
     Parquet(Box<ParquetEncoder>),
@@ -45,7 +45,7 @@ impl Encoder {
         }
     }
 
-    /// Bytes that wait to be taken.
+    /// The number of bytes ready to be taken.
     fn waiting(&self) -> usize {
         match self {
             Self::Text(encoder) => encoder.waiting(),
@@ -53,7 +53,7 @@ impl Encoder {
         }
     }
 
-    /// Bytes that the file would still get, about, if it ended now.
+    /// An estimate of the bytes that would still be written if the file ended now.
     fn pending(&self) -> usize {
         match self {
             Self::Text(encoder) => encoder.waiting(),
@@ -76,7 +76,7 @@ impl Encoder {
     }
 }
 
-/// A file on its way. Dropping it leaves nothing that anybody sees.
+/// A file being written. Dropping it leaves nothing visible.
 pub(super) struct OpenFile {
     target: Arc<UnloadTarget>,
     writer: StoreWriter,
@@ -95,7 +95,7 @@ impl OpenFile {
         Ok(Self { target: target.clone(), writer, encoder, hidden, name, rows: 0, written: 0, pending: 0 })
     }
 
-    /// Bytes so far, about.
+    /// The approximate size so far.
     pub(super) fn bytes(&self) -> u64 {
         self.written + self.pending
     }
@@ -131,7 +131,7 @@ impl OpenFile {
         self.writer.write(Bytes::from(bytes)).await
     }
 
-    /// Ends the file; it is durable then.
+    /// Finishes the file and makes it durable.
     pub(super) async fn close(mut self) -> Result<UnloadedFile> {
         let encoder = self.encoder()?;
         let bytes = self.target.resources.cpu.run(move || encoder.finish()).await?;
@@ -141,7 +141,7 @@ impl OpenFile {
     }
 }
 
-/// `csv`, `csv.gz`, `parquet`.
+/// The file extension, such as `csv`, `csv.gz` or `parquet`.
 pub(super) fn extension(format: &FileFormat) -> String {
     let kind = format.kind.traits().extensions.first().copied().unwrap_or_default();
     match format.compression.extension() {

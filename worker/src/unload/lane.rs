@@ -1,4 +1,4 @@
-//! One lane of an unload: batches in, files out.
+//! One lane of an unload, which writes batches to files.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use tokio::sync::mpsc;
 use super::file::OpenFile;
 use super::{UnloadTarget, UnloadedFile, partition, weight};
 
-/// Partitions whose files are open at a time; the largest gives way to another.
+/// The maximum number of partitions with an open file. The largest file is closed to open another.
 const MAX_OPEN: usize = 16;
 
-/// Runs until its rows end.
+/// Runs until its input ends.
 pub(super) async fn run(
     target: Arc<UnloadTarget>,
     lane: usize,
@@ -58,7 +58,7 @@ fn largest(open: &HashMap<String, OpenFile>) -> Option<String> {
     open.iter().max_by_key(|(_, file)| file.bytes()).map(|(path, _)| path.clone())
 }
 
-/// A batch in parts of about a quarter of a file at most, so that files do not outgrow MAX_FILE_SIZE by much.
+/// Splits a batch into pieces of at most about a quarter of a file, so that files do not exceed MAX_FILE_SIZE by much.
 fn pieces(target: &UnloadTarget, batch: &RecordBatch) -> Vec<RecordBatch> {
     let rows = batch.num_rows();
     if target.single || rows == 0 {

@@ -1,12 +1,11 @@
-//! COPY INTO a location: the rows of a query into files of a store.
+//! COPY INTO a location: writes the rows of a query to files in a store.
 //!
-//! Comes in: a query, a format, a folder. Goes out: files under hidden names, durable, and for each the name
-//! that it is to get when the job commits; nobody sees them before. The rows are dealt to lanes, as many as have
-//! enough to do, each of which encodes and writes its own files, so that all cores take part; memory is a few
-//! batches and open files a lane.
+//! Takes a query, a format and a directory. Produces durable files under hidden names, each with the name that it gets when the
+//! job commits; the files are invisible until then. To use all cores, rows are distributed over as many lanes as the data can
+//! keep busy, and each lane encodes and writes its own files. Memory use is a few batches and open files per lane.
 //!
-//! Must never: write under a name that users see, leave files of an attempt that failed (they are removed, best
-//! effort; the sweep finds the rest), write a value that could not be read back as it was without saying so.
+//! Never writes under a user-visible name, and never silently writes a value that would be read back differently. The files of
+//! a failed attempt are removed on a best-effort basis, and the sweep deletes the rest.
 
 mod compress;
 mod delimited;
@@ -36,22 +35,21 @@ use crate::query::{QueryEngine, ScanProgress, functions};
 use crate::read::WorkerResources;
 use crate::storage_access::storage_spec;
 
-/// A further lane begins for each so many bytes of rows.
+/// Another lane starts for every this many bytes of rows.
 const LANE_BYTES: u64 = 32 << 20;
-/// The most lanes.
 const MAX_LANES: usize = 8;
-/// Batches that wait for a lane.
+/// The number of batches that may wait for a lane.
 const WAITING_BATCHES: usize = 2;
 
-/// What an unload has written.
+/// The result of an unload.
 #[derive(Debug, Default)]
 pub(crate) struct Unloaded {
     pub files: Vec<UnloadedFile>,
-    /// Bytes of the rows, in memory.
+    /// The in-memory size of the rows.
     pub input_bytes: u64,
 }
 
-/// What all lanes of an unload share.
+/// State shared by all lanes of an unload.
 #[derive(Debug)]
 struct UnloadTarget {
     store: Store,
@@ -66,7 +64,7 @@ struct UnloadTarget {
     max_file_bytes: u64,
     query_id: String,
     raw_name: String,
-    /// Lanes are numbered over all slices.
+    /// Lanes are numbered across all slices.
     first_lane: usize,
     resources: WorkerResources,
 }
@@ -87,7 +85,7 @@ impl UnloadTarget {
         format!("{}{lane}-{n}", self.hidden_prefix)
     }
 
-    /// Removes what an attempt has written, best effort.
+    /// Removes the files that an attempt has written, on a best-effort basis.
     async fn clean(&self) {
         let prefix = format!("{}{}", self.folder, self.hidden_prefix);
         let removed = self.store.list(&prefix, ListOptions::default()).try_for_each(|file| {
@@ -100,10 +98,10 @@ impl UnloadTarget {
     }
 }
 
-/// Runs an unload. `progress` is told the rows and bytes of each batch.
+/// Runs an unload. `progress` receives the rows and bytes of each batch.
 ///
 /// # Errors
-/// Those of the query; storage; bad data for a value that the format cannot hold.
+/// Query errors, storage errors, or bad data for a value that the format cannot represent.
 pub(crate) async fn run(
     engine: &QueryEngine,
     stores: &Stores,
@@ -146,7 +144,7 @@ pub(crate) async fn run(
     unloaded
 }
 
-/// The columns of the files: a column of nothing but NULL has no type that Parquet readers agree on.
+/// The schema of the files. An all-NULL column needs a substitute type, because Parquet readers do not agree on the null type.
 fn schema_of_files(schema: &Schema, columns: usize, kind: FormatKind) -> SchemaRef {
     let fields = schema.fields().iter().take(columns).map(|field| {
         if field.data_type().is_null() && kind == FormatKind::Parquet {
@@ -185,7 +183,7 @@ async fn deal(
         turn = (turn + 1) % lanes.len().max(1);
         let Some(lane) = lanes.get(turn) else { return Err(Error::internal("an unload has no lane")) };
         if lane.send(batch).await.is_err() {
-            // The lane has failed, and says why.
+            // The lane has failed, and reports the error itself.
             break;
         }
     }
@@ -198,7 +196,7 @@ async fn deal(
     Ok(unloaded)
 }
 
-/// Bytes of the rows of a batch, of shared buffers only their part.
+/// The size of a batch's rows, counting only their part of shared buffers.
 fn weight(batch: &RecordBatch) -> u64 {
     let bytes = |column: &arrow::array::ArrayRef| {
         column.to_data().get_slice_memory_size().unwrap_or_else(|_| column.get_array_memory_size())

@@ -1,4 +1,4 @@
-//! Rows into Parquet.
+//! Encodes unloaded rows as Parquet.
 
 use std::io;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use stevedore_types::{Error, Result};
 
 use super::UnloadTarget;
 
-/// A row group ends at so many bytes, encoded: what an open file holds in memory.
+/// A row group ends at this encoded size, which is what an open file holds in memory.
 const ROW_GROUP_BYTES: usize = 32 << 20;
 const ROW_GROUP_ROWS: usize = 1 << 20;
-/// Rows wait until there are so many, or so many bytes of them, to choose a row group's encodings by.
+/// Rows are buffered up to this count or size, and that sample determines a row group's encodings.
 const SAMPLE_ROWS: usize = 4096;
 const SAMPLE_BYTES: usize = 256 << 10;
 
-/// Bytes that the library has let go of.
+/// The bytes that the Parquet library has written.
 #[derive(Debug, Clone, Default)]
 struct Shared(Arc<Mutex<Vec<u8>>>);
 
@@ -40,7 +40,7 @@ impl io::Write for Shared {
 pub(super) struct ParquetEncoder {
     writer: SerializedFileWriter<Shared>,
     layout: FileLayout,
-    /// Of the row group under way: its first batches, then its columns.
+    /// The current row group: first its unencoded batches, later its column encoders.
     unencoded: Vec<RecordBatch>,
     unencoded_bytes: usize,
     columns: Vec<ColumnWriter>,
@@ -64,7 +64,7 @@ impl ParquetEncoder {
                 .hint("cast them in the query")
         })?;
         let (writer, _) = writer.into_serialized_writer().map_err(failed)?;
-        // Nobody knows who will read the file.
+        // The file's readers are unknown.
         let options =
             PageOptions { compatible: true, compressed: target.format.compression != Compression::None };
         let layout = FileLayout::new(target.schema.clone(), options)?;

@@ -1,4 +1,4 @@
-//! Rows by the path of their partition, which is the last column of the query.
+//! Groups rows by partition path, which is the last column of the query.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use crate::query::functions::kernel;
 /// The path of rows whose partition is NULL.
 const NULL_PATH: &str = "_NULL_";
 
-/// The rows of a batch, without the column of the partition, by its path; one group with an empty path where
-/// there are no partitions.
+/// Groups the rows of a batch by partition path, and removes the partition column. Without partitioning, returns one group with
+/// an empty path.
 pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(String, RecordBatch)>> {
     let width = target.schema.fields().len();
     let columns: Vec<ArrayRef> = batch
@@ -59,7 +59,7 @@ pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(S
         .collect()
 }
 
-/// A path of folders below the location: it never leads out of it.
+/// Validates a partition path, which must never escape the location.
 fn checked(path: &str) -> Result<String> {
     let trimmed = path.trim_matches('/');
     let bad = |part: &str| part.is_empty() || part == "." || part == ".." || part.starts_with(UNFINISHED);

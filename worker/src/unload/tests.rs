@@ -70,7 +70,7 @@ fn never_quoted_values_that_need_it_are_refused() {
     assert!(error.to_string().contains("column 't'"), "{error}");
 }
 
-/// Columns of text, as a file.
+/// Writes string columns as a file.
 fn written(format: &FileFormat, columns: &[&[Option<&str>]]) -> Result<Vec<u8>> {
     let column = |values: &&[Option<&str>]| Arc::new(StringArray::from(values.to_vec())) as ArrayRef;
     let named = columns.iter().enumerate().map(|(n, values)| (format!("c{n}"), column(values), true));
@@ -80,7 +80,7 @@ fn written(format: &FileFormat, columns: &[&[Option<&str>]]) -> Result<Vec<u8>> 
     encoder.finish()
 }
 
-/// What a file with so many columns of text is read as, column by column.
+/// Reads a file with `columns` string columns, and returns the values of each column.
 fn read(format: &FileFormat, file: &[u8], columns: usize) -> Vec<Vec<Option<String>>> {
     use stevedore_decode::limits::{DecompressLimits, TextLimits};
     use stevedore_decode::spec::{ColumnSource, DecodeSpec, OutputColumn};
@@ -111,7 +111,7 @@ fn read(format: &FileFormat, file: &[u8], columns: usize) -> Vec<Vec<Option<Stri
     values
 }
 
-/// Formats of all kinds, among them those that make some value hard to write.
+/// A variety of formats, including some that make certain values hard to write.
 fn formats() -> Vec<FileFormat> {
     let mut formats = Vec::new();
     for base in

@@ -1,8 +1,8 @@
-//! Rows into CSV, TSV and NDJSON, so that COPY INTO with the same format reads them as they were.
+//! Encodes rows as CSV, TSV or NDJSON, so that COPY INTO with the same format reads them back unchanged.
 //!
-//! Nested values and VARIANT are JSON. In CSV what would be read as something else is quoted: the text of
-//! NULL_DISPLAY, the empty text, whatever holds a delimiter or a quote. In TSV it is escaped. What the options
-//! give no way to write fails: [`delimited`] knows.
+//! Nested values and VARIANT are written as JSON. In CSV, values that would be read differently are quoted: the NULL_DISPLAY
+//! string, the empty string, and anything that contains a delimiter or a quote. In TSV they are escaped. Values that the
+//! options cannot represent are errors; see [`delimited`].
 
 use std::borrow::Cow;
 
@@ -28,13 +28,13 @@ pub(super) struct TextEncoder {
     types: Vec<Option<SqlType>>,
     cast: CastOptions,
     compressor: Compressor,
-    /// CSV and TSV.
+    /// The field writer for CSV and TSV.
     delimited: Delimited,
     at_start: bool,
     line: Vec<u8>,
 }
 
-/// What a formula may begin with, full-width forms included.
+/// The characters that can start a spreadsheet formula, including full-width forms.
 const FORMULA_STARTS: [char; 11] = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
 
 /// The byte order mark.
@@ -86,7 +86,7 @@ impl TextEncoder {
     }
 
     fn lines(&mut self, lines: &[u8]) -> Result<()> {
-        // Readers take one mark off the beginning of a file: it must not be that of the first value.
+        // Readers strip one byte order mark from the start of a file, and it must not be one that belongs to the first value.
         if std::mem::take(&mut self.at_start) && lines.starts_with(BOM) {
             self.compressor.write(BOM)?;
         }
@@ -118,7 +118,7 @@ impl TextEncoder {
         Ok(())
     }
 
-    /// A line for each row, members in the order of the columns.
+    /// Writes one JSON object per line, with members in column order.
     fn objects(&self, batch: &RecordBatch, lines: &mut Vec<u8>) -> Result<()> {
         let mut writers: Vec<(String, Option<JsonWriter>)> = Vec::with_capacity(batch.num_columns());
         for (column, field) in batch.columns().iter().zip(self.schema.fields()) {
@@ -171,7 +171,7 @@ impl TextEncoder {
         Ok(())
     }
 
-    /// The texts of a column.
+    /// Converts a column to strings.
     fn cells(&self, index: usize, column: &ArrayRef) -> Result<Cells> {
         let field = self.schema.field(index);
         let Some(Some(ty)) = self.types.get(index) else { return Ok(Cells::Null) };
@@ -182,7 +182,7 @@ impl TextEncoder {
             matches!(ty, SqlType::Array(_) | SqlType::Map(..) | SqlType::Tuple(_) | SqlType::Vector(_));
         let wanted = if nested { SqlType::Variant } else { SqlType::String };
         let values = if matches!(ty, SqlType::Variant) {
-            // As it stands: a cast to text would take the quotes off a JSON string.
+            // Use the JSON as it is: a cast to string would remove the quotes from a JSON string.
             column.clone()
         } else {
             let context = CastContext { column_number: index + 1, column_name: field.name().clone() };

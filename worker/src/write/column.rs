@@ -1,4 +1,4 @@
-//! One column of a row group, from its values in SQL's types to its chunks as the table stores them.
+//! Encodes one column of a row group, from values in SQL types to the column chunks that the table stores.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(super) struct TableColumn {
 }
 
 impl TableColumn {
-    /// `sample` are its first values, which are not written yet.
+    /// `sample` contains the column's first values, which this call does not write.
     pub(super) fn begin(layout: &FileLayout, column: usize, sample: &[ArrayRef]) -> Result<Box<Self>> {
         let missing = || Error::internal(format!("the table has no column {column}"));
         let field = layout.schema().fields().get(column).ok_or_else(missing)?.clone();
@@ -28,13 +28,13 @@ impl TableColumn {
         Ok(Box::new(Self { writer: layout.begin(column, &sample)?, field, nans: NanCounts::default() }))
     }
 
-    /// Bytes as encoded, about, and those of the memory that it takes.
+    /// Returns the approximate encoded size and the memory in use, in bytes.
     pub(super) fn sizes(&self) -> (usize, usize) {
         (self.writer.encoded_bytes(), self.writer.memory_bytes())
     }
 }
 
-/// The values of a column in the type that files have for it, or as the column writer takes them for that.
+/// Converts a column's values to their storage type, or to a form that the column writer accepts for that type.
 pub(super) fn as_stored(array: &ArrayRef, field: &FieldRef) -> Result<ArrayRef> {
     let stored = match array.as_any_dictionary_opt() {
         Some(_) if is_text_in_dictionary(array.data_type(), field.data_type()) => Ok(array.clone()),
@@ -53,7 +53,7 @@ impl ColumnEncoder for TableColumn {
                 self.field.name()
             )));
         }
-        // The chunk of a flat column says its own.
+        // A flat column's chunk reports its own NaN count.
         if self.field.data_type().is_nested() {
             count_nans(&self.field, &array, None, &mut self.nans);
         }
@@ -72,7 +72,7 @@ impl ColumnEncoder for TableColumn {
     }
 }
 
-/// Encodes columns of row groups whose other columns are taken as they are stored, on the threads that decode them.
+/// Encodes the remaining columns of row groups whose other columns are copied. Runs on the decoding threads.
 pub(super) struct TableEncoders {
     pub(super) layout: Arc<FileLayout>,
     pub(super) compatible_encodings: bool,

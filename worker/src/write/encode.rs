@@ -1,8 +1,8 @@
-//! The columns of one row group, encoded in parallel.
+//! Encodes the columns of one row group in parallel.
 //!
-//! A chunk of batches is given to all threads for CPU work; each
-//! takes the next column that nobody has, so that one expensive column does not hold up the others. Nor does it
-//! hold up the next chunk: that one waits column by column, and no thread is idle at a chunk's end.
+//! Each chunk of batches is offered to all CPU threads. Each thread takes the next free column, so one expensive column does
+//! not delay the others. It does not delay the next chunk either: chunks queue per column, so no thread idles at the end of a
+//! chunk.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,35 +21,36 @@ use super::column::TableColumn;
 use super::memory::WriteMemory;
 use crate::read::CpuPool;
 
-/// Where all writers together have spilled more, the one that spills next writes its files early.
+/// Once all writers together have spilled this much, the next writer that needs to spill writes its files early instead.
 const SPILL_BYTES: u64 = 4 << 30;
 
-/// What all writers of this process share: threads, memory and disk space. Cheap to clone; share one.
+/// The threads, memory and disk space shared by all writers of this process. Cheap to clone; create only one.
 #[derive(Debug, Clone)]
 pub struct Encoders {
     cpu: CpuPool,
     memory: WriteMemory,
-    /// The disk space of spilled rows, counted as memory is.
+    /// The disk space used by spilled rows, accounted in the same way as memory.
     pub(super) spill_space: WriteMemory,
 }
 
 impl Encoders {
-    /// Files that hold more than `memory_bytes` together end their row groups sooner.
+    /// If all files together hold more than `memory_bytes`, they end their row groups early.
     pub fn new(cpu: CpuPool, memory_bytes: u64) -> Self {
         Self { cpu, memory: WriteMemory::new(memory_bytes), spill_space: WriteMemory::new(SPILL_BYTES) }
     }
 
-    /// Bytes that the files which are being written hold.
+    /// Bytes held by the files being written.
     pub(crate) fn memory_used(&self) -> u64 {
         self.memory.held()
     }
 
-    /// The memory of the files that are being written.
+    /// The memory accounting for the files being written.
     pub(super) fn memory(&self) -> &WriteMemory {
         &self.memory
     }
 
-    /// What one writer may hold, whatever others do: with a writer for each thread, half of all.
+    /// The memory that one writer may always hold, regardless of others. With one writer per thread, these shares add up to
+    /// half of the total.
     pub(super) fn min_share(&self) -> u64 {
         self.memory.bytes() / (2 * self.cpu.threads() as u64)
     }
@@ -69,22 +70,22 @@ pub(super) struct RowGroup {
     pub(super) rows: usize,
 }
 
-/// What the threads that encode it share.
+/// The state shared by the threads that encode a row group.
 struct Columns {
     layout: Arc<FileLayout>,
     cpu: CpuPool,
     each: Vec<Mutex<Column>>,
 }
 
-/// A column of it, with the chunks that were not encoded yet.
+/// A column of the row group, with its pending chunks.
 #[derive(Default)]
 struct Column {
-    /// From its first chunk on, unless a thread has it.
+    /// Present after the first chunk, except while a thread is using it.
     encoder: Option<Box<TableColumn>>,
-    /// While a thread makes its pages, and for good once that failed.
+    /// Set while a thread is encoding this column, and permanently after a failure.
     is_taken: bool,
     waiting: VecDeque<Arc<Chunk>>,
-    /// Of the encoder.
+    /// The encoder's size.
     bytes: usize,
     held: usize,
 }
@@ -92,7 +93,7 @@ struct Column {
 type ColumnTask = (Option<Box<TableColumn>>, Arc<Chunk>);
 
 impl Column {
-    /// The next chunk to encode, unless there is none or another thread encodes.
+    /// Takes the next chunk to encode, unless there is none or another thread has the column.
     fn begin(&mut self) -> Option<ColumnTask> {
         if self.is_taken {
             return None;
@@ -112,9 +113,9 @@ impl Column {
 /// Rows for all columns.
 struct Chunk {
     batches: Vec<RecordBatch>,
-    /// Columns that are not done with it.
+    /// The number of columns that have not encoded this chunk yet.
     left: AtomicUsize,
-    /// Taken by the last column that is done, or by the first that fails.
+    /// Taken by the last column to finish, or by the first to fail.
     answer: Mutex<Option<oneshot::Sender<Result<()>>>>,
 }
 
@@ -127,20 +128,20 @@ impl Chunk {
 
     fn answer(&self, result: Result<()>) {
         if let Some(answer) = self.answer.lock().take() {
-            // Nobody waits for a file that was given up.
+            // The receiver is gone if the file was abandoned.
             let _ = answer.send(result);
         }
     }
 }
 
-/// A chunk on its way through the encoders. Dropping it gives up what no thread has begun.
+/// A chunk being encoded. Dropping it cancels the work that has not started.
 pub(super) struct Encoding {
     _tasks: JoinSet<()>,
     done: oneshot::Receiver<Result<()>>,
 }
 
 impl Encoding {
-    /// Waits for the chunk.
+    /// Waits until the chunk is encoded.
     pub(super) async fn done(self) -> Result<()> {
         self.done.await.map_err(|_| Error::internal("encoding rows ended early"))?
     }
@@ -152,7 +153,7 @@ impl RowGroup {
         Self { columns: Arc::new(Columns { layout, cpu: encoders.cpu.clone(), each }), rows: 0 }
     }
 
-    /// Starts encoding a chunk, which need not wait for the one before: each column takes its chunks in turn.
+    /// Starts encoding a chunk without waiting for the previous one. Each column processes its chunks in order.
     pub(super) fn encode(&mut self, batches: Vec<RecordBatch>) -> Encoding {
         self.rows += batches.iter().map(RecordBatch::num_rows).sum::<usize>();
         let (answer, done) = oneshot::channel();
@@ -176,14 +177,14 @@ impl RowGroup {
                         columns.encode_waiting(index);
                     }
                 };
-                // A chunk answers for itself.
+                // Each chunk reports its own result.
                 let _ = cpu.run_writing(work).await;
             });
         }
         Encoding { _tasks: tasks, done }
     }
 
-    /// Bytes of the row group as encoded so far, and those of the memory that it takes.
+    /// Returns the row group's encoded size so far and the memory in use, in bytes.
     pub(super) fn bytes(&self) -> (usize, usize) {
         self.columns.each.iter().fold((0, 0), |(bytes, held), column| {
             let column = column.lock();
@@ -191,7 +192,7 @@ impl RowGroup {
         })
     }
 
-    /// Ends all columns, whose chunks are all encoded.
+    /// Finishes all columns. All chunks must have been encoded.
     pub(super) async fn close(self) -> Result<Vec<RowGroupColumn>> {
         let Columns { cpu, each, .. } = &*self.columns;
         let columns: Option<Vec<_>> = each.iter().map(|column| column.lock().encoder.take()).collect();
@@ -213,13 +214,13 @@ impl RowGroup {
     }
 }
 
-/// All columns of a small row group, on this thread.
+/// Encodes all columns of a small row group on the current thread.
 pub(super) fn encode_inline(batches: &[RecordBatch], layout: &FileLayout) -> Result<Vec<RowGroupColumn>> {
     let column = |index| encode_column(None, batches, index, layout)?.finish();
     (0..layout.schema().fields().len()).map(|index| column(index).map(RowGroupColumn::Encoded)).collect()
 }
 
-/// Encodes a column of some batches; these are the first of their row group if it has no encoder yet.
+/// Encodes one column of some batches. If the column has no encoder yet, they are the first of their row group.
 fn encode_column(
     encoder: Option<Box<TableColumn>>,
     batches: &[RecordBatch],
@@ -232,11 +233,11 @@ fn encode_column(
 }
 
 impl Columns {
-    /// Encodes what waits for a column, unless another thread has it: that one sees to what came meanwhile too.
+    /// Encodes a column's pending chunks, unless another thread has the column. That thread then also handles the new chunks.
     fn encode_waiting(&self, index: usize) {
         let column = &self.each[index];
         for (encoder, chunk) in std::iter::from_fn(|| column.lock().begin()) {
-            // A panic must not leave those waiting who wait for the chunk.
+            // A panic must not leave the chunk's waiters hanging.
             let encode = || {
                 let encoder = encode_column(encoder, &chunk.batches, index, &self.layout)?;
                 column.lock().release(encoder);
@@ -245,11 +246,11 @@ impl Columns {
             let encoded = catch_unwind(AssertUnwindSafe(encode));
             if let Err(error) = encoded.unwrap_or_else(|_| Err(Error::internal("encoding a column panicked")))
             {
-                // The chunks that wait behind it are given up; whoever waits for one learns of this one first.
+                // Discard the chunks queued after this one. A caller that awaits one of them sees this error first.
                 column.lock().waiting.clear();
                 return chunk.answer(Err(error));
             }
-            // Only now: the row group may end when its last chunk is done, and then the column must be whole.
+            // Signal only now: the row group may end when its last chunk is done, and the column must be complete by then.
             chunk.column_done();
         }
     }

@@ -1,10 +1,10 @@
-//! The names of data files: `<job>-<slice>-<attempt>-<n>-<uuid>.parquet`, all in one folder, so that the
-//! files of a job can be listed by prefix and no two attempts ever share one.
+//! Data file names: `<job>-<slice>-<attempt>-<n>-<uuid>.parquet`, all in one directory. The files of a job can be listed by
+//! prefix, and no two attempts ever share a name.
 
 use stevedore_types::ids::AttemptKey;
 use uuid::Uuid;
 
-/// Hands out names for the files of one attempt.
+/// Generates names for the files of one attempt.
 #[derive(Debug)]
 pub struct FileNames {
     attempt: AttemptKey,
@@ -12,12 +12,11 @@ pub struct FileNames {
 }
 
 impl FileNames {
-    /// Names for an attempt.
     pub fn new(attempt: AttemptKey) -> Self {
         Self { attempt, next: 0 }
     }
 
-    /// A name that no file has.
+    /// Returns a new, unique name.
     pub fn next_name(&mut self) -> String {
         let n = self.next;
         self.next += 1;
@@ -26,7 +25,7 @@ impl FileNames {
     }
 }
 
-/// Whether a location ends in such a name. Other engines begin theirs with a task's number, or have fewer parts.
+/// Whether a location ends in a name of this form. Other engines' names start with a task number or have fewer parts.
 pub(crate) fn is_written_by_worker(location: &str) -> bool {
     let has_the_form = || {
         let name = location.rsplit('/').next()?.strip_suffix(".parquet")?;

@@ -1,7 +1,7 @@
-//! One Parquet file: chunks of batches in, a durable file with statistics out.
+//! Writes one Parquet file: takes chunks of batches, and produces a durable file with statistics.
 //!
-//! Nothing waits for what can be done beside it: a chunk is gathered while those before are encoded, and a row group
-//! is encoded while the one before is written.
+//! The stages are pipelined. A chunk is collected while earlier chunks are encoded, and a row group is encoded while the
+//! previous one is written.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,16 +26,17 @@ use super::stats::{Finished, NanCounts, data_file_json};
 use super::table_writer::{ChunkSize, WriteContext};
 use super::upload::{self, PartSink, Upload};
 
-/// Batches of fewer rows are put together before they are encoded.
+/// Batches with fewer rows are concatenated before encoding.
 const FEW_ROWS: usize = 32;
-/// The rows of a file of no more bytes in memory are encoded by one thread: handing columns out would cost more.
+/// A file with at most this many bytes of rows in memory is encoded on one thread, because distributing its columns would cost
+/// more.
 const SMALL_BYTES: usize = 1 << 20;
-/// A row group that has reached this part of its size ends where memory is short.
+/// Under memory pressure, a row group ends once it has reached 1/N of its normal size.
 const MIN_PART: usize = 16;
-/// Memory for what the footer will say of a column chunk. It matters where a writer has many files.
+/// The memory for one column chunk's footer metadata. This matters if a writer has many files.
 const FOOTER_BYTES: usize = 1 << 10;
 
-/// A file that is being written. Dropping it gives the file up.
+/// A file being written. Dropping it abandons the file.
 pub(super) struct FileWriter {
     context: Arc<WriteContext>,
     location: String,
@@ -49,27 +50,27 @@ pub(super) struct FileWriter {
     account: Account,
 }
 
-/// What exists from the first chunk on.
+/// The state that exists once the first chunk has been submitted.
 struct OpenFile {
     begun_at: Instant,
     writer: Writer,
     upload: Upload,
-    /// The row group under way, and its chunks that are being encoded, each with the memory that its rows take.
+    /// The current row group. The next field has its chunks being encoded, each with the memory of its rows.
     group: Option<RowGroup>,
     encoding: VecDeque<(Encoding, usize)>,
-    /// Row groups that were written or are on their way.
+    /// The number of row groups that have been or are being written.
     ended_groups: usize,
-    /// Bytes of those that were written, and of the one on its way; the memory that this one takes.
+    /// Bytes of the row groups already written. The next two fields are the size and the memory of the one being written.
     written_bytes: usize,
     leaving_bytes: usize,
     leaving_held: usize,
     nans: NanCounts,
 }
 
-/// Boxed: it is large and moves between tasks.
+/// Boxed because it is large and moves between tasks.
 type ParquetFile = Box<SerializedFileWriter<PartSink>>;
 
-/// The row groups of a file leave it one after the other, while the next one is encoded.
+/// Writes a file's row groups one at a time, while the next one is encoded.
 enum Writer {
     Idle(ParquetFile),
     Writing(AbortOnDropHandle<Result<(ParquetFile, NanCounts), NotWritten>>),
@@ -77,11 +78,11 @@ enum Writer {
     Gone,
 }
 
-/// Why a row group did not leave.
+/// Why a row group was not written.
 enum NotWritten {
     /// Its rows could not be encoded.
     Rows(Error),
-    /// The upload knows better why.
+    /// Writing failed. The upload has the more precise error.
     File(Error),
 }
 
@@ -104,13 +105,13 @@ impl FileWriter {
         }
     }
 
-    /// The memory that the file takes.
+    /// The memory that the file uses.
     pub(super) fn held(&self) -> u64 {
         self.account.held()
     }
 
-    /// Takes rows, and encodes them once there are enough for a chunk. Says whether the file has reached its target size and
-    /// should be finished.
+    /// Buffers rows, and encodes them once there are enough for a chunk. Returns whether the file has reached its target size
+    /// and should be finished.
     pub(super) async fn write(&mut self, batch: RecordBatch, chunks: ChunkSize) -> Result<bool> {
         self.rows += batch.num_rows() as u64;
         self.chunk_rows += batch.num_rows();
@@ -123,12 +124,12 @@ impl FileWriter {
         self.encode_chunk().await
     }
 
-    /// When its first rows were encoded, and its upload began.
+    /// When its first rows were encoded and its upload began.
     pub(super) fn begun_at(&self) -> Option<Instant> {
         self.open.as_ref().map(|open| open.begun_at)
     }
 
-    /// Gives up a file that has not begun, and answers its rows.
+    /// Abandons a file whose encoding has not begun, and returns its rows.
     pub(super) fn into_rows(self) -> Vec<RecordBatch> {
         debug_assert!(self.open.is_none(), "some rows of the file were encoded");
         self.chunk
@@ -139,7 +140,7 @@ impl FileWriter {
         self.open.as_ref().is_none_or(|open| 2 * open.held_at_rest(&self.context) as u64 <= self.held())
     }
 
-    /// Writes all rows so far as a row group. Says whether the file has reached its target size.
+    /// Writes all rows so far as a row group. Returns whether the file has reached its target size.
     pub(super) async fn flush(&mut self) -> Result<bool> {
         self.encode_chunk().await?;
         let Some(open) = &mut self.open else { return Ok(false) };
@@ -150,13 +151,13 @@ impl FileWriter {
         Ok(full)
     }
 
-    /// Counts the memory that the file takes.
+    /// Updates the file's memory account.
     fn count_held(&mut self) {
         self.account.set(self.chunk_bytes + self.open.as_ref().map_or(0, |open| open.held(&self.context)));
     }
 
-    /// Hands the chunk to the encoders, which may still be at the one before. A full file still takes it: that
-    /// beats a last row group of one chunk.
+    /// Submits the chunk to the encoders, which may still be busy with the previous one. A full file still accepts it, which is
+    /// better than a final row group of one chunk.
     async fn encode_chunk(&mut self) -> Result<bool> {
         let chunk = std::mem::take(&mut self.chunk);
         if chunk.is_empty() {
@@ -186,8 +187,8 @@ impl FileWriter {
         Ok(file_full)
     }
 
-    /// Takes a row group whose columns are ready: the rows before it become a row group of their own. Says whether
-    /// the file has reached its target size.
+    /// Appends an encoded row group. Any earlier rows become a separate row group. Returns whether the file has reached its
+    /// target size.
     pub(super) async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<bool> {
         self.encode_chunk().await?;
         self.rows += group.rows;
@@ -209,8 +210,7 @@ impl FileWriter {
         let properties = Arc::new(WriterProperties::builder().set_created_by(created_by).build());
         let (sink, upload) =
             upload::start(context.store.clone(), self.path.clone(), context.local, &context.part_buffers);
-        // The files carry Iceberg's field ids; a copy of the Arrow schema would only be one more thing
-        // for readers to disagree with.
+        // The files carry Iceberg's field ids. An embedded Arrow schema would only be one more thing for readers to disagree on.
         let schema = context.file_layout.parquet_schema().root_schema_ptr();
         let parquet = SerializedFileWriter::new(sink, schema, properties).map_err(|e| parquet_failed(&e))?;
         Ok(OpenFile {
@@ -227,7 +227,7 @@ impl FileWriter {
         })
     }
 
-    /// Ends the file and waits until it is durable. `None`: it had no rows, and there is no file.
+    /// Finishes the file and waits until it is durable. Returns `None`, and creates no file, if there were no rows.
     pub(super) async fn finish(mut self) -> Result<Option<WrittenFile>> {
         let context = self.context.clone();
         let mut only_group = None;
@@ -248,13 +248,13 @@ impl FileWriter {
             only_group.map_or(Ok(()), |columns| append_row_group(&mut parquet, columns, rows))?;
             finish_parquet(parquet)
         };
-        // Not one of the encoders' threads: it waits for the upload.
+        // This waits for the upload, so it must not run on an encoder thread.
         let finished = tokio::task::spawn_blocking(finish)
             .await
             .map_err(|e| Error::internal(format!("writing a footer failed: {e}")))?;
         let (metadata, bytes) = match finished {
             Ok(finished) => finished,
-            // The upload knows better why its end of the pipe is closed.
+            // The upload has the more precise reason why its end of the pipe is closed.
             Err(error) => return Err(upload.finished().await.err().unwrap_or(error)),
         };
         upload.finished().await?;
@@ -271,7 +271,7 @@ impl FileWriter {
     }
 }
 
-/// One batch instead of many small ones, as small files give: encoders and samples cost by the batch.
+/// Concatenates many small batches, such as small files produce. Encoders and sampling have a cost per batch.
 async fn coalesced(chunk: Vec<RecordBatch>, encoders: &Encoders) -> Result<Vec<RecordBatch>> {
     let rows: usize = chunk.iter().map(RecordBatch::num_rows).sum();
     match chunk.first().map(RecordBatch::schema) {
@@ -283,12 +283,12 @@ async fn coalesced(chunk: Vec<RecordBatch>, encoders: &Encoders) -> Result<Vec<R
 }
 
 impl OpenFile {
-    /// Bytes of the file, without the row group under way.
+    /// The file size, excluding the current row group.
     fn bytes(&self) -> usize {
         self.written_bytes + self.leaving_bytes
     }
 
-    /// The memory that rows, row groups and the upload take.
+    /// The memory used by rows, row groups and the upload.
     fn held(&self, context: &WriteContext) -> usize {
         let chunks: usize = self.encoding.iter().map(|(_, bytes)| bytes).sum();
         let group = self.group.as_ref().map_or(0, |group| group.bytes().1);
@@ -299,7 +299,7 @@ impl OpenFile {
         rows + self.held_at_rest(context)
     }
 
-    /// The memory between two row groups: the part that is gathered, and the footer.
+    /// The memory used between row groups: the upload part being filled, and the footer.
     fn held_at_rest(&self, context: &WriteContext) -> usize {
         self.bytes().min(context.part_buffers.buffer_bytes())
             + self.ended_groups * context.leaves() * FOOTER_BYTES
@@ -314,7 +314,7 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Waits until the row group before has left.
+    /// Waits until the previous row group has been written.
     async fn idle_writer(&mut self) -> Result<ParquetFile> {
         let left = match std::mem::replace(&mut self.writer, Writer::Gone) {
             Writer::Idle(writer) => return Ok(writer),
@@ -335,7 +335,7 @@ impl OpenFile {
         }
     }
 
-    /// Lets the row group under way leave, once the one before it has.
+    /// Starts writing the current row group, after the previous one has been written.
     async fn end_row_group(&mut self) -> Result<()> {
         let Some(group) = self.group.take() else {
             return Ok(());
@@ -358,11 +358,11 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Lets a row group whose columns are ready leave, once the one before it has.
+    /// Starts writing an encoded row group, after the previous one has been written.
     async fn append(&mut self, stored: EncodedRowGroup) -> Result<()> {
         let writer = self.idle_writer().await?;
         self.ended_groups += 1;
-        // Its memory is the reader's until it is dropped.
+        // Its memory is accounted to the reader until it is dropped.
         self.leaving_bytes = stored.columns.iter().map(RowGroupColumn::bytes).sum::<u64>() as usize;
         let task = write_row_group(writer, stored.columns, stored.rows);
         self.writer = Writer::Writing(AbortOnDropHandle::new(tokio::spawn(task)));
@@ -370,7 +370,7 @@ impl OpenFile {
     }
 }
 
-/// Writes one row group out. Not on one of the encoders' threads: it mostly waits for the upload.
+/// Writes one row group. This mostly waits for the upload, so it does not run on an encoder thread.
 async fn write_row_group(
     mut writer: ParquetFile,
     columns: Vec<RowGroupColumn>,

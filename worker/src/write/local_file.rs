@@ -1,28 +1,28 @@
-//! A data file on this machine's file system: on its way to the disk while the rest is encoded, so that little is left to wait
-//! for at the end. All of it blocks.
+//! Writes a data file to the local file system. Data is synced to disk while the rest is still being encoded, so the final sync
+//! is short. All functions block.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
-/// Bytes that are worth a sync of their own.
+/// The number of unsynced bytes that triggers a sync.
 const SYNC_BYTES: usize = 2 << 20;
 
-/// A file that does not have its name yet; removed when it is dropped so.
+/// A file that does not have its final name yet. It is removed if dropped in this state.
 pub(super) struct LocalFile {
     file: File,
-    /// Its name until it is finished.
+    /// The temporary name until the file is finished.
     staged: Option<PathBuf>,
     target: PathBuf,
-    /// Written since the last sync began.
+    /// Bytes written since the last sync began.
     unsynced: usize,
     syncing: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl LocalFile {
     pub(super) fn create(target: PathBuf) -> io::Result<Self> {
-        // As `object_store` names its unfinished files, which listings leave out.
+        // `object_store` uses this pattern for unfinished files, which listings skip.
         let staged = target.with_extension("parquet#1");
         let file = File::create_new(&staged).or_else(|error| match target.parent() {
             Some(folder) if error.kind() == io::ErrorKind::NotFound => {
@@ -47,13 +47,14 @@ impl LocalFile {
         Ok(())
     }
 
-    /// Waits for the sync under way. Its failure counts, since the system tells of a lost write only once.
+    /// Waits for the sync in progress. Its error must be propagated, because the operating system reports a lost write only
+    /// once.
     fn synced(&mut self) -> io::Result<()> {
         let Some(syncing) = self.syncing.take() else { return Ok(()) };
         syncing.join().map_err(|_| io::Error::other("syncing the file panicked"))?
     }
 
-    /// Gives it its last part and its name. Both outlive a power failure, as a commit must.
+    /// Writes the last part and gives the file its final name. Both survive a power failure, as a commit requires.
     pub(super) fn finish(mut self, part: &[u8]) -> io::Result<()> {
         self.file.write_all(part)?;
         if let Some(staged) = &self.staged {

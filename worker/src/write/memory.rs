@@ -1,24 +1,24 @@
-//! The memory of files that are being written, of all writers of the process together.
+//! Accounts for the memory of the files being written, across all writers of the process.
 //!
-//! Comes in: what each file holds (rows on their way to the encoders, the row group under way, the parts of its
-//! upload). Goes out: whether that is more than the share of the budget that writing has. Nobody waits for
-//! memory here: a writer that waited would hold what it is to free, and what readers wait for. Instead row groups
-//! end sooner, and the rows of many partitions are spilled, which frees most of what is held.
+//! Each file reports what it holds: rows waiting for the encoders, the current row group, and its upload parts. This module
+//! reports whether the total exceeds the write share of the budget. Writers never wait for memory, because a waiting writer
+//! would hold the memory that it must free and that readers are waiting for. Instead, row groups end early and the rows of many
+//! partitions are spilled, which frees most of the memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arrow::array::RecordBatch;
 
-/// Memory of an array beside its buffers, which Arrow does not count. It matters where batches are small.
+/// An array's overhead in addition to its buffers, which Arrow does not count. This matters for small batches.
 const ARRAY_BYTES: usize = 256;
 
-/// The memory that a batch takes.
+/// The memory that a batch uses.
 pub(super) fn bytes_of(batch: &RecordBatch) -> usize {
     batch.get_array_memory_size() + batch.num_columns() * ARRAY_BYTES
 }
 
-/// The share of writing. Cheap to clone; clones share it.
+/// The share of the memory budget for writing. Cheap to clone; clones refer to the same share.
 #[derive(Debug, Clone)]
 pub(super) struct WriteMemory(Arc<Share>);
 
@@ -33,28 +33,28 @@ impl WriteMemory {
         Self(Arc::new(Share { bytes, held: AtomicU64::new(0) }))
     }
 
-    /// The bytes of the whole share.
+    /// The total size of the share.
     pub(super) fn bytes(&self) -> u64 {
         self.0.bytes
     }
 
-    /// What all files hold.
+    /// The bytes held by all files.
     pub(super) fn held(&self) -> u64 {
         self.0.held.load(Ordering::Relaxed)
     }
 
-    /// Whether that is more than there is.
+    /// Whether the files hold more than the share.
     pub(super) fn is_exceeded(&self) -> bool {
         self.held() > self.0.bytes
     }
 
-    /// An account for a file, which holds nothing yet.
+    /// Creates an empty account for a file.
     pub(super) fn account(&self) -> Account {
         Account { memory: self.clone(), held: 0 }
     }
 }
 
-/// What one file holds; nothing any more once it is dropped.
+/// The memory that one file holds, released on drop.
 #[derive(Debug)]
 pub(super) struct Account {
     memory: WriteMemory,
@@ -62,19 +62,18 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// What the file holds.
     pub(super) fn held(&self) -> u64 {
         self.held
     }
 
-    /// The file holds so many bytes more. Answers what it held before.
+    /// Adds `bytes` to the account, and returns the previous total.
     pub(super) fn add(&mut self, bytes: usize) -> u64 {
         let before = self.held;
         self.set(before as usize + bytes);
         before
     }
 
-    /// The file holds so many bytes now.
+    /// Sets the account's total to `bytes`.
     pub(super) fn set(&mut self, bytes: usize) {
         let bytes = bytes as u64;
         let all = &self.memory.0.held;

@@ -1,14 +1,13 @@
-//! From batches to the data files of a table.
+//! Writes batches to the data files of a table.
 //!
-//! Comes in: batches in the natural Arrow types of the table's columns, every column, in order, NOT NULL
-//! and VECTOR lengths already enforced. Goes out: Parquet files in the table's data folder and, for each,
-//! the JSON of an Iceberg data file with its statistics. Encoding is CPU work and runs off tokio's core
-//! threads, the columns of a row group in parallel; memory is bounded by a row group a file being written, and
-//! row groups end sooner where all files together hold more than their share.
+//! Takes batches with every table column, in order and in its natural Arrow type, with NOT NULL and VECTOR lengths already
+//! enforced. Produces Parquet files in the table's data directory and, for each, the JSON of an Iceberg data file with its
+//! statistics. Encoding is CPU-bound and runs off tokio's core threads, with the columns of a row group in parallel. Memory is
+//! bounded by one row group per file being written, and row groups end early if all files together exceed their share.
 //!
-//! Must never: commit anything, reuse a file name, answer for a file that is not durable. Fails with
-//! storage errors (retryable), with bad data where a value cannot be stored; then nothing that was
-//! written counts, and [`BatchSink::abort`] removes it.
+//! Never commits anything, reuses a file name, or reports a file that is not durable. Fails with retryable storage errors, or
+//! with bad data if a value cannot be stored. After a failure nothing that was written counts, and [`BatchSink::abort`] removes
+//! it.
 
 mod column;
 mod encode;
@@ -40,7 +39,7 @@ use stevedore_types::{Error, Result};
 pub(crate) use storage_arrays::{foreign_types, to_storage};
 pub use table_writer::{TableWriter, WriteTarget};
 
-/// A data file that is durable and in no snapshot yet.
+/// A data file that is durable but not yet in any snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrittenFile {
     /// Absolute location.
@@ -51,35 +50,35 @@ pub struct WrittenFile {
     pub bytes: u64,
 }
 
-/// Where rows go: to data files, or to a writer that is fed by several readers.
+/// A destination for rows: data files, or a writer fed by several readers.
 #[async_trait]
 pub trait BatchSink: Send {
-    /// Takes the next rows. Returns when there is room for more.
+    /// Accepts the next rows, and returns when the sink can accept more.
     ///
     /// # Errors
-    /// Storage, bad data. The sink can only be aborted then.
+    /// Storage errors or bad data. After an error, the sink can only be aborted.
     async fn write(&mut self, batch: RecordBatch) -> Result<()>;
 
-    /// How the sink stores rows, where it can take row groups column by column.
+    /// The sink's Parquet layout, if it accepts encoded row groups.
     fn stored_layout(&self) -> Option<Arc<ParquetLayout>> {
         None
     }
 
-    /// Takes a row group whose columns are ready, made for [`BatchSink::stored_layout`].
+    /// Accepts a row group that was encoded for [`BatchSink::stored_layout`].
     ///
     /// # Errors
-    /// As [`BatchSink::write`]; internal where the sink has no layout.
+    /// As [`BatchSink::write`]; internal if the sink has no layout.
     async fn write_stored(&mut self, _group: EncodedRowGroup) -> Result<()> {
         Err(Error::internal("this sink does not accept encoded row groups"))
     }
 
-    /// Ends the rows and waits until everything is durable.
+    /// Ends the input and waits until everything is durable.
     ///
     /// # Errors
     /// As [`BatchSink::write`].
     async fn finish(&mut self) -> Result<Vec<WrittenFile>>;
 
-    /// Gives up: removes what was written, best effort.
+    /// Abandons the output and removes the written files, on a best-effort basis.
     async fn abort(&mut self);
 }
 

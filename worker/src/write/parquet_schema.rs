@@ -1,6 +1,6 @@
-//! The Parquet schema of a table's data files, with the types of the Iceberg specification.
+//! The Parquet schema of a table's data files, with the types required by the Iceberg specification.
 //!
-//! The Parquet library's conversion from Arrow differs in two: it stores decimals of one digit as INT64, and does not
+//! The Parquet library's conversion from Arrow differs in two ways: it stores one-digit decimals as INT64, and it does not
 //! annotate UUIDs.
 
 use std::sync::Arc;

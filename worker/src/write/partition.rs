@@ -1,10 +1,11 @@
-//! Rows of a partitioned table: each partition has a file of its own.
+//! Writes the rows of a partitioned table, with a separate file for each partition.
 //!
-//! Rows wait in memory, by partition, until there are enough to encode. Where memory is short, the partition that holds
-//! most writes them as a row group and goes on with the same file. If there are more partitions than files may begin, those
-//! that have not begun go to the [`Spill`] instead, as do those whose rows come packed, and get their files at the end.
-//! So input in any order makes few files.
-//! A file ends early only where its upload holds more than its rows, too many files have begun, or the spill is full.
+//! Rows are buffered per partition until there are enough to encode. Under memory pressure, the partition that holds the most
+//! writes its rows as a row group and continues in the same file. If there are more partitions than files may be started, the
+//! partitions without a started file go to the [`Spill`] instead, as do those whose rows arrive packed. Their files are written
+//! at the end. Input in any order therefore produces few files.
+//!
+//! A file ends early only if its upload holds more memory than its rows, too many files have been started, or the spill is full.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -23,15 +24,15 @@ use super::split::{FEW_BYTES, PartitionRows, Splitter};
 use super::table_writer::WriteContext;
 use super::{FileNames, WrittenFile};
 
-/// Files that stay open once some of their rows were encoded: each has an upload, or a file descriptor.
+/// The maximum number of started files. Each has encoded rows, and so holds an upload or a file descriptor.
 const BEGUN_FILES: usize = 64;
-/// Rows of so many bytes are split together, since each piece costs whatever its size; more where a column of a
-/// partition would get less than a piece.
+/// This many bytes of rows are split at a time, because each resulting piece has a fixed cost. The amount is increased if a
+/// partition's column would get less than `PIECE_BYTES`.
 const SPLIT_BYTES: u64 = 2 << 20;
 const PIECE_BYTES: u64 = 4 << 10;
-/// Splits that may be under way while the writer takes more rows.
+/// The number of splits that may run while the writer accepts more rows.
 const SPLITS_AHEAD: usize = 1;
-/// Files that are finished at a time, as long as they have no more than so many columns together.
+/// The number of files finished concurrently, provided that they have at most `FINISHING_COLUMNS` columns in total.
 const FINISHING_FILES: usize = 16;
 const FINISHING_COLUMNS: usize = 512;
 
@@ -40,16 +41,16 @@ pub(super) struct PartitionedFiles {
     splitter: Arc<Splitter>,
     unsplit: Vec<RecordBatch>,
     unsplit_bytes: Account,
-    /// In the order of their rows.
+    /// In input order.
     splitting: VecDeque<Split>,
     open: HashMap<PartitionKey, Box<FileWriter>>,
-    /// Has no partition that is open.
+    /// Never contains a partition that is in `open`.
     spill: Spill,
-    /// Files that have all their rows.
+    /// Files that have all their rows and are being finished.
     finishing: JoinSet<Result<Option<WrittenFile>>>,
 }
 
-/// Rows that are being divided by partition.
+/// Rows that are being split by partition.
 struct Split {
     parts: AbortOnDropHandle<Result<Vec<(PartitionKey, PartitionRows)>>>,
     account: Account,
@@ -87,10 +88,10 @@ impl PartitionedFiles {
         self.limit_begun(written).await
     }
 
-    /// How many bytes of rows are split together.
+    /// How many bytes of rows to split at a time.
     fn split_bytes(&self) -> u64 {
         let (leaves, most) = (self.context.leaves(), self.context.encoders.min_share());
-        // Where no split is large enough for all partitions, most of them get their rows packed.
+        // If no split can be large enough for all partitions, most partitions get their rows packed.
         let are_packed = (self.partitions() * leaves * FEW_BYTES) as u64 > most;
         let partitions = if are_packed { self.partitions().min(BEGUN_FILES) } else { self.partitions() };
         SPLIT_BYTES.max((partitions * leaves) as u64 * PIECE_BYTES).min(most)
@@ -104,7 +105,7 @@ impl PartitionedFiles {
         self.partitions() <= BEGUN_FILES
     }
 
-    /// Begins to divide the rows that wait.
+    /// Starts splitting the buffered rows.
     fn begin_split(&mut self) {
         let splitter = self.splitter.clone();
         let (batches, encoders) = (std::mem::take(&mut self.unsplit), self.context.encoders.clone());
@@ -114,7 +115,7 @@ impl PartitionedFiles {
         self.splitting.push_back(Split { parts, account });
     }
 
-    /// Hands rows to their partitions until no more than `rest` splits are under way.
+    /// Passes split rows to their partitions until at most `rest` splits are in flight.
     async fn deal_out(
         &mut self,
         rest: usize,
@@ -146,7 +147,7 @@ impl PartitionedFiles {
         Ok(())
     }
 
-    /// Gives up the file of a partition, if it has one, which must not have begun.
+    /// Moves a partition to the spill and discards its file, if it has one. The file must not have been started.
     fn move_to_spill(&mut self, partition: &PartitionKey) {
         for rows in self.open.remove(partition).into_iter().flat_map(|file| file.into_rows()) {
             self.spill.push(partition.clone(), PartitionRows::Batch(rows));
@@ -170,8 +171,8 @@ impl PartitionedFiles {
         Ok(())
     }
 
-    /// Frees what the largest files hold while all files of the process hold too much. This writer keeps its least share:
-    /// for the sake of others its files would become ever smaller.
+    /// Frees the memory of the largest files while the process as a whole is over its limit. This writer keeps its minimum
+    /// share; otherwise other writers would force its files to become ever smaller.
     async fn free_memory(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
         let encoders = self.context.encoders.clone();
         if !encoders.memory().is_exceeded() {
@@ -185,7 +186,7 @@ impl PartitionedFiles {
                 to_spill += file.held();
             }
         }
-        // All that can be spilled counts as one holder, which is no partition.
+        // All spillable rows count as one holder, without a partition.
         holders.push((to_spill, None));
         holders.sort_unstable_by_key(|(held, _)| *held);
         let mut held: u64 = holders.iter().map(|(held, _)| held).sum();
@@ -202,7 +203,7 @@ impl PartitionedFiles {
         Ok(())
     }
 
-    /// Frees the memory of a partition's file: by a row group where that helps, else by finishing it.
+    /// Frees the memory of a partition's file: by writing a row group if that helps, otherwise by finishing the file.
     async fn flush(&mut self, partition: &PartitionKey, written: &mut Vec<WrittenFile>) -> Result<()> {
         let Some(file) = self.open.get_mut(partition) else { return Ok(()) };
         if !file.holds_mostly_rows() || file.flush().await? {
@@ -211,7 +212,7 @@ impl PartitionedFiles {
         Ok(())
     }
 
-    /// Moves the rows of all partitions whose files have not begun to the disk. Without room there the load goes on, with
+    /// Spills the rows of all partitions without a started file to disk. If there is no disk space, the load continues with
     /// smaller files.
     async fn spill_unbegun(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
         let unbegun = self.open.iter().filter(|(_, file)| file.begun_at().is_none());
@@ -228,7 +229,7 @@ impl PartitionedFiles {
         self.finish_spilled(names, written).await
     }
 
-    /// Writes and finishes the files of the spilled partitions, one after the other.
+    /// Writes and finishes the files of the spilled partitions, one at a time.
     async fn finish_spilled(&mut self, names: &mut FileNames, written: &mut Vec<WrittenFile>) -> Result<()> {
         let mut spilled = self.spill.drain();
         while let Some(Drained { partition, batches, is_last }) = spilled.try_next().await? {
@@ -238,7 +239,7 @@ impl PartitionedFiles {
             if is_last {
                 self.finish_file(&partition, written).await?;
             }
-            // Rows from the disk must not come faster than files give their memory back.
+            // Do not read spilled rows faster than files release their memory.
             while self.context.encoders.memory().is_exceeded() && self.finishing.len() > 1 {
                 self.finished(self.finishing.len() - 1, written).await?;
             }
@@ -246,7 +247,7 @@ impl PartitionedFiles {
         Ok(())
     }
 
-    /// Finishes the files that were begun first: in sorted input their partitions are over.
+    /// Finishes the files that were started first. With sorted input, their partitions are complete.
     async fn limit_begun(&mut self, written: &mut Vec<WrittenFile>) -> Result<()> {
         let mut begun: Vec<_> =
             self.open.iter().filter_map(|(key, file)| Some((file.begun_at()?, key.clone()))).collect();
@@ -291,7 +292,7 @@ impl PartitionedFiles {
         self.finished(0, written).await
     }
 
-    /// Gives the open files up. Those that were being finished come into `written`, to be deleted.
+    /// Abandons the open files. Files that were being finished are added to `written`, so that they can be deleted.
     pub(super) async fn abandon(&mut self, written: &mut Vec<WrittenFile>) {
         self.open.clear();
         self.spill.clear();

@@ -4,8 +4,8 @@ use std::hash::{Hash, Hasher};
 
 use iceberg::spec::{Literal, PrimitiveLiteral, Struct};
 
-/// The values of a partition, compared as the Iceberg specification says: all NaNs are one partition, but 0.0 and -0.0 are two.
-/// Engines read an identity column from the partition, so a shared one would change the sign of some values.
+/// The values of a partition, compared as the Iceberg specification requires: all NaNs are one partition, but 0.0 and -0.0 are
+/// two. Engines read an identity column from the partition value, so sharing a partition would change the sign of some values.
 #[derive(Debug, Clone)]
 pub(super) struct PartitionKey(pub(super) Struct);
 

@@ -1,8 +1,9 @@
-//! The partition of each row, by the transforms of the Iceberg specification.
+//! Computes the partition of each row, using the transforms of the Iceberg specification.
 //!
-//! Comes in: rows as a table stores them. Goes out: the values of their partitions, and the partition of each. Times are cut down to
-//! whole days and hours (before 1970 too), numbers to multiples of the width, text to characters and binary values to
-//! bytes. Fails on a number whose partition would lie beyond its type, which no engine could read.
+//! Takes rows in their storage types. Returns the distinct partition values and the partition of each row. Times are rounded
+//! down to whole days or hours (also before 1970), and numbers to multiples of the width. Strings are truncated by characters
+//! and binary values by bytes. Fails for a number whose partition value is out of range for its type, because no engine could
+//! read it.
 
 use std::sync::Arc;
 
@@ -33,15 +34,15 @@ pub(super) struct PartitionValues {
     fields: Vec<TransformedField>,
 }
 
-/// A field of a partitioning or of a sort order: a transform of a column, or of a field within one.
+/// A partition or sort field: a transform of a column or of a nested field.
 pub(crate) struct TransformedField {
-    /// The place of its column, and of fields in it, down to the one that it is made of.
+    /// The index of its column, followed by the indexes of the nested fields down to the source field.
     path: Vec<usize>,
     name: String,
     transform: Transform,
-    /// UUIDs are stored as other binary values of their length are.
+    /// Needed because UUIDs are stored like any other binary value of their length.
     is_uuid: bool,
-    /// What does it where the library is right.
+    /// The library's implementation, used in the cases where it is correct.
     function: BoxedTransformFunction,
 }
 
@@ -54,10 +55,10 @@ impl PartitionValues {
         Ok(Self { fields: fields.collect::<Result<_>>()? })
     }
 
-    /// The partitions that rows have, and for each row the place of its own among them, batch by batch.
+    /// Returns the distinct partitions of the rows and, for each batch, each row's index into them.
     ///
     /// # Errors
-    /// Bad data, for a number that has no partition.
+    /// Bad data, for a number whose partition value is out of range.
     pub(super) fn of(&self, batches: &[RecordBatch]) -> Result<(Vec<Struct>, Vec<Vec<u32>>)> {
         let mut places: HashMap<Box<[u8]>, u32, foldhash::fast::RandomState> = HashMap::default();
         let (mut partitions, mut part_of): (Vec<Struct>, _) = (Vec::new(), Vec::new());
@@ -87,7 +88,7 @@ impl PartitionValues {
     }
 }
 
-/// A field of a struct or, at any depth, of the structs in it.
+/// Finds a field by id in a struct, at any depth of nested structs.
 fn find<'a>(fields: &'a StructType, id: i32, path: &mut Vec<usize>) -> Option<&'a NestedFieldRef> {
     fields.fields().iter().enumerate().find_map(|(place, field)| {
         path.push(place);
@@ -122,19 +123,19 @@ impl TransformedField {
         })
     }
 
-    /// The place of the table's column that it is made of.
+    /// The index of the source column in the table.
     pub(crate) fn column(&self) -> usize {
         self.path[0]
     }
 
-    /// Its values, from that column as it is stored.
+    /// Computes the field's values from the source column in its storage type.
     pub(crate) fn of(&self, column: &ArrayRef) -> Result<ArrayRef> {
         let other = || Error::internal(format!("the rows are missing column '{}'", self.name));
         let mut source = column.clone();
         for place in &self.path[1..] {
             let parent = source.as_struct_opt().ok_or_else(other)?;
             let field = parent.columns().get(*place).ok_or_else(other)?;
-            // A struct that is NULL may hold anything.
+            // The fields of a NULL struct may have arbitrary values.
             source = nullif(field, &is_null(parent)?)?;
         }
         self.values(&source)
@@ -168,7 +169,7 @@ impl TransformedField {
             }
             (Transform::Truncate(width), DataType::Decimal128(precision, scale)) => {
                 let width = i128::from(width);
-                // As many bytes as manifests have for this precision.
+                // The number of bytes that manifests use for this precision.
                 let bytes = Type::decimal_required_bytes(u32::from(*precision))?;
                 let least = i128::MIN >> (128 - 8 * bytes);
                 let values = self.truncated::<Decimal128Type>(column, |value| {
@@ -205,7 +206,7 @@ impl TransformedField {
         })
     }
 
-    /// The value of a partition.
+    /// The partition value for one row.
     fn literal(&self, values: &ArrayRef, row: usize) -> Result<Option<Literal>> {
         if values.is_null(row) || values.data_type().is_null() {
             return Ok(None);
@@ -294,7 +295,7 @@ mod tests {
         let error = least(PrimitiveType::Int, Arc::new(Int32Array::from(vec![i32::MIN])));
         assert!(error.contains("column 'c': -2147483648 has no partition"), "{error}");
         least(PrimitiveType::Long, Arc::new(Int64Array::from(vec![i64::MIN])));
-        // A byte holds two digits, and no multiple of 10 below -128.
+        // A two-digit decimal is stored in one byte, which cannot hold a partition value below -128.
         let decimal = PrimitiveType::Decimal { precision: 2, scale: 1 };
         let tenths = Decimal128Array::from(vec![-99]).with_precision_and_scale(2, 1).unwrap();
         let expected = [(Some(Literal::Primitive(PrimitiveLiteral::Int128(-100))), 1)];

@@ -1,8 +1,8 @@
-//! Rows of partitions that have no data file yet: in memory, and on the worker's disk while memory is short.
+//! Buffers the rows of partitions that have no data file yet, in memory or, under memory pressure, on the worker's disk.
 //!
-//! Where input jumps between many partitions, memory holds few rows of each. Written then, they would make tiny files.
-//! Here they wait until the writer ends. Comes in: rows by partition. Goes out: the same rows, one partition after the other,
-//! each in the order in which they came. The spill file has no name, so it does not outlive the process.
+//! If the input alternates between many partitions, memory holds only a few rows of each, and writing them immediately would
+//! produce tiny files. Instead they wait here until the writer finishes. Takes rows by partition, and returns them one
+//! partition at a time, each in arrival order. The spill file has no name, so it does not outlive the process.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -31,7 +31,7 @@ use super::table_writer::WriteContext;
 use crate::health::on_disk;
 use crate::messages::owned;
 
-/// Rows of about so many bytes are written or read together, so that reading them back takes little memory.
+/// Rows are written and read in runs of about this size, so that reading them back needs little memory.
 const RUN_BYTES: usize = 1 << 20;
 const MAX_MERGED_RUNS: usize = 4;
 
@@ -42,7 +42,7 @@ pub(super) struct Spill {
     partitions: HashMap<PartitionKey, Partition>,
 }
 
-/// Its first rows are on disk, the later ones in memory.
+/// A partition's earlier rows are on disk, and its later rows in memory.
 struct Partition {
     pieces: Vec<Piece>,
     account: Account,
@@ -50,7 +50,7 @@ struct Partition {
 
 #[derive(Clone)]
 enum Piece {
-    /// Packed rows as they are, a batch as an Arrow IPC stream.
+    /// Packed rows are stored verbatim, and a batch as an Arrow IPC stream.
     OnDisk {
         file: Arc<SpillFile>,
         range: Range<u64>,
@@ -83,7 +83,7 @@ impl Spill {
         self.partitions.values().map(|partition| partition.account.held()).sum()
     }
 
-    /// Takes the next rows of a partition. They stay in memory until [`Spill::write_out`].
+    /// Appends rows to a partition. They stay in memory until [`Spill::write_out`].
     pub(super) fn push(&mut self, partition: PartitionKey, rows: PartitionRows) {
         let new = || Partition { pieces: Vec::new(), account: self.context.encoders.memory().account() };
         let partition = self.partitions.entry(partition).or_insert_with(new);
@@ -94,7 +94,7 @@ impl Spill {
     /// Moves all rows from memory to disk.
     ///
     /// # Errors
-    /// The folder cannot be written. No row is lost then: what is not on disk is still in memory.
+    /// The directory cannot be written. No rows are lost: those that are not on disk remain in memory.
     pub(super) async fn write_out(&mut self) -> Result<()> {
         let folder = &self.context.spill_folder;
         let file = match &self.file {
@@ -109,7 +109,7 @@ impl Spill {
         stream::iter(writes).buffer_unordered(MAX_MERGED_RUNS).try_collect().await
     }
 
-    /// Gives all rows back and is empty afterwards. The file goes when the stream is dropped.
+    /// Returns all rows and leaves the spill empty. The file is deleted when the stream is dropped.
     pub(super) fn drain(&mut self) -> BoxStream<'static, Result<Drained>> {
         let (context, packer) = (self.context.clone(), self.packer.clone());
         let partitions = std::mem::take(&mut self.partitions);
@@ -161,7 +161,7 @@ impl Piece {
     }
 }
 
-/// The pieces of a run are all packed or all batches. It ends with the one that reaches [`RUN_BYTES`].
+/// Groups pieces into runs that are either all packed or all batches. A run ends with the piece that reaches [`RUN_BYTES`].
 fn runs(pieces: &[Piece]) -> impl Iterator<Item = &[Piece]> {
     pieces.chunk_by(|one, next| one.is_packed() == next.is_packed()).flat_map(|alike| {
         let mut bytes = 0;
@@ -172,7 +172,7 @@ fn runs(pieces: &[Piece]) -> impl Iterator<Item = &[Piece]> {
     })
 }
 
-/// The rows of a run: its packed ones together, and its batches. Blocks.
+/// Returns a run's packed rows, concatenated, and its batches. Blocking.
 fn gather(run: &[Piece]) -> Result<(Vec<u8>, Vec<RecordBatch>), ArrowError> {
     let (mut packed, mut batches) = (Vec::new(), Vec::new());
     for piece in run {
@@ -190,7 +190,7 @@ fn gather(run: &[Piece]) -> Result<(Vec<u8>, Vec<RecordBatch>), ArrowError> {
     Ok((packed, batches))
 }
 
-/// Makes a run one piece on disk. Blocks.
+/// Writes a run to disk as one piece. Blocking.
 fn write(run: &[Piece], file: &Arc<SpillFile>) -> Result<Piece, ArrowError> {
     let (mut bytes, batches) = gather(run)?;
     if let Some(first) = batches.first() {
@@ -202,7 +202,7 @@ fn write(run: &[Piece], file: &Arc<SpillFile>) -> Result<Piece, ArrowError> {
     Ok(Piece::OnDisk { file: file.clone(), range: file.append(&bytes)?, is_packed: batches.is_empty() })
 }
 
-/// The batches of a run. Blocks.
+/// Reads the batches of a run. Blocking.
 fn read(run: &[Piece], packer: &Packer) -> Result<Vec<RecordBatch>, ArrowError> {
     let (packed, batches) = gather(run)?;
     Ok(if packed.is_empty() { batches } else { vec![packer.unpack(&packed).map_err(external)?] })
@@ -212,9 +212,9 @@ fn external(error: Error) -> ArrowError {
     ArrowError::ExternalError(error.into())
 }
 
-/// All of it blocks.
+/// All methods block.
 struct SpillFile {
-    /// Until it is dropped.
+    /// Present until drop.
     file: Option<File>,
     size: Mutex<Account>,
 }
@@ -229,7 +229,7 @@ impl SpillFile {
         self.file.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Says where the bytes are.
+    /// Returns the range at which the bytes were written.
     fn append(&self, bytes: &[u8]) -> io::Result<Range<u64>> {
         let start = self.size.lock().add(bytes.len());
         self.file()?.write_all_at(bytes, start)?;
@@ -244,7 +244,7 @@ impl SpillFile {
 }
 
 impl Drop for SpillFile {
-    /// Closing it frees its space, which takes a while.
+    /// Closing the file frees its space, which can be slow.
     fn drop(&mut self) {
         if let (Some(file), Ok(runtime)) = (self.file.take(), Handle::try_current()) {
             runtime.spawn_blocking(move || drop(file));

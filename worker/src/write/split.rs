@@ -1,6 +1,7 @@
-//! Divides rows by partition. CPU work.
+//! Splits rows by partition. CPU-bound.
 //!
-//! An array has a fixed cost, however few values it holds. So if many partitions get only a few rows each, these rows are packed.
+//! An array has a fixed cost, however few values it holds. So if many partitions get only a few rows each, those rows are
+//! packed.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use super::partition_key::PartitionKey;
 use super::partition_values::PartitionValues;
 use super::table_writer::WriteContext;
 
-/// Rows are few if they have less than this for each column.
+/// A partition has few rows if it gets fewer bytes than this per column.
 pub(super) const FEW_BYTES: usize = 512;
 
 /// Some rows of one partition.
@@ -52,8 +53,8 @@ impl Splitter {
         })
     }
 
-    /// The rows of each partition, in their order and in the types that the table stores. Nothing is packed unless more than
-    /// `many` partitions get few.
+    /// Returns the rows of each partition, in input order and in their storage types. Rows are packed only if more than `many`
+    /// partitions get few rows.
     ///
     /// # Errors
     /// Bad data, for a value that cannot be stored or has no partition.
@@ -80,7 +81,7 @@ impl Splitter {
         Ok(partitions.into_iter().zip(rows).collect())
     }
 
-    /// For each partition, as if all rows were equally large.
+    /// Whether each partition gets few rows, assuming that all rows have the same size.
     fn gets_few(&self, batches: &[RecordBatch], part_of: &[Vec<u32>], partitions: usize) -> Vec<bool> {
         let mut rows = vec![0; partitions];
         part_of.iter().flatten().for_each(|part| rows[*part as usize] += 1);
@@ -100,7 +101,7 @@ impl Splitter {
         if large.is_empty() {
             return Ok(self.packer.deal(batches, part_of, gets_few.len())?.into_iter().map(packed).collect());
         }
-        // First the large partitions from all others, which are the last part.
+        // First separate the large partitions. All other rows go to one last group.
         let mut places = vec![large.len() as u32; gets_few.len()];
         (0..).zip(&large).for_each(|(place, part)| places[*part] = place);
         let place_of = |parts: &Vec<u32>| parts.iter().map(|part| places[*part as usize]).collect();

@@ -1,5 +1,5 @@
-//! The statistics of a data file: from the footer of the Parquet file that was just written, and the
-//! NaNs that were counted on the way in (Parquet does not).
+//! Computes the statistics of a data file from the footer of the Parquet file just written, and from NaN counts collected
+//! during writing, which Parquet does not record.
 
 use std::collections::HashMap;
 
@@ -19,15 +19,15 @@ use stevedore_iceberg::row_lineage::is_reserved;
 use stevedore_types::schema::FIELD_ID;
 use stevedore_types::{Error, Result};
 
-/// Columns with statistics beyond their size, as Iceberg's own default has it: a row of manifests with
-/// thousands of columns would cost more to plan than it saves.
+/// The number of columns that get statistics other than their size, as in Iceberg's default. Manifest entries with thousands of
+/// columns would cost more in planning than they save.
 const COLUMNS_WITH_STATISTICS: usize = 100;
-/// Characters (or bytes) of a bound.
+/// The maximum length of a bound, in characters or bytes.
 const BOUND_LENGTH: usize = 16;
 /// A data file's JSON must fit into one chunk of a report.
 const JSON_BYTES: usize = 40 << 10;
 
-/// NaNs by field id.
+/// NaN counts by field id.
 #[derive(Debug, Default)]
 pub(super) struct NanCounts(HashMap<i32, u64>);
 
@@ -40,7 +40,7 @@ impl NanCounts {
         }
     }
 
-    /// Adds those of a chunk; below lists they are not counted.
+    /// Adds the NaN count of a column chunk. Values inside lists are not counted.
     pub(super) fn add_chunk(&mut self, column: &ColumnDescriptor, nans: u64) {
         let floats = matches!(column.physical_type(), PhysicalType::FLOAT | PhysicalType::DOUBLE);
         let info = column.self_type().get_basic_info();
@@ -70,7 +70,8 @@ fn field_id(field: &FieldRef) -> Option<i32> {
     field.metadata().get(FIELD_ID).and_then(|id| id.parse().ok())
 }
 
-/// Counts the NaNs in the fields of a tuple; lists and maps have no statistics. `above` says where a tuple around it is NULL.
+/// Counts the NaNs in the fields of a tuple. Lists and maps have no statistics. `above` marks the rows in which an enclosing
+/// tuple is NULL.
 pub(super) fn count_nans(
     field: &FieldRef,
     array: &ArrayRef,
@@ -103,7 +104,7 @@ fn nans_of<T: ArrowPrimitiveType>(
     nulls.map_or(nans.count_set_bits(), |nulls| (&nans & nulls.inner()).count_set_bits()) as u64
 }
 
-/// What is known of a file that was written.
+/// The metadata of a written file.
 pub(super) struct Finished<'a> {
     pub(super) location: &'a str,
     pub(super) bytes: u64,
@@ -113,7 +114,7 @@ pub(super) struct Finished<'a> {
     pub(super) spec_id: i32,
 }
 
-/// The data file as JSON, small enough for a report: bounds of the last columns give way if need be.
+/// Serializes the data file as JSON that is small enough for a report. If necessary, the bounds of the last columns are dropped.
 pub(super) fn data_file_json(
     file: &Finished<'_>,
     schema: &Schema,
@@ -135,7 +136,8 @@ fn data_file(file: &Finished<'_>, schema: &Schema, columns: usize) -> Result<Dat
     let mut values: HashMap<i32, u64> = HashMap::new();
     let mut nulls: HashMap<i32, u64> = HashMap::new();
     let mut bounds = Bounds::default();
-    // Sizes have no use without the rest, and are what is left when there are thousands of columns.
+    // Limit the sizes too: they are useless without the other statistics, and with thousands of columns they are all that
+    // remains.
     for group in file.metadata.row_groups() {
         for chunk in group.columns().iter().take(columns) {
             let descriptor = chunk.column_descr();
@@ -180,8 +182,7 @@ fn data_file(file: &Finished<'_>, schema: &Schema, columns: usize) -> Result<Dat
     builder.build().map_err(|e| Error::internal(format!("building a data file: {e}")))
 }
 
-/// Bounds over row groups. A column loses its bounds for good when one row group has values and no bound
-/// for them.
+/// Bounds across row groups. A column permanently loses its bounds if any row group has values but no bound for them.
 #[derive(Default)]
 struct Bounds {
     lower: HashMap<i32, Datum>,
@@ -200,7 +201,7 @@ impl Bounds {
         if min.is_none() && max.is_none() {
             let nulls = statistics.and_then(Statistics::null_count_opt);
             let only_nulls = nulls.is_some_and(|nulls| i64::try_from(nulls) == Ok(chunk.num_values()));
-            // Bounds leave out NULLs and NaNs, and Parquet does too.
+            // Bounds exclude NULLs and NaNs, as in Parquet.
             if only_nulls || matches!(ty, PrimitiveType::Float | PrimitiveType::Double) {
                 return;
             }
@@ -261,16 +262,16 @@ fn upper_bound(ty: &PrimitiveType, bytes: &[u8]) -> Option<Datum> {
     }
 }
 
-/// The first characters of a text.
+/// The first characters of a string.
 fn prefix(text: &str) -> &str {
     text.char_indices().nth(BOUND_LENGTH).map_or(text, |(end, _)| &text[..end])
 }
 
-/// The smallest text of at most this many characters that is greater than every text with this prefix.
+/// The smallest string of at most this length that is greater than every string with this prefix.
 fn next_text(prefix: &str) -> Option<String> {
     let mut chars: Vec<char> = prefix.chars().collect();
     while let Some(last) = chars.pop() {
-        // Surrogates are no characters: step over them.
+        // Skip the surrogates, which are not valid characters.
         let next = if last == '\u{D7FF}' { Some('\u{E000}') } else { char::from_u32(last as u32 + 1) };
         if let Some(next) = next {
             chars.push(next);
@@ -280,8 +281,8 @@ fn next_text(prefix: &str) -> Option<String> {
     None
 }
 
-/// Parquet's plain bytes of a fixed-width value as a datum. Decimals are little-endian integers in
-/// Parquet's narrow types and big-endian bytes in its wide one; Iceberg wants big-endian.
+/// Converts Parquet's plain encoding of a fixed-width value to a datum. Parquet stores decimals as little-endian integers in
+/// its narrow types and as big-endian bytes in its wide type; Iceberg requires big-endian.
 fn exact(ty: &PrimitiveType, bytes: &[u8]) -> Option<Datum> {
     match ty {
         PrimitiveType::Decimal { precision, .. } => {

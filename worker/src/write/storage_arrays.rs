@@ -1,6 +1,6 @@
-//! Arrays as SQL sees them → arrays as files hold them: TINYINT → int, BIGINT UNSIGNED →
-//! decimal(20,0), VECTOR(n) → list of float, the inner fields named and numbered as Iceberg wants. VARCHAR → uuid and
-//! time, BINARY → fixed, which columns of other engines have.
+//! Converts arrays from SQL types to storage types: TINYINT → int, BIGINT UNSIGNED → decimal(20,0), VECTOR(n) → list of float,
+//! with inner fields named and numbered as Iceberg requires. For columns created by other engines, also VARCHAR → uuid or time,
+//! and BINARY → fixed.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use iceberg::spec::Schema;
 use stevedore_types::{Error, Result};
 use uuid::Uuid;
 
-/// The storage types of columns which hold less than their SQL types, by place: those that other engines have made.
-/// Empty where there are none.
+/// By column index, the storage types that are narrower than their SQL types. Only columns created by other engines have them.
+/// Empty if there are none.
 ///
 /// # Errors
 /// Unsupported, for a table that cannot be written.
@@ -48,7 +48,7 @@ pub(crate) fn to_storage(array: &ArrayRef, target: &DataType) -> Result<ArrayRef
         (DataType::Timestamp(unit, Some(_)), DataType::Timestamp(to, Some(zone)))
             if unit == to && *to == TimeUnit::Microsecond =>
         {
-            // Both are UTC instants under two names of UTC: only the type changes.
+            // Both are UTC instants, with different names for UTC, so only the type changes.
             Ok(Arc::new(
                 array.as_primitive::<TimestampMicrosecondType>().clone().with_timezone(zone.as_ref()),
             ))
@@ -111,7 +111,7 @@ fn of_width(bytes: &[u8], width: i32) -> Result<&[u8]> {
     Err(Error::bad_data(format!("a value has {bytes} bytes; the column holds values of {width} bytes")))
 }
 
-/// Values of one length.
+/// Builds an array of fixed-length values.
 fn fixed<T: AsRef<[u8]>>(
     values: impl Iterator<Item = Result<Option<T>>>,
     rows: usize,
@@ -148,7 +148,7 @@ fn map(map: &MapArray, entries: &FieldRef, sorted: bool) -> Result<ArrayRef> {
     Ok(Arc::new(map.map_err(|e| misfit(&e))?))
 }
 
-/// A vector's elements are never NULL, but a NULL vector still has slots for them in Arrow: they go.
+/// A vector's elements are never NULL, but in Arrow a NULL vector still has slots for them. Those slots are removed.
 fn vector(list: &FixedSizeListArray, item: &FieldRef) -> Result<ArrayRef> {
     let width = list.value_length() as usize;
     let (values, lengths): (ArrayRef, Vec<usize>) = match list.nulls() {
@@ -224,7 +224,7 @@ mod tests {
         let values = Arc::new(Float32Array::from(vec![1.0, 2.0, 9.0, 9.0, 3.0, 4.0]));
         let nulls = NullBuffer::from(vec![true, false, true]);
         let vectors: ArrayRef = Arc::new(FixedSizeListArray::new(item.clone(), 2, values, Some(nulls)));
-        // A slice too, whose values do not start at the first.
+        // Also test a sliced array, whose values start at an offset.
         for (array, expected) in [
             (vectors.clone(), vec![Some(vec![1.0, 2.0]), None, Some(vec![3.0, 4.0])]),
             (vectors.slice(1, 2), vec![None, Some(vec![3.0, 4.0])]),

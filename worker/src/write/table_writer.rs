@@ -1,4 +1,4 @@
-//! The files of one slice for one table: opens, fills and finishes them.
+//! Opens, fills and finishes the data files that one slice writes for one table.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,62 +22,61 @@ use super::parquet_schema::parquet_schema;
 use super::partition::PartitionedFiles;
 use super::{BatchSink, Encoders, FileNames, WrittenFile, upload};
 
-/// Small enough that most of a file is written while the rest is still encoded.
+/// Small enough that most of a file is written while the rest is still being encoded.
 const ROW_GROUP_ROWS: usize = 512 << 10;
 const ROW_GROUP_BYTES: usize = 128 << 20;
 const TARGET_FILE_BYTES: usize = 256 << 20;
-/// Rows and bytes (in memory) of a chunk: enough that handing it to threads costs nothing beside
+/// The size of a chunk in rows and in memory bytes. It is large enough that handing it to the threads is cheap compared with
 /// encoding it.
 const CHUNK_ROWS: usize = 16 << 10;
 const CHUNK_BYTES: usize = 2 << 20;
-/// By how much they are larger for many partitions, of whose files only so many may have begun, and for wide tables, whose
-/// dictionaries leave the CPU's caches from one chunk to the next.
+/// The chunk size multiplier for two cases: many partitions, because only a limited number of files may be started, and wide
+/// tables, whose dictionaries leave the CPU caches between chunks.
 const LARGE_CHUNKS: usize = 4;
 const WIDE_COLUMNS: usize = 100;
-/// By how much row groups are smaller where many files are open at a time, one for each partition.
+/// The divisor for the row group size when many files are open at once, one per partition.
 const PARTITIONED: usize = 8;
 
-/// The table to write for.
+/// The table to write to.
 #[derive(Debug, Clone)]
 pub struct WriteTarget {
-    /// The table's schema.
     pub schema: Schema,
-    /// Its default partition spec.
+    /// The table's default partition spec.
     pub spec: PartitionSpec,
-    /// The data folder as an absolute URI, without a trailing slash.
+    /// The data directory as an absolute URI, without a trailing slash.
     pub data_location: String,
-    /// The store that holds it.
+    /// The store that contains the data directory.
     pub store: Arc<dyn ObjectStore>,
-    /// The data folder within the store.
+    /// The data directory's path within the store.
     pub folder: Path,
-    /// Bytes at which a file is finished and the next one begun; 0: the default.
+    /// The size at which a file is finished and the next one started; 0 means the default.
     pub target_file_bytes: u64,
-    /// Plain and dictionary encoding only, which every reader knows.
+    /// Use only plain and dictionary encoding, which every reader supports.
     pub compatible_encodings: bool,
-    /// Parquet columns that could be copied are encoded again where they would be more than a third larger.
+    /// Re-encode copyable Parquet columns if the copy would be more than a third larger.
     pub recompress: bool,
-    /// Where rows of partitions wait that the memory does not hold.
+    /// The directory for partitioned rows that do not fit in memory.
     pub spill_folder: PathBuf,
 }
 
-/// A file's rows are encoded once they reach one of these.
+/// A file's buffered rows are encoded once they reach either limit.
 #[derive(Clone, Copy)]
 pub(super) struct ChunkSize {
     pub(super) rows: usize,
     pub(super) bytes: usize,
 }
 
-/// What all files of a writer share.
+/// State shared by all files of a writer.
 pub(super) struct WriteContext {
     pub(super) schema: SchemaRef,
     pub(super) spec: PartitionSpecRef,
     pub(super) partition_type: StructType,
     pub(super) file_layout: Arc<FileLayout>,
-    /// Where row groups can be taken as they are stored.
+    /// Set if encoded row groups can be accepted.
     pub(super) layout: Option<Arc<ParquetLayout>>,
     pub(super) data_location: String,
     pub(super) store: Arc<dyn ObjectStore>,
-    /// The store is this machine's file system.
+    /// Whether the store is the local file system.
     pub(super) local: bool,
     pub(super) part_buffers: BufferPool,
     pub(super) folder: Path,
@@ -86,7 +85,7 @@ pub(super) struct WriteContext {
     pub(super) target_file_bytes: usize,
     pub(super) row_group_rows: usize,
     pub(super) row_group_bytes: usize,
-    /// Chunks of a file that are encoded at a time.
+    /// The number of a file's chunks that are encoded concurrently.
     pub(super) chunks_encoded: usize,
 }
 
@@ -138,13 +137,13 @@ impl WriteContext {
         ChunkSize { rows: times * CHUNK_ROWS, bytes: (times * CHUNK_BYTES).min(self.target_file_bytes) }
     }
 
-    /// How many column chunks a row group has.
+    /// The number of column chunks in a row group.
     pub(super) fn leaves(&self) -> usize {
         self.file_layout.parquet_schema().num_columns()
     }
 }
 
-/// A [`BatchSink`] that writes files of its own.
+/// A [`BatchSink`] that writes data files.
 pub struct TableWriter {
     context: Arc<WriteContext>,
     names: FileNames,
@@ -157,7 +156,7 @@ enum Files {
     Partitioned(Box<PartitionedFiles>),
 }
 
-/// One file at a time; a full one becomes durable while the next one is filled.
+/// Writes one file at a time. A full file is made durable while the next one is filled.
 #[derive(Default)]
 struct OneFile {
     open: Option<Box<FileWriter>>,
@@ -165,14 +164,14 @@ struct OneFile {
 }
 
 impl OneFile {
-    /// The file under way, begun if there is none.
+    /// Returns the current file, and starts one if there is none.
     fn open(&mut self, context: &Arc<WriteContext>, names: &mut FileNames) -> &mut FileWriter {
         self.open.get_or_insert_with(|| {
             Box::new(FileWriter::new(context.clone(), &names.next_name(), Struct::empty()))
         })
     }
 
-    /// Begins to finish the file under way, once the one before is finished.
+    /// Starts finishing the current file, after the previous one has finished.
     async fn finish_open(&mut self, written: &mut Vec<WrittenFile>) -> Result<()> {
         self.finished(written).await?;
         if let Some(file) = self.open.take() {

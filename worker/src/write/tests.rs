@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
-//! Files as written, read back by Parquet's own reader and by Iceberg's data file JSON.
+//! Checks written files by reading them back with the Parquet library and parsing their Iceberg data file JSON.
 
 use std::sync::Arc;
 
@@ -262,7 +262,7 @@ fn array(ty: &SqlType, rows: usize, n: &mut Numbers) -> ArrayRef {
     }
 }
 
-/// The rows of a column as text: what a user would see is the same before and after.
+/// A column's values as strings. What a user sees must be the same before and after writing.
 fn texts(batches: &[RecordBatch], column: usize) -> Vec<String> {
     let options = FormatOptions::default().with_null("NULL");
     batches
@@ -275,7 +275,7 @@ fn texts(batches: &[RecordBatch], column: usize) -> Vec<String> {
         .collect()
 }
 
-/// Every value of every bounded column lies within the file's bounds, and counts are right.
+/// Checks that every value of every bounded column is within the file's bounds, and that the counts are correct.
 fn check_statistics(table: &Table, file: &DataFile, rows: &[RecordBatch]) {
     for field in table.iceberg.as_struct().fields() {
         let index = table.iceberg.as_struct().fields().iter().position(|f| f.id == field.id).unwrap();
@@ -336,7 +336,7 @@ async fn every_type_comes_back_as_it_went_in() {
     let table = Table::new(EVERY_TYPE);
     let mut numbers = Numbers(1);
     let whole = table.batch(3000, &mut numbers);
-    // Slices too: their buffers begin elsewhere than their rows.
+    // Also test sliced batches, whose rows start at an offset into their buffers.
     let batches = [whole.slice(0, 1000), whole.slice(1000, 1), whole.slice(1001, 1999)];
     let files = table.write(&batches, 0).await;
     assert_eq!(files.len(), 1);
@@ -427,7 +427,7 @@ async fn pages_of_large_chunks_stay_in_order_and_count_for_the_size_of_a_file() 
     let table = Table::new(&["VARCHAR"]);
     let mut numbers = Numbers(7);
     let mut text = || (0..100).map(|_| format!("{:x}", numbers.next())).collect::<Vec<_>>().join(" ");
-    // Chunks of one page and of several, so that a later one may be done first.
+    // Mix chunks of one page and of several, so that a later chunk may finish first.
     let batch = |n: usize| {
         let texts = StringArray::from_iter_values((0..1400 + n % 2 * 2000).map(|_| text()));
         RecordBatch::try_new(table.schema.to_arrow(), vec![Arc::new(texts)]).unwrap()
@@ -504,7 +504,7 @@ async fn row_groups_end_sooner_where_memory_is_short() {
         let mut writer = Table::writer_with(table.target(16 << 20), encoders.clone());
         for batch in &batches {
             writer.write(batch.clone()).await.unwrap();
-            // The rows that were taken, and what became of those before.
+            // The account covers the rows just accepted, and the encoded form of earlier ones.
             assert!(encoders.memory().held() >= batch.get_array_memory_size() as u64);
         }
         let files = writer.finish().await.unwrap();
@@ -515,7 +515,7 @@ async fn row_groups_end_sooner_where_memory_is_short() {
         assert!((least..=most).contains(&groups), "{groups} row groups");
         assert_eq!(whole(&table.read(&files[0]).await), whole(&batches));
     }
-    // Giving a file up gives its memory back.
+    // Abandoning a file releases its memory.
     let table = Table::new(&["BIGINT"]);
     let encoders = Encoders::new(crate::read::CpuPool::new(2).unwrap(), 1 << 30);
     let mut writer = Table::writer_with(table.target(0), encoders.clone());
@@ -525,7 +525,7 @@ async fn row_groups_end_sooner_where_memory_is_short() {
     assert_eq!(encoders.memory().held(), 0);
 }
 
-/// The first column, all of it.
+/// All values of the first column.
 fn whole(batches: &[RecordBatch]) -> Vec<Option<i64>> {
     batches
         .iter()

@@ -1,9 +1,8 @@
-//! The bytes of one file on their way to the object store.
+//! Uploads the bytes of one file to the object store.
 //!
-//! [`PartSink`] is written to by encoding threads; full parts cross a bounded channel to a task that
-//! uploads several at a time. A small file is one put. The file exists only after [`PartSink::complete`]
-//! and the task's answer: a sink that is dropped earlier aborts the upload. Parts of a local file are written by
-//! the thread that fills them.
+//! Encoding threads write to a [`PartSink`]. Full parts pass through a bounded channel to a task that uploads several
+//! concurrently. A small file is a single put. The file exists only after [`PartSink::complete`] and the task's successful
+//! result; dropping the sink earlier aborts the upload. For a local file, the thread that fills a part also writes it.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,14 +20,14 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::local_file::LocalFile;
 
-/// Bytes a part; all but the last have exactly this size, as some stores demand.
+/// The part size. All parts but the last have exactly this size, as some stores require.
 const PART_BYTES: usize = 8 << 20;
-/// The same for the local file system, which has no price for a request: small enough to be written while the
-/// CPU's caches hold it.
+/// The part size for the local file system, which has no cost per request. It is small enough to be written while it is still
+/// in the CPU caches.
 const LOCAL_PART_BYTES: usize = 256 << 10;
-/// Parts that wait for the upload.
+/// The number of parts that may wait for the upload.
 const WAITING_PARTS: usize = 2;
-/// Parts uploaded at a time.
+/// The number of parts uploaded concurrently.
 const PARTS_IN_FLIGHT: usize = 4;
 
 enum Piece {
@@ -36,8 +35,8 @@ enum Piece {
     Last(Bytes),
 }
 
-/// The sync end. Blocks its thread while the upload is behind: never write to it on a core thread,
-/// except for less than a part.
+/// The synchronous end of an upload. It blocks its thread while the upload is behind, so never write to it on a core thread,
+/// unless writing less than a part.
 pub(super) struct PartSink {
     buffer: PooledBuffer,
     part_bytes: usize,
@@ -51,7 +50,7 @@ enum Destination {
 }
 
 impl Destination {
-    /// Why it fails is the upload's answer.
+    /// On failure, the upload's result has the reason.
     fn send(&mut self, piece: Piece) -> io::Result<()> {
         let is_taken = match self {
             Self::Store(pieces) => pieces.blocking_send(piece).is_ok(),
@@ -64,7 +63,7 @@ impl Destination {
 }
 
 impl PartSink {
-    /// Sends the rest. Blocks like a write.
+    /// Sends the remaining bytes. Blocks like a write.
     pub(super) fn complete(&mut self) -> Result<()> {
         let rest = self.next_part();
         self.destination.send(Piece::Last(rest)).map_err(|e| Error::storage(e.to_string()))
@@ -92,16 +91,16 @@ impl io::Write for PartSink {
     }
 }
 
-/// The upload's answer.
+/// A handle to the upload's result.
 pub(super) struct Upload(JoinHandle<Result<()>>);
 
 impl Upload {
-    /// Waits until the file is durable, or says why it is not.
+    /// Waits until the file is durable, or returns the upload's error.
     pub(super) async fn finished(mut self) -> Result<()> {
         self.ended().await
     }
 
-    /// Why an upload whose sink is gone ended.
+    /// The error of an upload whose sink has been dropped.
     pub(super) async fn failure(&mut self) -> Option<Error> {
         self.ended().await.err()
     }
@@ -111,20 +110,19 @@ impl Upload {
     }
 }
 
-/// The buffers that the parts of a writer's files are gathered in; `local`: their store is this machine's
-/// file system.
+/// The buffer pool for the parts of a writer's files. `local` is set if the store is the local file system.
 pub(super) fn part_buffers(local: bool) -> BufferPool {
     let part_bytes = if local { LOCAL_PART_BYTES } else { PART_BYTES };
     BufferPool::new(part_bytes, WAITING_PARTS + PARTS_IN_FLIGHT)
 }
 
-/// What the upload of a file of which so much was written holds at most: the part that is gathered, those that wait
-/// and those under way; buffers are kept for the next parts.
+/// The maximum memory held by an upload after `written` bytes: the part being filled, the waiting parts and those in flight.
+/// Buffers are kept for later parts.
 pub(super) fn held_by(written: usize, part_bytes: usize) -> usize {
     written.min((1 + WAITING_PARTS + PARTS_IN_FLIGHT) * part_bytes)
 }
 
-/// Starts the upload of a file; `local`: the store is this machine's file system.
+/// Starts the upload of a file. `local` is set if the store is the local file system.
 pub(super) fn start(
     store: Arc<dyn ObjectStore>,
     path: Path,
@@ -148,15 +146,15 @@ pub(super) fn start(
 
 struct LocalUpload {
     target: PathBuf,
-    /// From the first part to the last.
+    /// Present from the first part to the last.
     file: Option<LocalFile>,
-    /// Until the file is durable or has failed.
+    /// Present until the file is durable or has failed.
     answer: Option<oneshot::Sender<Result<()>>>,
     runtime: Handle,
 }
 
 impl LocalUpload {
-    /// Says whether the piece was written.
+    /// Returns whether the piece was written.
     fn send(&mut self, piece: Piece) -> bool {
         let Some(answer) = self.answer.take() else { return false };
         let file = self.file.take().map_or_else(|| LocalFile::create(self.target.clone()), Ok);
@@ -167,7 +165,7 @@ impl LocalUpload {
         let is_written = written.is_ok();
         match written {
             Ok(Some(file)) => (self.file, self.answer) = (Some(file), Some(answer)),
-            // Another worker may have the room, or the right.
+            // Retryable, because another worker may have the disk space or the permission.
             ended => {
                 _ = answer.send(ended.map(drop).map_err(|e| Error::storage(e.to_string()).retryable(true)))
             }
@@ -196,7 +194,7 @@ async fn upload(store: &dyn ObjectStore, path: &Path, mut pieces: mpsc::Receiver
     let mut multipart = store.put_multipart(path).await?;
     let uploaded = upload_parts(multipart.as_mut(), first, &mut pieces).await;
     if uploaded.is_err() {
-        // The parts cost money until they are dropped; the error that counts is the first one.
+        // Abort, because uploaded parts cost money until they are deleted. The original error is the one to report.
         if let Err(error) = multipart.abort().await {
             tracing::debug!(%path, %error, "an unfinished upload was left behind");
         }

@@ -1,4 +1,4 @@
-//! Local files, which are read one way in the page cache and another on the disk.
+//! Local files, which are read differently depending on whether they are in the page cache.
 
 use std::fs::File;
 
@@ -16,7 +16,7 @@ fn files() -> [(FormatKind, Vec<u8>); 2] {
     [(FormatKind::Csv, lines), (FormatKind::Parquet, parquet_files::file(ROWS, 10_000))]
 }
 
-/// A store in a folder, and its only file.
+/// A store in a directory, and its only file.
 async fn stored(folder: &tempfile::TempDir, content: Vec<u8>) -> (Store, FileTask, File) {
     let root = folder.path().canonicalize().unwrap();
     let location = Location::parse(&format!("fs://{}/", root.display())).unwrap();

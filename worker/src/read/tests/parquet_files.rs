@@ -1,11 +1,11 @@
-//! Row groups larger than the budget, and rows that nobody wants.
+//! Row groups larger than the memory budget, and filtered rows.
 
 use arrow::array::BooleanArray;
 use stevedore_decode::parquet::PartBounds;
 
 use super::*;
 
-/// `b` is at least this; rows and row groups are counted.
+/// A filter for a minimum value of `b`, which also counts the rows that it sees.
 #[derive(Debug)]
 struct AtLeast(i64, AtomicUsize);
 
@@ -26,7 +26,7 @@ impl RowFilter for AtLeast {
     }
 }
 
-/// `a` counts rows, `b` is noise that rises from row group to row group.
+/// `a` is the row number. `b` is noise that increases from one row group to the next.
 pub(super) fn file(rows: i64, group: i64) -> Vec<u8> {
     let schema = Arc::new(Schema::new(vec![
         Field::new("a", DataType::Int64, true),
@@ -58,7 +58,7 @@ async fn a_row_group_larger_than_the_budget_is_read_as_it_is_decoded() {
     assert!(seen[0].row_numbers.iter().copied().eq(0..200_000));
     assert_eq!((seen[0].totals().rows, seen[0].totals().bytes), (200_000, content.len() as u64));
     assert_eq!(resources.memory.used(), 0);
-    // Damage behind the first windows is damage of the file.
+    // Corruption beyond the first windows is still the file's fault.
     let mut damaged = content;
     let middle = damaged.len() / 4;
     damaged[middle..middle + 5000].fill(0xFF);
@@ -74,7 +74,7 @@ async fn a_row_group_larger_than_the_budget_is_read_as_it_is_decoded() {
             _ => {}
         }
     }
-    // Plain numbers cannot be told from others; a page header can.
+    // Corruption is undetectable in plain-encoded numbers, but detectable in a page header.
     assert!(rows <= 200_000);
 }
 
@@ -86,7 +86,7 @@ async fn rows_that_do_not_pass_are_left_out_and_counted() {
     let b =
         OutputColumn { name: "b".into(), source: ColumnSource::Name("b".into()), ..spec.columns[0].clone() };
     spec.columns.push(b);
-    // Nine row groups cannot pass; of the last one a tenth does.
+    // Nine row groups cannot match, and a tenth of the last one does.
     let filter = Arc::new(AtLeast(9900, AtomicUsize::new(0)));
     let consumer = ReadOptions { filter: Some(filter.clone()), ..ReadOptions::default() };
     let mut events = read_files_for(vec![whole], store, Arc::new(spec), resources(64 << 20), consumer);
@@ -110,7 +110,7 @@ async fn rows_that_do_not_pass_are_left_out_and_counted() {
     assert_eq!(totals.unwrap().rows, 10_000);
 }
 
-/// A row group of 100,000 rows whose columns `a` and `b` count them, in pages of 2,000 rows.
+/// A row group of 100,000 rows in pages of 2,000. Columns `a` and `b` both contain the row number.
 fn paged() -> Vec<u8> {
     let schema = Arc::new(Schema::new(vec![
         Field::new("a", DataType::Int64, true),
@@ -129,7 +129,7 @@ fn paged() -> Vec<u8> {
     out
 }
 
-/// The values of `a` in rows of which `b` is at least `least`, the rows that the filter saw, and the file's rows.
+/// Returns the values of `a` where `b` is at least `least`, the number of rows that the filter saw, and the file's row count.
 async fn at_least(content: Vec<u8>, least: i64, columns: &[&str]) -> Result<(Vec<i64>, usize, u64)> {
     let store = Store::in_memory();
     let whole = put(&store, 0, "a.parquet", content).await;
@@ -170,12 +170,12 @@ async fn pages_that_cannot_match_are_not_read() {
     let clean = at_least(content.clone(), 99_900, &["a", "b"]).await.unwrap();
     // The filter sees the last page of fifty.
     assert!(clean == ((99_900..100_000).collect(), 2_000, 100_000));
-    // What became of the others nobody needs to know.
+    // Corruption in the other pages goes unnoticed.
     let first = content.windows(8).position(|bytes| bytes == 5_000i64.to_le_bytes()).unwrap();
     content[first..first + 200_000].fill(0xFF);
     assert!(at_least(content.clone(), 99_900, &["a", "b"]).await.unwrap() == clean);
     assert!(is_fault_of_file(&at_least(content.clone(), 1_000, &["a", "b"]).await.unwrap_err()));
-    // Where the filter looks at all columns, its statement drops the rows of the same page.
+    // If the filter uses all columns, dropping rows within a page is left to the statement.
     let last_page = ((98_000..100_000).collect(), 0, 100_000);
     assert!(at_least(content, 99_900, &["b", "b"]).await.unwrap() == last_page);
 }
@@ -190,7 +190,8 @@ async fn an_index_that_is_wrong_costs_no_rows() {
         let chunk = metadata.row_group(0).column(column);
         let start = chunk.offset_index_offset().unwrap() as usize;
         let index = start..start + chunk.offset_index_length().unwrap() as usize;
-        // The 48th page begins at row 94,001 instead of 94,000, and at another place; the index is cut off.
+        // Corrupt the index: the 48th page starts at row 94,001 instead of 94,000, or at another offset, or the index is
+        // truncated.
         let zigzag = |row: u64| {
             let (mut left, mut bytes) = (row << 1, Vec::new());
             while left >= 0x80 {
@@ -210,7 +211,7 @@ async fn an_index_that_is_wrong_costs_no_rows() {
         other[at - 4] ^= 1;
         for damaged in [moved, cut, other] {
             let (rows, seen, total) = at_least(damaged, 95_000, &["a", "b"]).await.unwrap();
-            // More than half of the rows that were looked at pass: the statement drops the others.
+            // More than half of the examined rows pass, so the statement drops the others.
             let passed: Vec<i64> = rows.into_iter().filter(|row| *row >= 95_000).collect();
             assert!(passed.into_iter().eq(95_000..100_000), "{column}");
             assert!(seen >= 6_000 && total == 100_000, "{seen} of {total}");

@@ -1,4 +1,4 @@
-//! JSON files that have no field of their table.
+//! JSON files that share no field with their table.
 
 use stevedore_types::file_format::MissingFieldAs;
 
@@ -32,7 +32,7 @@ async fn a_file_without_any_field_of_its_table_fails_alone() {
     for (n, (name, content, _)) in (0..).zip(&files) {
         tasks.push(put(&store, n, name, content.clone()).await);
     }
-    // Little memory: the second look must not wait for what the first one holds.
+    // With little memory, the second read must not wait for memory that the first holds.
     for memory in [64 << 20, 256 << 10] {
         let seen = read_all(tasks.clone(), &store, of_table(FormatKind::Ndjson), resources(memory)).await;
         for ((name, _, expected), seen) in files.iter().zip(&seen) {
@@ -45,7 +45,7 @@ async fn a_file_without_any_field_of_its_table_fails_alone() {
             }
         }
     }
-    // A part has none of them, and the file does.
+    // One part has none of the table's fields, but the file does.
     let late = tasks.pop().unwrap();
     let part = FileTask { range_start: 0, range_end: 100_000, ..late };
     let seen = read_all(vec![part], &store, of_table(FormatKind::Ndjson), resources(64 << 20)).await;

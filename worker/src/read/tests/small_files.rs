@@ -55,7 +55,7 @@ async fn one_that_becomes_large_is_read_all_the_same() {
     assert_eq!(rows, [10, 10, 10, 10, 100_000, 10, 10]);
 }
 
-/// The values of the first column, what each file held, and the files that were not joined.
+/// Returns the values of the first column, the totals of each file, and the files that were not joined.
 async fn read_joining(
     tasks: &[FileTask],
     store: Store,
@@ -121,7 +121,7 @@ async fn text_comes_joined_but_for_the_group_of_a_bad_file() {
     }
     let (rows, ends, alone) = read_joining(&tasks, store, FormatKind::Csv).await;
     assert!(rows.into_iter().eq(0..700));
-    // Groups begin small and double.
+    // Groups start small and double in size.
     assert!(alone.iter().copied().eq((0..7).chain(31..63).chain(95..100)), "{alone:?}");
     let totals = |(n, task): (usize, &FileTask)| {
         let rows = 7 + u64::from(n == BAD);

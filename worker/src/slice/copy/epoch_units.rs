@@ -1,7 +1,7 @@
-//! Decides the epoch unit of a column when its first numbers turn up, before any row with them is passed on.
+//! Decides a column's epoch unit when its first numbers appear, before any row that contains them is passed on.
 //!
-//! The unit comes from a sample that starts at the beginning of the current file, so all parts of a file agree, however
-//! it was split. Loads without such numbers read nothing twice.
+//! The unit comes from a sample that starts at the beginning of the current file, so all parts of a file agree however it was
+//! split. Loads without such numbers read nothing twice.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,13 +20,13 @@ use crate::read::{FileEvent, ReadOptions, read_files};
 
 /// Counted from the first batch that has a number.
 const SAMPLE_ROWS: usize = 8192;
-/// How far that batch is looked for.
+/// How many rows are searched for that batch.
 const MAX_SCANNED_ROWS: usize = 1 << 22;
 const SAMPLE_FILES: usize = 16;
 
 type Events = BoxStream<'static, (usize, Result<Ready>)>;
 
-/// The events of some files, in which each column has one unit.
+/// Reads some files, using a single epoch unit for each column.
 pub(super) fn read(input: &Input, files: Range<usize>, consumer: ReadOptions) -> Events {
     let events = input.read_by_columns(files.clone(), consumer);
     let reading = Reading { input: input.clone(), end: files.end, events, delivered: None };
@@ -37,7 +37,7 @@ struct Reading {
     input: Input,
     end: usize,
     events: Events,
-    /// The last file of which rows were passed on.
+    /// The last file whose rows were passed on.
     delivered: Option<usize>,
 }
 
@@ -60,15 +60,15 @@ impl Reading {
                     .hint("set EPOCH_UNIT in the file format");
                     return Some((index, Ok(Ready::Other(FileEvent::Failed(error)))));
                 }
-                // Decoded again, the rows with other units are rejected.
+                // Decode again, so that rows in other units are rejected.
                 Some(_) => self.events = self.input.read_by_columns(index..self.end, ReadOptions::default()),
             }
         }
     }
 }
 
-/// Decides the pending units by the files from this one on. Returns a column for which numbers of another unit have
-/// been accepted.
+/// Decides the pending units by sampling from `file` onwards. Returns a column for which numbers in another unit have already
+/// been accepted, if any.
 async fn decide(input: &Input, file: usize) -> Option<String> {
     let mut mixed = None;
     let pending: Vec<_> = input.transforms.as_ref()?.rules.pending_units().collect();
@@ -81,8 +81,8 @@ async fn decide(input: &Input, file: usize) -> Option<String> {
     mixed
 }
 
-/// Counts the units in the first rows of the column that has this unit. The count is empty if expressions compute
-/// the column, or the files cannot be read: the load itself reports that.
+/// Counts the units in the first rows of the column that `unit` belongs to. The counts are empty if an expression computes the
+/// column, or if the files cannot be read, which the load itself reports.
 async fn sample(input: &Input, file: usize, unit: &Arc<InferredUnit>) -> Arc<InferredUnit> {
     let (counts, spec) = (Arc::<InferredUnit>::default(), input.transform.spec());
     let has_unit =

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// NULLs, then milliseconds of 2024, then as many of January 1970, which look like seconds of 1997.
+/// NULLs, then millisecond timestamps from 2024, then as many from January 1970, which look like seconds in 1997.
 fn milliseconds(rows: usize) -> String {
     ["null", "1714557600000", "864000000"]
         .map(|at| format!("{{\"id\":1,\"at\":{at:13}}}\n").repeat(rows))

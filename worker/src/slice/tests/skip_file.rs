@@ -1,4 +1,4 @@
-//! ON_ERROR = skip_file and its kin: the same tables and reports, whether files are held or read twice.
+//! ON_ERROR = skip_file and its variants produce the same tables and reports whether files are buffered or read twice.
 
 use stevedore_storage::Store;
 
@@ -10,14 +10,14 @@ use crate::transform::{HivePartitions, Transform, TransformRequest};
 
 const MANY: usize = 30_000;
 
-/// How the rows of a file are kept until it is judged.
+/// The limits for buffering a file's rows during validation.
 #[derive(Debug, Clone, Copy)]
 struct BufferMode {
     held_bytes: u64,
     memory: u64,
 }
 
-/// All of a file, nothing of it, some of it, and all but for the budget.
+/// Buffer a whole file, none of it, part of it, and as much as a small memory budget allows.
 const ROOMS: [BufferMode; 4] = [
     BufferMode { held_bytes: 64 << 20, memory: 64 << 20 },
     BufferMode { held_bytes: 0, memory: 64 << 20 },
@@ -28,12 +28,12 @@ const ROOMS: [BufferMode; 4] = [
 fn fixture(room: BufferMode) -> Fixture {
     let mut fixture = Fixture::with_memory(room.memory);
     fixture.runner.resources.settings.held_bytes = room.held_bytes;
-    // So that a file that breaks has given rows before.
+    // Use small blocks, so that a corrupt file yields rows before it fails.
     fixture.runner.resources.settings.block_bytes = 16 << 10;
     fixture
 }
 
-/// Stored text as gzip that ends before its trailer.
+/// Uncompressed (stored) gzip data that is truncated before its trailer.
 fn cut_gzip(text: &str) -> Vec<u8> {
     let length = (text.len() as u16).to_le_bytes();
     let mut bytes = vec![0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
@@ -42,8 +42,8 @@ fn cut_gzip(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// Good, one bad row of four, three bad rows of four, broken half-way, gone, empty, one bad row at the end of many,
-/// good again: what is left of a file that was left out would show in the next one.
+/// In order: valid, one bad row of four, three bad rows of four, corrupt midway, missing, empty, one bad row after many, and
+/// valid again. Leftover rows from a skipped file would show up in the next one.
 fn files(fixture: &Fixture) -> Vec<FileTask> {
     let mut many: String = (1..MANY).map(|n| format!("{},many\n", n % 100)).collect();
     many.push_str("x,bad\n");
@@ -69,7 +69,7 @@ fn spec(fixture: &Fixture, files: Vec<FileTask>, sql: &str, mode: ErrorMode, lim
     spec
 }
 
-/// Outcome, rows, errors and line of each file, and how many rows of each kind are in the table.
+/// The outcome, rows, errors and line of each file, and the number of rows of each kind in the table.
 type Seen = (Vec<(FileOutcome, u64, u64, u64)>, Vec<(String, usize)>);
 
 async fn load(room: BufferMode, sql: &str, mode: ErrorMode, limit: u64) -> Seen {
@@ -107,7 +107,7 @@ fn kinds(expected: &[(&str, usize)]) -> Vec<(String, usize)> {
 async fn files_are_loaded_whole_or_left_out_whole_however_they_are_held() {
     use FileOutcome::{Empty, LeftOut, Loaded};
     let (good, empty, last) = ((Loaded, 2, 0, 0), (Empty, 0, 0, 0), (Loaded, 1, 0, 0));
-    // Broken half-way, and gone: each is an error of no line.
+    // The corrupt file and the missing file each count as one error without a line.
     let broken = (LeftOut, 0, 1, 0);
     let many = MANY as u64;
     let cases: [(ErrorMode, u64, Seen); 6] = [
@@ -223,7 +223,7 @@ async fn files_are_loaded_whole_or_left_out_whole_however_they_are_held() {
 
 #[tokio::test]
 async fn rows_that_a_transform_filters_are_no_rows_of_a_percentage() {
-    // One bad row beside three good ones of one.csv; the WHERE leaves one of them.
+    // one.csv has one bad row and three valid ones, and the WHERE keeps one of them.
     let sql = r#"SELECT CAST("$1" AS INT), "$2" FROM "s1" WHERE "$1" NOT IN ('1', '2') OR "$2" = 'good'"#;
     for room in ROOMS {
         for (limit, outcome, rows) in [(50, FileOutcome::LeftOut, 0), (51, FileOutcome::Loaded, 1)] {

@@ -1,4 +1,4 @@
-//! Statements on a table, and what a stream on it reads: rows are followed over every rewrite.
+//! Statements on a table and what a stream on it reads. Rows are tracked across every rewrite.
 
 use iceberg::spec::{
     DataFile, NestedField, Operation, PrimitiveType, Transform, Type, UnboundPartitionSpec,
@@ -12,7 +12,7 @@ use super::*;
 use crate::query::test_history::History;
 use crate::query::test_support::text_rows;
 
-/// How our own jobs sign what they rewrite.
+/// The properties with which our own jobs mark their rewrites.
 const OURS: &[(&str, &str)] = &[(JOB_ID, "j"), (ROW_LINEAGE, "true")];
 
 struct Table {
@@ -58,7 +58,7 @@ impl Table {
         (report.data_files.iter().map(file).collect(), report.removed_files.clone())
     }
 
-    /// INSERT INTO t SELECT …; answers the snapshot.
+    /// Runs INSERT INTO t SELECT … and returns the snapshot id.
     async fn insert(&mut self, sql: &str) -> i64 {
         let (added, _) = self.run(Source::Query(QuerySpec { sql: sql.into(), ..QuerySpec::default() })).await;
         self.history.commit(Operation::Append, added, &[], &[(JOB_ID, "j")]).await
@@ -74,7 +74,7 @@ impl Table {
         TableScan { metadata_location, warehouse, ..TableScan::default() }
     }
 
-    /// A statement that changes rows, with the columns that follow the numbers of its rows.
+    /// Runs a statement that changes rows. `columns` follow the row numbering columns.
     async fn mutate(&mut self, columns: &str, from: &str) -> i64 {
         let location = self.history.metadata_location().await;
         let scan = TableScan { numbered: true, ..self.scan(location) };
@@ -138,7 +138,7 @@ impl Table {
         rows.collect()
     }
 
-    /// Which rows a stream from the beginning says that there are, as `id|row id`.
+    /// The rows that a stream from the table's beginning reports, as `id|row id`.
     async fn row_ids(&mut self) -> Vec<String> {
         self.try_changes("SELECT id, change$row_id FROM s ORDER BY id", 0, false).await.unwrap()
     }
@@ -155,18 +155,18 @@ async fn what_happens_to_a_row_is_told_as_one_net_change() {
     assert_eq!(table.changes(0).await, ["1|a|INSERT|false", "2|b|INSERT|false", "3|c|INSERT|false"]);
     assert!(table.changes(before).await.is_empty());
 
-    // An update twice is one update, from the oldest values to the newest; the rest of the file only moved.
+    // Two updates collapse into one, from the oldest values to the newest. The file's other rows only moved.
     table.update("'x'", "t.id = 2").await;
     let between = table.update("'y'", "t.id = 2").await;
     assert_eq!(table.changes(before).await, ["2|b|DELETE|true", "2|y|INSERT|true"]);
-    // Inserted and then updated is inserted; updated and then deleted is deleted; inserted and deleted is nothing.
+    // Insert then update is an insert, update then delete is a delete, and insert then delete is nothing.
     table.insert("SELECT 4, 'd' UNION ALL SELECT 5, 'e'").await;
     table.update("'dd'", "t.id = 4").await;
     table.delete("t.id IN (2, 5)").await;
     assert_eq!(table.changes(before).await, ["2|b|DELETE|false", "4|dd|INSERT|false"]);
     assert_eq!(table.changes(between).await, ["2|y|DELETE|false", "4|dd|INSERT|false"]);
     assert_eq!(table.changes(0).await, ["1|a|INSERT|false", "3|c|INSERT|false", "4|dd|INSERT|false"]);
-    // An update that sets what was there is an update as well.
+    // An update that leaves the values unchanged still counts as an update.
     let after = table.update("t.name", "t.id = 1").await;
     assert!(table.changes(after).await.is_empty());
     assert_eq!(table.changes(between).await[..2], ["1|a|DELETE|true", "1|a|INSERT|true"]);
@@ -180,7 +180,7 @@ async fn appended_rows_are_told_once_with_the_values_that_they_have_by_now() {
     let mut table = Table::new();
     let first = table.insert(THREE).await;
     let second = table.insert("SELECT 4, 'd' UNION ALL SELECT 5, 'e'").await;
-    // A file of old and new rows.
+    // A file with both old and new rows.
     table.update("'x'", "true").await;
     table.insert("SELECT 6, 'f'").await;
     table.delete("t.id = 5").await;
@@ -204,7 +204,7 @@ async fn a_merge_tells_new_rows_from_changed_ones() {
         ["2|b|DELETE|true", "2|B|INSERT|true", "3|c|DELETE|false", "7|G|INSERT|false", "8|H|INSERT|false"];
     assert_eq!(table.changes(before).await, expected);
     assert_eq!(table.inserted(before).await, ["7|G", "8|H"]);
-    // New rows are rows of the file that they were written to, whatever else is in it.
+    // New rows are identified by the file that they were written to, whatever else it contains.
     let after = table.row_ids().await;
     assert_eq!(after[..2], ids[..2]);
     assert_ne!(after[2].split_once(':').unwrap().0, after[3]);
@@ -224,16 +224,16 @@ async fn a_row_keeps_its_id_over_every_rewrite() {
         ids.iter().map(|id| id.split(['|', ':']).nth(1).unwrap()).collect();
     assert_eq!(files.len(), 2, "{ids:?}");
     assert!(ids[0].ends_with(":0") && ids[2].ends_with(":2") && ids[3].ends_with(":0"), "{ids:?}");
-    // Each rewrite puts rows elsewhere.
+    // Each rewrite moves the rows.
     table.delete("t.id = 1").await;
     table.update("'x'", "t.id > 2").await;
     table.update("'y'", "t.id = 3").await;
     table.update("'z'", "t.id = 2").await;
     assert_eq!(table.row_ids().await, ids[1..]);
-    // Both halves of an update are the same row.
+    // Both halves of an update have the same row id.
     let halves = "SELECT change$row_id FROM s WHERE change$is_update GROUP BY 1 HAVING count(*) = 2";
     assert_eq!(table.try_changes(halves, before, false).await.unwrap().len(), 2);
-    // The rows that stay are written with where they come from, new values without when they changed.
+    // Unchanged rows are written with their origin, and updated rows without an update sequence number.
     let [file] = &table.history.files()[..] else { panic!("one file") };
     assert!(file.contains("/table/data/"));
     let select = table.select("SELECT * FROM s ORDER BY id").await;
@@ -247,7 +247,7 @@ async fn filters_do_not_tear_updates_apart() {
     table.update("'x'", "t.id = 2").await;
     table.insert("SELECT 9, 'n'").await;
     let changes = async |table: &mut Table, sql: &str| table.try_changes(sql, before, false).await.unwrap();
-    // The old values do not match: what is left is half of an update still.
+    // The old values do not match the filter, but the remaining row is still marked as part of an update.
     let new = changes(&mut table, "SELECT change$is_update, name FROM s WHERE name = 'x'").await;
     assert_eq!(new, ["true|x"]);
     let old = changes(&mut table, "SELECT change$action, change$is_update FROM s WHERE name = 'b'").await;
@@ -258,7 +258,7 @@ async fn filters_do_not_tear_updates_apart() {
     let joined = "SELECT a.name, b.name FROM s a JOIN s b ON a.change$row_id = b.change$row_id \
                   WHERE a.change$action = 'DELETE' AND b.change$action = 'INSERT'";
     assert_eq!(changes(&mut table, joined).await, ["b|x"]);
-    // In any case, and in the order of the table.
+    // Names are case-insensitive, and the columns are in table order.
     let star = changes(&mut table, "SELECT * FROM s WHERE ID = 9 AND CHANGE$ACTION = 'INSERT'").await;
     assert!(star[0].starts_with("9|n|INSERT|false|"), "{star:?}");
 }
@@ -269,15 +269,15 @@ async fn rows_are_compared_in_a_bit_each_and_not_beyond_the_memory_of_queries() 
     let mut table = Table::new();
     let sql = format!("SELECT value % 100, 'n' || value FROM range({ROWS})");
     let before = table.insert(&sql).await;
-    // Every other row changes: no two that stand together are alike.
+    // Every other row changes, so no two adjacent rows have the same status.
     table.update("'x'", "t.__target_row % 2 = 0").await;
     table.delete("t.__target_row % 10 = 5").await;
     let sums = "SELECT change$action, change$is_update, count(*), count(DISTINCT change$row_id), \
                 sum(CASE WHEN name = 'x' THEN 1 ELSE 0 END) FROM s GROUP BY 1, 2 ORDER BY 1, 2";
-    // The new values stand first: half of the rows that are deleted have changed before.
+    // The new values come first, so half of the deleted rows were updated before.
     let expected = ["DELETE|false|2000|2000|0", "DELETE|true|9000|9000|0", "INSERT|true|9000|9000|9000"];
     assert_eq!(table.try_changes(sums, before, false).await.unwrap(), expected);
-    // A table of the keys would take a megabyte, as a bit each they are 17 kB.
+    // A table of the keys would take a megabyte. At one bit each, they take 17 kB.
     table.fixture.limit_queries(100_000);
     let counts = "SELECT count(*) FROM s WHERE change$action = 'DELETE'";
     assert_eq!(table.try_changes(counts, before, false).await.unwrap(), ["11000"]);
@@ -285,7 +285,7 @@ async fn rows_are_compared_in_a_bit_each_and_not_beyond_the_memory_of_queries() 
     let error = table.try_changes(counts, before, false).await.unwrap_err();
     assert_eq!(error.kind(), stevedore_types::ErrorKind::ResourceExhausted);
     assert!(error.to_string().contains("rows of a stream that are compared"), "{error}");
-    // What failed holds nothing.
+    // The failed query released its memory.
     assert_eq!(table.select("SELECT count(*) FROM s").await, ["18000"]);
     table.insert("SELECT 1, 'new'").await;
     let appended = table.try_changes("SELECT count(*) FROM s", before, true).await.unwrap();
@@ -330,7 +330,7 @@ async fn columns_are_those_of_now() {
     });
     let columns = format!("1, {LINEAGE}, t.id, 'y', 'own'");
     table.mutate(&columns, "\"__rel_0\" t WHERE t.id = 3").await;
-    // A column of the table wins over one of the stream that has its name.
+    // A table column takes precedence over a stream column of the same name.
     let sql = "SELECT id, title, change$action, change$is_update FROM s ORDER BY id, title";
     let rows = table.try_changes(sql, before, false).await.unwrap();
     assert_eq!(rows, ["1|a|NULL|true", "1|x|NULL|true", "3|c|NULL|true", "3|y|own|true"].map(nulls));
@@ -349,7 +349,7 @@ async fn partitions_and_tables_without_rows_work_too() {
     let before = table.insert(THREE).await;
     let ids = table.row_ids().await;
     assert_eq!(table.history.files().len(), 3);
-    // Into other partitions, and together with other rows.
+    // Move rows into other partitions, and into files with other rows.
     table.update("'b'", "t.id IN (1, 3)").await;
     let expected = ["1|a|DELETE|true", "1|b|INSERT|true", "3|b|INSERT|true", "3|c|DELETE|true"];
     let mut changes = table.changes(before).await;
@@ -392,7 +392,7 @@ async fn rewritten_files_say_which_rows_they_hold_and_nobody_else_sees_it() {
         [format!("1|a|{first}|0|1|1"), format!("2|x|{first}|1|1|NULL"), format!("3|c|{first}|2|1|1")];
     assert_eq!(rewritten, expected.iter().collect::<Vec<_>>());
     assert_eq!(table.select("SELECT * FROM s ORDER BY id").await, ["1|a", "2|x", "3|c"]);
-    // Nothing of it is in the manifests.
+    // The lineage columns do not appear in the manifests.
     for file in table.history.data_files() {
         assert!(file.column_sizes().keys().all(|id| *id < 3), "{:?}", file.column_sizes());
         assert!(file.null_value_counts().keys().chain(file.upper_bounds().keys()).all(|id| *id < 3));

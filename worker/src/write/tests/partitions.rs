@@ -1,4 +1,4 @@
-//! Rows of partitioned tables, in memory that holds them or does not.
+//! Writes to partitioned tables, with and without enough memory for the rows.
 
 use arrow::compute::filter_record_batch;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::write::memory::WriteMemory;
 use crate::write::partition_values::PartitionValues;
 
-/// They take 3 MB.
+/// These rows take 3 MB.
 const ROWS: i64 = 200_000;
 
 #[tokio::test]
@@ -46,8 +46,8 @@ fn encoders(memory: u64) -> Encoders {
     Encoders::new(crate::read::CpuPool::new(2).unwrap(), memory)
 }
 
-/// Writes rows that go round the partitions, and checks that each comes back once, in its partition and in order. Answers the
-/// number of files, and the most memory that was held.
+/// Writes rows that cycle through the partitions, and checks that each is read back once, in its partition and in order.
+/// Returns the number of files and the peak memory use.
 async fn go_round(partitions: i64, encoders: Encoders, spill_folder: &std::path::Path) -> (usize, u64) {
     let table = Table::new(&["BIGINT", "BIGINT"]).partitioned("c1", Transform::Identity);
     let target = WriteTarget { spill_folder: spill_folder.to_owned(), ..table.target(0) };
@@ -107,7 +107,7 @@ async fn values_of_every_type_come_back_from_the_spill() {
     let batches: Vec<RecordBatch> = (0..6).map(|_| table.batch(500, &mut numbers)).collect();
     let target = table.target(0);
     let values = PartitionValues::new(&target.schema, &target.spec).unwrap();
-    // Rows of half of the partitions alone are not packed.
+    // With only half of the partitions present, rows are not packed.
     let half = |half: u32| -> Vec<RecordBatch> {
         let (_, part_of) = values.of(&batches).unwrap();
         let rows = |(batch, parts): (_, &Vec<u32>)| {
@@ -148,7 +148,7 @@ async fn values_of_every_type_come_back_from_the_spill() {
     }
 }
 
-/// The large one begins its file, then gets few rows too.
+/// The large partition starts its file, and later gets few rows too.
 #[tokio::test]
 async fn a_large_partition_among_many_small_ones_keeps_its_rows_in_order() {
     let table = Table::new(&["BIGINT", "BIGINT"]).partitioned("c1", Transform::Identity);

@@ -1,5 +1,5 @@
-//! Row groups whose columns are ready: copied where the source stores what the table would, encoded again
-//! where it does not. Whatever the mixture, the table holds what row by row loading gives.
+//! Encoded row groups: a column is copied if the source stores it as the table would, and re-encoded otherwise. For any
+//! mixture, the table must contain the same rows as with row-by-row loading.
 
 use bytes::Bytes;
 use parquet::arrow::ArrowWriter;
@@ -15,7 +15,7 @@ use stevedore_types::file_format::{FileFormat, FormatKind};
 
 use super::*;
 
-/// Types that Parquet stores under the table's own description.
+/// Types that a source Parquet file stores in the same way as the table.
 const STORED_ALIKE: &[&str] = &[
     "BOOLEAN",
     "INT",
@@ -67,7 +67,7 @@ impl Table {
         Load { bytes: bytes.clone(), parquet, target }
     }
 
-    /// The groups of a file, all of which have to come column by column.
+    /// The row groups of a file, all of which must load column by column.
     fn groups(&self, file: &Bytes, layout: Arc<ParquetLayout>) -> Vec<EncodedRowGroup> {
         let load = self.load(file, layout, |_| ());
         load.tasks().iter().map(|task| load.group(task).unwrap()).collect()
@@ -92,7 +92,7 @@ impl Load {
         Some(EncodedRowGroup { rows: task.rows, columns, input_bytes: task.input_bytes() })
     }
 
-    /// Which columns of the first row group are copied: `c` copied, `e` encoded, nothing for row by row.
+    /// How each column of the first row group is loaded: `c` for copied, `e` for encoded. Empty for row-by-row loading.
     fn ways(&self) -> String {
         let columns = self.group(&self.tasks()[0]).map(|group| group.columns).unwrap_or_default();
         let letter =
@@ -100,7 +100,7 @@ impl Load {
         columns.iter().map(letter).collect()
     }
 
-    /// The rows as row by row loading gives them; rejected ones are left out.
+    /// The rows that row-by-row loading produces, without the rejected ones.
     fn rows(&self) -> Vec<RecordBatch> {
         let tasks = self.tasks();
         let decode = |task| self.parquet.decode_row_group(task, self.fetch(task)).unwrap();
@@ -128,7 +128,7 @@ fn foreign_file(batch: &RecordBatch, compression: Compression) -> Bytes {
     file_of(batch, properties(compression))
 }
 
-/// A column as it is stored, bit by bit.
+/// A column's exact stored values.
 fn whole_column(batches: &[RecordBatch], column: usize) -> ArrayRef {
     let last = batches.last().unwrap().column(column).data_type();
     let stored: Vec<ArrayRef> =
@@ -318,7 +318,7 @@ fn columns_go_their_own_ways() {
     };
     let batch = table.batch(rows, &mut Numbers(5));
     assert_eq!(ways(&batch, Compression::SNAPPY), "ccc");
-    // Not compressed: better encoded again, all of it, and so row by row.
+    // Uncompressed columns are all better re-encoded, so the row group is loaded row by row.
     assert_eq!(ways(&batch, Compression::UNCOMPRESSED), "");
     let with = |index: usize, array: ArrayRef| {
         let mut columns = batch.columns().to_vec();
@@ -327,7 +327,7 @@ fn columns_go_their_own_ways() {
         RecordBatch::try_from_iter(names.into_iter().zip(columns)).unwrap()
     };
     let micros = || (0..rows).map(|n| (n != 3).then_some(n as i64));
-    // A time without zone is the same where the session's zone is UTC.
+    // A timestamp without a zone is unchanged if the session's zone is UTC.
     let naive = with(1, Arc::new(TimestampMicrosecondArray::from_iter(micros())));
     assert_eq!(ways(&naive, Compression::SNAPPY), "ccc");
     let tokyo = |spec: &mut DecodeSpec| spec.cast.timezone = "Asia/Tokyo".into();
@@ -335,7 +335,7 @@ fn columns_go_their_own_ways() {
     assert_eq!(in_tokyo.ways(), "cec");
     let millis = with(1, Arc::new(TimestampMillisecondArray::from_iter(micros()).with_timezone("UTC")));
     assert_eq!(ways(&millis, Compression::SNAPPY), "cec");
-    // Another number type; values that cannot be NULL; a smaller type, stored alike; one without sign.
+    // A different numeric type, a required column, a smaller type with the same storage, and an unsigned type.
     let ints = 0..rows as i32;
     assert_eq!(ways(&with(2, Arc::new(Int64Array::from_iter(micros()))), Compression::SNAPPY), "cce");
     assert_eq!(
@@ -346,17 +346,17 @@ fn columns_go_their_own_ways() {
     assert_eq!(ways(&with(2, Arc::new(small)), Compression::SNAPPY), "ccc");
     let unsigned = UInt32Array::from_iter(ints.map(|n| (n != 3).then_some(n as u32)));
     assert_eq!(ways(&with(2, Arc::new(unsigned)), Compression::SNAPPY), "cce");
-    // Texts that are NULL by NULL_IF.
+    // Strings that NULL_IF turns into NULL.
     let listed = |spec: &mut DecodeSpec| spec.format.null_if = vec!["v1".into()];
     let file = foreign_file(&batch, Compression::SNAPPY);
     assert_eq!(table.load(&file, layout.clone(), listed).ways(), "ecc");
-    // Damage shows when the values are decoded, and a row that does not fit when they are cast.
+    // Corruption is detected during decoding, and an out-of-range row during the cast.
     let mut damaged = file.to_vec();
     damaged[40..60].fill(0xA5);
     assert_eq!(table.load(&damaged.into(), layout.clone(), |_| ()).ways(), "");
     let wide = with(2, Arc::new(Int64Array::from_iter((0..rows).map(|n| Some((n as i64) << 30)))));
     assert_eq!(ways(&wide, Compression::SNAPPY), "");
-    // Values within what their own type allows, and outside of the table's.
+    // Values that are valid for their own type but out of range for the table's.
     let tiny = Table::new(&["TINYINT UNSIGNED", "INT"]);
     let layout = tiny.writer(0).stored_layout().unwrap();
     for (most, expected) in [(255, "cc"), (256, "")] {
@@ -366,14 +366,14 @@ fn columns_go_their_own_ways() {
         let file = foreign_file(&batch, Compression::SNAPPY);
         assert_eq!(tiny.load(&file, layout.clone(), |_| ()).ways(), expected);
     }
-    // VARIANT is text that has to be JSON.
+    // VARIANT is a string that must be valid JSON.
     let variant = Table::new(&["VARIANT", "TIMESTAMP", "INT"]);
     let layout = variant.writer(0).stored_layout().unwrap();
     let json =
         with(0, Arc::new(StringArray::from_iter((0..rows).map(|n| (n > 0).then(|| format!("[{n}]"))))));
     let load = variant.load(&foreign_file(&json, Compression::SNAPPY), layout, |_| ());
     assert_eq!(load.ways(), "ecc");
-    // Small row groups are merged with others; partitions have no such layout.
+    // Small row groups are merged with others, and partitioned tables have no passthrough layout.
     let mut load = table.load(&file, table.writer(0).stored_layout().unwrap(), |_| ());
     load.target.least_rows = 1001;
     assert_eq!(load.ways(), "");
@@ -419,7 +419,7 @@ async fn columns_that_a_file_lacks_are_null_or_have_their_default() {
         spec.format.missing_field_as = stevedore_types::file_format::MissingFieldAs::FieldDefault;
         spec.columns[1].has_default = true;
     });
-    // The third column is not among those that the statement names.
+    // The statement does not name the third column.
     load.target.columns[2] = None;
     assert_eq!(load.ways(), "ceee");
     writer.write_stored(load.group(&load.tasks()[0]).unwrap()).await.unwrap();
@@ -456,7 +456,7 @@ fn disguised(array: &ArrayRef, numbers: &mut Numbers) -> ArrayRef {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// Random columns, stored in random ways, are the same in the table as loaded row by row.
+    /// Random columns with random storage options load the same as they do row by row.
     #[test]
     fn any_mixture_gives_the_rows_that_row_by_row_loading_gives(
         seed in any::<u64>(),
@@ -474,7 +474,7 @@ proptest! {
         let batch = table.batch(rows, &mut numbers);
         let names = batch.schema().fields().iter().map(|field| field.name().clone()).collect::<Vec<_>>();
         let columns = types.iter().zip(batch.columns()).map(|(ty, array)| {
-            // Text that is no JSON would be rejected.
+            // Invalid JSON would be rejected.
             let json = || StringArray::from_iter((0..rows).map(|n| (n % 5 > 0).then(|| format!("[{n}]"))));
             if *ty == "VARIANT" { Arc::new(json()) as ArrayRef } else { disguised(array, &mut numbers) }
         });
@@ -536,14 +536,14 @@ proptest! {
     }
 }
 
-/// The values, where a row has NULL another one.
+/// Replaces each NULL with another value.
 fn without_nulls(array: &ArrayRef) -> ArrayRef {
     let Some(there) = (0..array.len()).find(|row| array.is_valid(*row)) else { return array.clone() };
     let places = (0..array.len()).map(|row| if array.is_valid(row) { row } else { there } as u64);
     arrow::compute::take(array, &UInt64Array::from_iter_values(places), None).unwrap()
 }
 
-/// The rows with columns that cannot be NULL.
+/// The same rows with non-nullable columns.
 fn required_of(batch: &RecordBatch) -> RecordBatch {
     let schema = batch.schema();
     let columns = schema.fields().iter().zip(batch.columns());
@@ -582,17 +582,17 @@ async fn columns_that_cannot_be_null_are_given_levels() {
                 assert!(found.null_count() == 0 && found == wanted, "{ty}, {version:?}, {compression:?}");
             }
             check_statistics(&table, &table.data_file(&files[0]), std::slice::from_ref(&rows));
-            // Nothing but levels was added.
+            // Only levels were added.
             let source = file.len() as u64;
             assert!(files[0].bytes < source + source / 20, "{} of {source}", files[0].bytes);
-            // Such pages are of version 2, which the oldest readers do not know.
+            // These are version 2 pages, which the oldest readers do not support.
             let compatible = Table::writer_to(WriteTarget { compatible_encodings: true, ..table.target(0) });
             assert_eq!(table.load(&file, compatible.stored_layout().unwrap(), |_| ()).ways(), "");
         }
     }
 }
 
-/// As [`whole_column`], stored as another is.
+/// Like [`whole_column`], converted to the storage type of the column in `like`.
 fn whole_column_as(batches: &[RecordBatch], column: usize, like: &[RecordBatch]) -> ArrayRef {
     let target = like[0].column(column).data_type();
     let stored: Vec<ArrayRef> = batches
@@ -612,7 +612,7 @@ async fn a_page_that_claims_more_values_than_it_has_is_damage() {
         .set_data_page_row_count_limit(100)
         .set_write_batch_size(100);
     let mut bytes = file_of(&rows, properties.build()).to_vec();
-    // The structure of a data page begins with its 100 values; 164 take as many bytes.
+    // The data page header starts with its value count, 100. Change it to 164, which has the same encoded length.
     let claim = [0x2C, 0x15, 0xC8, 1];
     let at = bytes.windows(claim.len()).position(|window| window == claim).unwrap();
     bytes[at + 3] = 2;
@@ -624,8 +624,7 @@ async fn a_page_that_claims_more_values_than_it_has_is_damage() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// Whatever bytes of a file are changed: a row group that comes column by column is one that can be loaded
-    /// row by row, and is the same in the table.
+    /// For any corruption of a file: a row group that loads column by column must also load row by row, with the same result.
     #[test]
     fn what_is_copied_of_a_damaged_file_is_what_it_says(
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
@@ -637,7 +636,7 @@ proptest! {
         let table = Table::new(&types);
         let batch = table.batch(300, &mut Numbers(9));
         let batch = if required { required_of(&batch) } else { batch };
-        // A literal-only compression leaves values where damage is seen as values.
+        // Compression that emits only literals leaves the values in place, so corruption appears as different values.
         let compression = [Compression::SNAPPY, Compression::ZSTD(Default::default())][compression];
         let properties = WriterProperties::builder()
             .set_compression(compression)
