@@ -63,7 +63,7 @@ fn is_lost(status: &Status) -> bool {
 
 fn endpoint(server: &str) -> Result<Endpoint> {
     let endpoint = Endpoint::from_shared(format!("http://{server}")).map_err(|e| {
-        Error::invalid(format!("'{server}' is no address: {e}")).hint("write grpc://host:port")
+        Error::invalid(format!("invalid address '{server}': {e}")).hint("use grpc://host:port")
     })?;
     // A server that takes connections and answers nothing, since it waits for its cluster or was frozen, is away.
     let endpoint = endpoint.http2_keep_alive_interval(Duration::from_secs(10)).keep_alive_while_idle(true);
@@ -76,8 +76,8 @@ fn parts(address: &str) -> Result<(&str, Option<bool>)> {
         Some(("grpc" | "grpc+tcp" | "http", servers)) => Ok((servers, Some(false))),
         Some(("grpc+tls" | "https", servers)) => Ok((servers, Some(true))),
         Some((scheme, _)) => {
-            Err(Error::invalid(format!("'{scheme}' in the address '{address}' is no scheme"))
-                .hint("write grpc://host:port, or grpc+tls://host:port"))
+            Err(Error::invalid(format!("unknown scheme '{scheme}' in address '{address}'"))
+                .hint("use grpc://host:port or grpc+tls://host:port"))
         }
         None => Ok((address, None)),
     }
@@ -118,7 +118,7 @@ impl Statement {
     /// Internal, if the server announced none.
     pub fn schema(&self) -> Result<SchemaRef> {
         let schema = Schema::try_from(self.info.clone())
-            .map_err(|e| Error::internal(format!("the server gave no schema: {e}")))?;
+            .map_err(|e| Error::internal(format!("the server returned no schema: {e}")))?;
         Ok(schema.into())
     }
 }
@@ -145,7 +145,7 @@ impl Client {
         };
         let endpoints: Vec<Endpoint> =
             servers.split(',').map(|server| endpoint(server.trim())).collect::<Result<_>>()?;
-        let mut reached = Err(Error::invalid(format!("'{address}' names no server")));
+        let mut reached = Err(Error::invalid(format!("address '{address}' contains no server")));
         for endpoint in &endpoints {
             reached = dial(endpoint, tls.clone()).await;
             if reached.is_ok() {
@@ -155,12 +155,12 @@ impl Client {
         let channel = reached.map_err(|error| match error.hint_text() {
             Some(_) => error,
             None => error.hint(
-                "start a server with 'stevedore local --data-dir DIR', or name its address with --addr",
+                "start a server with 'stevedore local --data-dir DIR', or specify its address with --addr",
             ),
         })?;
         let token = format!("Bearer {}", uuid::Uuid::new_v4().simple())
             .parse()
-            .map_err(|_| Error::internal("a token is no header value"))?;
+            .map_err(|_| Error::internal("the token is not a valid header value"))?;
         Ok(Self { session: Session::new(channel, &token, None) })
     }
 
@@ -170,7 +170,7 @@ impl Client {
     /// Unauthenticated, for another password; unavailable.
     pub async fn sign_in(self, user: &str, password: &Secret<String>) -> Result<Self> {
         if password.expose().len() > MAX_PASSWORD {
-            return Err(Error::unauthenticated(format!("a password has at most {MAX_PASSWORD} bytes")));
+            return Err(Error::unauthenticated(format!("the password is longer than {MAX_PASSWORD} bytes")));
         }
         let basic = BASE64.encode(format!("{user}:{}", password.expose()));
         self.begin_session(&format!("Basic {basic}")).await
@@ -186,7 +186,7 @@ impl Client {
 
     async fn begin_session(self, shown: &str) -> Result<Self> {
         let mut shown: MetadataValue<Ascii> = shown.parse().map_err(|_| {
-            Error::unauthenticated("no password or token has line ends or control characters")
+            Error::unauthenticated("a password or token cannot contain line breaks or control characters")
         })?;
         shown.set_sensitive(true);
         let channel = self.session.channel();
@@ -226,7 +226,7 @@ impl Client {
         let close = Action { r#type: "CloseSession".to_owned(), body: Default::default() };
         let mut flight = self.flight();
         if let Ok(Err(status)) = tokio::time::timeout(GOODBYE, flight.do_action(close)).await {
-            tracing::debug!(%status, "the session was not closed");
+            tracing::debug!(%status, "failed to close the session");
         }
     }
 
@@ -262,9 +262,9 @@ impl Client {
             .endpoint
             .first()
             .and_then(|endpoint| endpoint.ticket.clone())
-            .ok_or_else(|| Error::internal("the server gave no ticket"))?;
+            .ok_or_else(|| Error::internal("the server returned no ticket"))?;
         let schema = Schema::try_from(statement.info.clone())
-            .map_err(|e| Error::internal(format!("the server gave no schema: {e}")))?;
+            .map_err(|e| Error::internal(format!("the server returned no schema: {e}")))?;
         // The ticket names the run: whatever became of it, it is not done twice.
         let data = until_answered(|| async { self.flight().do_get(ticket.clone()).await });
         let data = data.await?.into_inner();
@@ -294,7 +294,7 @@ impl Client {
         let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
         let answer = answer.await.map_err(|status| error_of_status(&status))?.unwrap_or_default();
         v1::Progress::decode(answer.body)
-            .map_err(|e| Error::internal(format!("the server gave no progress: {e}")))
+            .map_err(|e| Error::internal(format!("the server returned invalid progress: {e}")))
     }
 
     /// How a job goes on, until its end.

@@ -130,7 +130,7 @@ impl Instance {
             .iter()
             .map(|root| {
                 root.canonicalize()
-                    .map_err(|e| Error::from(e).context(format!("allowed folder '{}'", root.display())))
+                    .map_err(|e| Error::from(e).context(format!("allowed directory '{}'", root.display())))
             })
             .collect::<Result<Vec<_>>>()?;
         // Other accounts of the machine can reach loopback too, and a worker gets credentials.

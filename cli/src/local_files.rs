@@ -75,14 +75,14 @@ fn find_where(
             return match described(file.clone())? {
                 Some(file) => Ok(vec![file]),
                 None => Err(Error::invalid(format!("'{}' is not a regular file", file.display()))
-                    .hint("what a command gives is loaded by 'command | stevedore load - …'")),
+                    .hint("to load the output of a command, use 'command | stevedore load - …'")),
             };
         }
         Some(pattern) => pattern,
         None => ".*",
     };
     let pattern = Regex::new(&format!("^{}(?:{rest})$", regex::escape(&source.path)))
-        .map_err(|e| Error::invalid(format!("'{}' is no glob: {e}", source.url)))?;
+        .map_err(|e| Error::invalid(format!("'{}' is not a valid glob: {e}", source.url)))?;
     let deep = rest.contains('/') || rest.contains(".*");
     let mut found = Vec::new();
     // In the order of their paths, so that the first ones are always the same.

@@ -62,8 +62,8 @@ impl Profiles {
     pub fn file(&self, name: &str) -> Result<PathBuf> {
         let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(is_name) {
-            return Err(Error::invalid(format!("'{}' cannot be the name of a profile", name.escape_debug()))
-                .hint("letters, digits, '-', '_' and '.' can, 64 at most"));
+            return Err(Error::invalid(format!("'{}' is not a valid profile name", name.escape_debug()))
+                .hint("use up to 64 letters, digits, '-', '_' and '.'"));
         }
         Ok(self.0.join(format!("{name}.toml")))
     }
@@ -81,8 +81,8 @@ impl Profiles {
         };
         let mode = file.metadata().map_err(|error| about(error.into()))?.permissions().mode();
         if mode & 0o077 != 0 {
-            return Err(about(Error::denied("other users of this machine can read the token in it").hint(
-                format!("chmod 600 '{}'; if they may have read it, log out and in again", path.display()),
+            return Err(about(Error::denied("other users of this machine can read its token").hint(
+                format!("run chmod 600 '{}'; if the token may have been read, log out and log in again", path.display()),
             )));
         }
         let mut text = String::new();

@@ -58,7 +58,7 @@ pub(crate) async fn handshake(
     request.metadata_mut().insert("authorization", credentials.clone());
     let answer = FlightServiceClient::new(channel.clone()).handshake(request).await?;
     let headers = answer.metadata().clone().into_headers();
-    let token = headers.get(AUTHORIZATION).ok_or_else(|| Status::internal("the server gave no token"))?;
+    let token = headers.get(AUTHORIZATION).ok_or_else(|| Status::internal("the server returned no token"))?;
     Ok(sensitive(token))
 }
 
@@ -97,7 +97,7 @@ async fn keep(session: Weak<Kept>) {
         let session = Session { channel: kept.channel.clone(), kept };
         let call = Action { r#type: "GetSessionOptions".to_owned(), body: Default::default() };
         if let Err(status) = FlightServiceClient::new(session).do_action(call).await {
-            tracing::debug!(%status, "the session was not kept up");
+            tracing::debug!(%status, "session keepalive failed");
         }
     }
 }
@@ -129,8 +129,8 @@ impl Session {
 }
 
 fn ended() -> Error {
-    Error::unauthenticated("the session had ended; you are signed in again, in a new one")
-        .hint("run the statement again; what USE and SET have chosen is as at the beginning")
+    Error::unauthenticated("the session expired, and you were signed in to a new one")
+        .hint("run the statement again; the effects of USE and SET were reset")
 }
 
 impl Service<Request<Body>> for Session {

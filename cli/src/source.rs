@@ -47,7 +47,7 @@ impl FileSource {
         }
         if text.is_empty() {
             return Err(
-                Error::invalid("no file is named").hint("write stevedore load 'orders/*.csv' --into orders")
+                Error::invalid("no file specified").hint("for example: stevedore load 'orders/*.csv' --into orders")
             );
         }
         let mut whole = absolute(text, current)?;
@@ -70,7 +70,7 @@ pub(crate) fn absolute(text: &str, current: &Path) -> Result<String> {
     let mut parts: Vec<&str> = Vec::new();
     let whole = joined
         .to_str()
-        .ok_or_else(|| Error::invalid(format!("the path '{}' is no UTF-8", joined.display())))?;
+        .ok_or_else(|| Error::invalid(format!("the path '{}' is not valid UTF-8", joined.display())))?;
     for part in whole.split('/') {
         match part {
             "" | "." => {}
@@ -134,7 +134,7 @@ fn expression(glob: &str) -> Result<String> {
         }
     }
     if depth > 0 {
-        return Err(Error::invalid(format!("'{glob}' has a {{ without its }}")));
+        return Err(Error::invalid(format!("unclosed {{ in glob '{glob}'")));
     }
     Ok(expression)
 }
@@ -150,7 +150,7 @@ fn class(chars: &mut impl Iterator<Item = char>, glob: &str) -> Result<String> {
             c => literal(c, &mut members),
         }
     }
-    Err(Error::invalid(format!("'{glob}' has a [ without its ]")))
+    Err(Error::invalid(format!("unclosed [ in glob '{glob}'")))
 }
 
 /// A character that stands for itself.

@@ -173,7 +173,7 @@ def connect(
     all other variables again, such as the keys of object stores.
     """
     if address and data_dir:
-        raise ValueError("address and data_dir name two servers: leave one out")
+        raise ValueError("address and data_dir cannot be used together")
     environment = dict(os.environ)
     address = address or (environment.get("STEVEDORE_ADDR") if data_dir is None else None)
     if not address:

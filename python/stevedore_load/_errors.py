@@ -99,7 +99,7 @@ class _Message:
                 self._fields[key >> 3] = encoded[at : at + number]
                 at += number
             else:
-                raise ValueError(f"a field of wire type {key & 7}")
+                raise ValueError(f"unexpected wire type {key & 7}")
 
     def number(self, field: int) -> int:
         value = self._fields.get(field)

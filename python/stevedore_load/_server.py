@@ -29,7 +29,7 @@ def program() -> Path:
     for file in metadata.files("stevedore-load") or ():
         if file.name == "stevedore":
             return Path(os.fspath(file.locate()))
-    raise StevedoreError("not_found", "the program is not installed", "install the package stevedore-load anew")
+    raise StevedoreError("not_found", "the stevedore binary is missing", "reinstall the stevedore-load package")
 
 
 def address_of(data_dir: Path) -> str:
@@ -52,7 +52,7 @@ def address_of(data_dir: Path) -> str:
                 return found
         time.sleep(0.05)
     raise StevedoreError(
-        "unavailable", f"the server of '{data_dir}' does not answer", f"see {data_dir / 'server.log'}", retryable=True
+        "unavailable", f"the server for '{data_dir}' is unreachable", f"see {data_dir / 'server.log'}", retryable=True
     )
 
 

@@ -45,10 +45,10 @@ impl AccountArgs {
         }
         let terminal = Term::stderr();
         if !terminal.is_term() {
-            return Err(Error::invalid(format!("there is no password for user '{user}', and nobody to ask"))
-                .hint(format!("set {PASSWORD_VARIABLE}, or name a file: --password-file")));
+            return Err(Error::invalid(format!("no password for user '{user}', and no terminal to prompt for one"))
+                .hint(format!("set {PASSWORD_VARIABLE} or use --password-file")));
         }
-        terminal.write_str(&format!("Password of {user}: "))?;
+        terminal.write_str(&format!("Password for {user}: "))?;
         Ok(Secret::new(terminal.read_secure_line()?))
     }
 
@@ -64,8 +64,8 @@ impl AccountArgs {
             None => {
                 let terminal = Term::stderr();
                 if !terminal.is_term() {
-                    return Err(Error::invalid("no user is named, and there is nobody to ask")
-                        .hint("name the user: --user, or STEVEDORE_USER"));
+                    return Err(Error::invalid("no user specified, and no terminal to prompt for one")
+                        .hint("use --user or set STEVEDORE_USER"));
                 }
                 terminal.write_str("User: ")?;
                 terminal.read_line()?.trim().to_owned()

@@ -19,7 +19,7 @@ pub(super) struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
     /// A local folder for the backup, instead of the warehouse.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
     #[command(flatten)]
     server: AddressArgs,
@@ -58,7 +58,7 @@ pub(super) async fn run(args: BackupArgs) -> Result<()> {
 }
 
 fn cut_off() -> Error {
-    Error::unavailable("the backup did not come whole").retryable(true)
+    Error::unavailable("the backup was not received completely").retryable(true)
 }
 
 async fn next(parts: &mut Streaming<v1::CreateBackupResponse>) -> Result<Option<Part>> {
@@ -79,7 +79,7 @@ async fn download(mut parts: Streaming<v1::CreateBackupResponse>, folder: &Path)
     let Some(Part::Backup(begun)) = next(&mut parts).await? else { return Err(cut_off()) };
     // The server says it, and it becomes a path here.
     if begun.name.contains(['/', '\\']) || begun.name.starts_with('.') {
-        return Err(Error::bad_data(format!("'{}' is no name of a backup", begun.name)));
+        return Err(Error::bad_data(format!("'{}' is not a valid backup name", begun.name)));
     }
     tokio::fs::create_dir_all(folder).await.map_err(failed)?;
     let partial = folder.join(format!("{}.partial", begun.name));
@@ -105,7 +105,7 @@ async fn list(server: &AddressArgs) -> Result<()> {
     let answer = client.admin().list_backups(v1::ListBackupsRequest {}).await;
     let backups = answer.map_err(|status| error_of_status(&status))?.into_inner().backups;
     if backups.is_empty() {
-        println!("There are no backups. stevedore backup makes one.");
+        println!("There are no backups. Run `stevedore backup` to create one.");
     }
     for backup in backups {
         let made = DateTime::from_timestamp_millis(backup.created_on_ms).unwrap_or_default();

@@ -50,8 +50,8 @@ pub(super) struct CertsArgs {
 
 pub(super) fn run(args: CertsArgs) -> Result<()> {
     if args.coordinators.is_empty() && args.workers.is_empty() && args.revoke.is_empty() {
-        return Err(Error::invalid("no process is named")
-            .hint("write --coordinator NAME=HOST for each coordinator, --worker NAME for each worker"));
+        return Err(Error::invalid("no coordinator or worker specified")
+            .hint("use --coordinator NAME=HOST for each coordinator and --worker NAME for each worker"));
     }
     let coordinators = args.coordinators.iter().map(|text| (text, Role::Coordinator));
     let workers = args.workers.iter().map(|text| (text, Role::Worker));
@@ -77,13 +77,13 @@ pub(super) fn run(args: CertsArgs) -> Result<()> {
 
 fn issue(args: &CertsArgs, processes: &[Process<'_>]) -> Result<()> {
     std::fs::create_dir_all(&args.out)
-        .map_err(|e| Error::from(e).context(format!("folder '{}'", args.out.display())))?;
+        .map_err(|e| Error::from(e).context(format!("directory '{}'", args.out.display())))?;
     let (issuer, ca) = authority(&args.out)?;
     let mut issued = read_list(&args.out.join(ISSUED_FILE))?;
     for process in processes {
         let folder = args.out.join(process.name);
         std::fs::create_dir_all(&folder)
-            .map_err(|e| Error::from(e).context(format!("folder '{}'", folder.display())))?;
+            .map_err(|e| Error::from(e).context(format!("directory '{}'", folder.display())))?;
         let (certificate, key) = process.certificate(&args.cluster_id, args.days, &issuer)?;
         issued.push(format!("{} {}", fingerprint(&key.subject_public_key_info()), process.name));
         write_list(&args.out.join(ISSUED_FILE), &issued)?;
@@ -104,14 +104,14 @@ fn revoke(folder: &Path, names: &[String]) -> Result<()> {
         let keys: Vec<String> =
             issued.iter().filter(|line| name_in(line) == Some(name.as_str())).cloned().collect();
         if keys.is_empty() {
-            let message = format!("no certificate for '{name}' was made in '{}'", folder.display());
-            return Err(Error::not_found(message).hint(format!("{ISSUED_FILE} there lists the names")));
+            let message = format!("no certificate was issued for '{name}' in '{}'", folder.display());
+            return Err(Error::not_found(message).hint(format!("{ISSUED_FILE} in that directory lists the names")));
         }
         revoked.retain(|line| !keys.contains(line));
         revoked.extend(keys);
     }
     write_list(&path, &revoked)?;
-    println!("Copy {} to every process, beside its {CA_CERTIFICATE}.", path.display());
+    println!("Copy {} to every process, next to its {CA_CERTIFICATE}.", path.display());
     Ok(())
 }
 
@@ -158,8 +158,8 @@ impl<'a> Process<'a> {
     fn parse(text: &'a str, role: Role) -> Result<Self> {
         let (name, hosts) = text.split_once('=').unwrap_or((text, ""));
         if name.is_empty() || name.starts_with('.') || name.contains(['/', '\\', '\n']) {
-            return Err(Error::invalid(format!("'{name}' cannot be the name of a folder for a certificate"))
-                .hint(format!("write --{role} NAME=HOST,HOST")));
+            return Err(Error::invalid(format!("'{name}' is not a valid name for a certificate directory"))
+                .hint(format!("use --{role} NAME=HOST,HOST")));
         }
         let hosts = hosts.split(',').filter(|host| !host.is_empty()).collect();
         Ok(Self { name, hosts, roles: vec![role] })
@@ -173,7 +173,7 @@ impl<'a> Process<'a> {
         issuer: &Issuer<'_, KeyPair>,
     ) -> Result<(String, KeyPair)> {
         let hosts: Vec<String> = self.hosts.iter().chain(&OWN_HOST).map(|host| (*host).to_owned()).collect();
-        let failed = |e| Error::invalid(format!("a certificate for '{}': {e}", self.name));
+        let failed = |e| Error::invalid(format!("cannot create a certificate for '{}': {e}", self.name));
         let mut params = CertificateParams::new(hosts).map_err(failed)?;
         for role in &self.roles {
             let uri = Ia5String::try_from(role.uri(cluster_id)).map_err(failed)?;
@@ -196,12 +196,12 @@ fn authority(folder: &Path) -> Result<(Issuer<'static, KeyPair>, String)> {
     let (certificate_path, key_path) = (folder.join(CA_CERTIFICATE), folder.join(CA_KEY));
     if !key_path.exists() && certificate_path.exists() {
         return Err(Error::invalid(format!(
-            "'{}' has the certificate of a CA and not its key, {CA_KEY}",
+            "'{}' contains a CA certificate but not its key, {CA_KEY}",
             folder.display()
         ))
-        .hint("certificates can be made where the key is"));
+        .hint("create certificates in the directory that has the key"));
     }
-    let failed = |e| Error::invalid(format!("the key of the CA, '{}': {e}", key_path.display()));
+    let failed = |e| Error::invalid(format!("CA key '{}': {e}", key_path.display()));
     if !key_path.exists() {
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = ca_params(&key).self_signed(&key).map_err(failed)?;

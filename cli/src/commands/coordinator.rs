@@ -120,8 +120,8 @@ pub(super) async fn assemble(args: CoordinatorArgs) -> Result<CoordinatorConfig>
     let client_address = args.client_address.or(file.client_address);
     let join = match addresses.is_empty() {
         false if told_id => {
-            return Err(Error::invalid("join and node_id exclude each other")
-                .hint("with join the cluster gives out the ids; remove node_id"));
+            return Err(Error::invalid("join and node_id cannot be used together")
+                .hint("with join, the cluster assigns the ids; remove node_id"));
         }
         false => Some(Joining {
             addresses,
@@ -133,8 +133,8 @@ pub(super) async fn assemble(args: CoordinatorArgs) -> Result<CoordinatorConfig>
             },
         }),
         true if cluster_address.is_some() || client_address.is_some() => {
-            return Err(Error::invalid("cluster_address and client_address go with join")
-                .hint("without it, the addresses of all coordinators stand in peers"));
+            return Err(Error::invalid("cluster_address and client_address require join")
+                .hint("without join, list the addresses of all coordinators in peers"));
         }
         true => None,
     };
@@ -234,9 +234,9 @@ fn reachable(option: &str, told: Option<String>, listen: &str) -> Result<String>
     match told {
         Some(address) => Ok(address),
         None if address(option, listen)?.ip().is_unspecified() => Err(Error::invalid(format!(
-            "{option} is not set, and the port listens on {listen}, which is no address for others"
+            "{option} is not set, and other hosts cannot connect to the listen address {listen}"
         ))
-        .hint(format!("set {option} to where others reach this coordinator, as in http://host:port"))),
+        .hint(format!("set {option} to a URL at which this coordinator is reachable, such as http://host:port"))),
         None => Ok(format!("http://{listen}")),
     }
 }
@@ -245,7 +245,7 @@ fn reachable(option: &str, told: Option<String>, listen: &str) -> Result<String>
 fn host_name() -> Result<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     match name.trim() {
-        "" => Err(Error::invalid("name is not set, and the host has none")
+        "" => Err(Error::invalid("name is not set, and the host name is unknown")
             .hint("set name, --name or STEVEDORE_NAME")),
         name => Ok(name.to_owned()),
     }

@@ -47,7 +47,7 @@ impl IssuerArgs {
         let mut roles = file.roles;
         for pair in &self.issuer_roles {
             let (group, role) = pair.rsplit_once('=').ok_or_else(|| {
-                Error::invalid(format!("--issuer-role {pair} is not written as GROUP=ROLE")).about(pair)
+                Error::invalid(format!("invalid --issuer-role {pair}: expected GROUP=ROLE")).about(pair)
             })?;
             roles.insert(group.to_owned(), role.to_owned());
         }
@@ -55,22 +55,22 @@ impl IssuerArgs {
         let Some(url) = self.issuer.or(file.url) else {
             return match audience.is_none() && roles.is_empty() {
                 true => Ok(None),
-                false => Err(Error::invalid("an issuer is described, and its URL is not set")
+                false => Err(Error::invalid("issuer options are set, but the issuer URL is not")
                     .hint("set url in [issuer], --issuer or STEVEDORE_ISSUER")),
             };
         };
         let audience = audience.ok_or_else(|| {
-            Error::invalid("an issuer is set, and not which audience its tokens for this cluster have").hint(
-                "set audience in [issuer], --issuer-audience or STEVEDORE_ISSUER_AUDIENCE; without it, tokens for other \
-                 services would do here",
+            Error::invalid("an issuer is set, but its audience is not").hint(
+                "set audience in [issuer], --issuer-audience or STEVEDORE_ISSUER_AUDIENCE; without it, \
+                 tokens for other services would be accepted",
             )
         })?;
         let roles_claim = self.issuer_roles_claim.or(file.roles_claim);
         if roles_claim.is_some() && roles.is_empty() {
             return Err(Error::invalid(
-                "the claim of an issuer that lists groups is set, and no group stands for a role",
+                "the issuer's roles claim is set, but no group is mapped to a role",
             )
-            .hint("name roles in [issuer.roles], or by --issuer-role GROUP=ROLE"));
+            .hint("map groups to roles in [issuer.roles] or with --issuer-role GROUP=ROLE"));
         }
         Ok(Some(IssuerConfig {
             url,

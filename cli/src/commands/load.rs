@@ -99,7 +99,7 @@ impl LoadArgs {
 pub(super) async fn run(args: LoadArgs) -> Result<()> {
     let load = args.load();
     if load.name.is_some() && load.sources != ["-"] {
-        return Err(Error::invalid("--name is for standard input (-); files have names"));
+        return Err(Error::invalid("--name applies only to standard input (-)"));
     }
     // Who names files on the command line allows them.
     let folders = load::local_folders(&load.sources, &std::env::current_dir()?)?;

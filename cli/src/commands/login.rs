@@ -48,7 +48,7 @@ pub(super) struct LogoutArgs {
 
 fn profiles() -> Result<Profiles> {
     Profiles::own().ok_or_else(|| {
-        Error::invalid("there is no folder for profiles").hint("set HOME, or XDG_CONFIG_HOME, to a folder")
+        Error::invalid("cannot determine the directory for profiles").hint("set HOME or XDG_CONFIG_HOME to a directory")
     })
 }
 
@@ -69,7 +69,7 @@ fn token_name(profile: &str) -> String {
 fn value(rows: &[RecordBatch], column: &str) -> Result<String> {
     let found =
         rows.iter().find(|batch| batch.num_rows() == 1).and_then(|batch| batch.column_by_name(column));
-    let found = found.ok_or_else(|| Error::internal(format!("the server's answer has no {column}")))?;
+    let found = found.ok_or_else(|| Error::internal(format!("the server's response has no {column}")))?;
     match found.as_string_opt::<i32>() {
         Some(text) if !text.is_null(0) => Ok(text.value(0).to_owned()),
         _ => Ok(array_value_to_string(found, 0)?),
@@ -95,11 +95,11 @@ pub(super) async fn login(args: LoginArgs) -> Result<()> {
     };
     let path = profiles.save(&args.profile, &profile)?;
     let who = profile.user.as_deref().map_or_else(String::new, |user| format!(" as {user}"));
-    say(&format!("signed in at {}{who}; '{}' has the token", profile.address, path.display()))?;
+    say(&format!("signed in to {}{who}; token saved in '{}'", profile.address, path.display()))?;
     let of = |profile: &Profile| (profile.address.clone(), profile.user.clone(), profile.token_name.clone());
     match before.filter(|before| of(before) != of(&profile)) {
         Some(Profile { address, token_name: Some(name), .. }) => say(&format!(
-            "the token '{name}' of the earlier sign-in at {address} goes on: DROP TOKEN ends it"
+            "token '{name}' from the previous login to {address} is still valid; use DROP TOKEN to revoke it"
         )),
         _ => Ok(()),
     }
@@ -148,23 +148,23 @@ async fn make_token(args: &LoginArgs, place: ServerAddress, client: Client) -> R
 pub(super) async fn logout(args: LogoutArgs) -> Result<()> {
     let profiles = profiles()?;
     let Some(profile) = profiles.load(&args.profile)? else {
-        return Err(Error::not_found(format!("there is no profile '{}'", args.profile))
-            .hint("stevedore login makes one"));
+        return Err(Error::not_found(format!("profile '{}' does not exist", args.profile))
+            .hint("create it with stevedore login"));
     };
     let mut note = "";
     match &profile.token_name {
         Some(name) if !args.offline => match drop_token(&profile, name).await {
             Err(error) if error.kind() == ErrorKind::Unauthenticated => {
-                note = "; its token had ended already"
+                note = "; its token was already invalid"
             }
             dropped => dropped.map_err(|error| {
-                error.hint("the profile is still there; --offline forgets it and leaves its token")
+                error.hint("the profile was kept; use --offline to delete it without revoking its token")
             })?,
         },
-        _ => note = "; its token goes on until it expires or somebody drops it",
+        _ => note = "; its token remains valid until it expires or is dropped",
     }
     profiles.remove(&args.profile)?;
-    say(&format!("signed out at {}{note}", profile.address))
+    say(&format!("signed out of {}{note}", profile.address))
 }
 
 async fn drop_token(profile: &Profile, name: &str) -> Result<()> {

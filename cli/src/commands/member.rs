@@ -54,8 +54,8 @@ pub(super) async fn run(args: MemberArgs) -> Result<()> {
                 let request = v1::AllowMemberRequest { name: name.clone() };
                 let answer = client.admin().allow_member(request).await.map_err(|s| error_of_status(&s))?;
                 match answer.into_inner().was_removed {
-                    true => println!("{name} may join again"),
-                    false => println!("{name} was not removed: it may join"),
+                    true => println!("{name} can now rejoin"),
+                    false => println!("{name} was not removed and can already join"),
                 }
             }
             Ok(())
@@ -63,7 +63,7 @@ pub(super) async fn run(args: MemberArgs) -> Result<()> {
         MemberCommand::Remove { member, server } => remove(&server, &member).await,
         MemberCommand::Shrink { to, server } => {
             if !matches!(to, 1 | 3 | 5) {
-                return Err(Error::invalid(format!("a cluster has 1, 3 or 5 coordinators, not {to}")));
+                return Err(Error::invalid(format!("a cluster must have 1, 3 or 5 coordinators, not {to}")));
             }
             loop {
                 let members = members(&server).await?;

@@ -226,7 +226,7 @@ fn seconds(count: u32) -> Duration {
 fn address(option: &str, text: &str) -> Result<SocketAddr> {
     text.parse().map_err(|_| {
         Error::invalid(format!(
-            "{option} is '{text}'; an IP address and a port are expected, as in 127.0.0.1:8900"
+            "{option} is '{text}'; expected an IP address and a port, such as 127.0.0.1:8900"
         ))
     })
 }
@@ -234,6 +234,6 @@ fn address(option: &str, text: &str) -> Result<SocketAddr> {
 fn required<T>(value: Option<T>, option: &str) -> Result<T> {
     value.ok_or_else(|| {
         Error::invalid(format!("{option} is not set"))
-            .hint("set it in the configuration file, or by flag or variable")
+            .hint("set it in the configuration file, or with a flag or environment variable")
     })
 }

@@ -35,7 +35,7 @@ pub(super) struct RestoreArgs {
 pub(super) async fn run(args: RestoreArgs) -> Result<()> {
     let config = assemble(args.coordinator).await?;
     if args.if_empty && config.data_dir.join("raft").exists() {
-        println!("'{}' has a store: nothing is restored", config.data_dir.display());
+        println!("'{}' already contains a store; nothing was restored", config.data_dir.display());
         return Ok(());
     }
     let source = match args.backup {
@@ -64,10 +64,10 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
         println!("Start `stevedore local` with the same --data-dir and --warehouse.");
         return Ok(());
     }
-    println!("Start the coordinator with the same configuration; others join it.");
+    println!("Start the coordinator with the same configuration. Other coordinators can then join it.");
     if report.backup.cluster_id == LOCAL_CLUSTER {
         println!(
-            "To run `stevedore local` instead, restore into an empty folder with --cluster-id {LOCAL_CLUSTER}."
+            "To run `stevedore local` instead, restore into an empty directory with --cluster-id {LOCAL_CLUSTER}."
         );
     }
     Ok(())
@@ -76,36 +76,36 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
 fn print(report: &Report) {
     let made = DateTime::from_timestamp_millis(report.backup.created_on_ms).unwrap_or_default();
     println!(
-        "Restored the backup of {} UTC of cluster '{}' for coordinator {}.",
+        "Restored the {} UTC backup of cluster '{}' for coordinator {}.",
         made.format("%Y-%m-%d %H:%M:%S"),
         report.backup.cluster_id,
         report.coordinator
     );
     let is_as_it_was = |table: &&RestoredTable| table.outcome == Outcome::Unchanged && table.note.is_none();
-    println!("{} tables are as they were.", report.tables.iter().filter(is_as_it_was).count());
+    println!("{} tables are unchanged.", report.tables.iter().filter(is_as_it_was).count());
     for table in report.tables.iter().filter(|table| !is_as_it_was(table)) {
         println!("{}: {}", table.name, told(table));
     }
     if report.streams > 0 {
-        println!("{} streams were created or consumed since, and have their latest offsets.", report.streams);
+        println!("{} streams were created or consumed after the backup and have their latest offsets.", report.streams);
     }
 }
 
 fn told(table: &RestoredTable) -> String {
     let outcome = match table.outcome {
-        Outcome::Unchanged => "is as it was",
-        Outcome::Moved => "has changed since, and is as it was last",
-        Outcome::Added => "was created since",
-        Outcome::Dropped => "was dropped since",
-        Outcome::Gone => "is dropped: the warehouse does not have its files any more",
+        Outcome::Unchanged => "unchanged",
+        Outcome::Moved => "changed after the backup, restored to its latest state",
+        Outcome::Added => "created after the backup",
+        Outcome::Dropped => "dropped after the backup",
+        Outcome::Gone => "dropped because its files are no longer in the warehouse",
     };
     let files = match table.loads.files {
         0 => String::new(),
-        1 => "; 1 file was loaded since".to_owned(),
-        files => format!("; {files} files were loaded since"),
+        1 => "; 1 file was loaded after the backup".to_owned(),
+        files => format!("; {files} files were loaded after the backup"),
     };
     let gap = match table.loads.gap {
-        Some(_) => "; files may be loaded again that were loaded soon after the backup",
+        Some(_) => "; files loaded shortly after the backup may be loaded again",
         None => "",
     };
     let note = table.note.as_ref().map(|note| format!("; {note}")).unwrap_or_default();

@@ -55,7 +55,7 @@ async fn rotate(server: &AddressArgs) -> Result<()> {
     let client = server.connect().await?;
     let answer = client.admin().rotate_sealing_key(v1::RotateSealingKeyRequest {}).await;
     let begun = answer.map_err(|status| error_of_status(&status))?.into_inner();
-    println!("Key {} seals now. Secrets under older keys follow; this may be interrupted.", begun.key_id);
+    println!("Key {} is now active. Re-encrypting existing secrets; you can safely interrupt this command.", begun.key_id);
     let mut told = String::new();
     let mut heard = Instant::now();
     loop {
@@ -94,19 +94,19 @@ fn left(status: &v1::SealingStatusResponse) -> Result<String> {
     let needed = || older(status).filter(|key| key.needed);
     if let Some(key) = needed().find(|key| !key.lost.is_empty()) {
         return Err(Error::not_found(format!(
-            "no coordinator has key {}, which seals secrets of {}",
+            "no coordinator has key {}, which encrypts the secrets of {}",
             key.key_id,
             joined(key.lost.iter().map(String::as_str))
         ))
-        .hint("give the coordinators that key too, or create these objects anew with CREATE OR REPLACE"));
+        .hint("add that key to the coordinators, or recreate these objects with CREATE OR REPLACE"));
     }
     let jobs: u32 = needed().map(|key| key.jobs).sum();
     let secrets: u32 = needed().map(|key| key.secrets).sum();
     Ok(match needed().next() {
         None => String::new(),
-        Some(_) if secrets > 0 => "Secrets are being sealed anew.".to_owned(),
-        Some(_) if jobs > 0 => format!("Waiting for running jobs that have secrets of their own: {jobs}"),
-        Some(_) => "Waiting for statements that are on their way.".to_owned(),
+        Some(_) if secrets > 0 => "Re-encrypting secrets.".to_owned(),
+        Some(_) if jobs > 0 => format!("Waiting for running jobs that have their own secrets: {jobs}"),
+        Some(_) => "Waiting for statements in progress.".to_owned(),
     })
 }
 
@@ -119,13 +119,13 @@ fn time(ms: i64) -> String {
 fn done(status: &v1::SealingStatusResponse, key_file: &str) -> String {
     let ids = joined(older(status).map(|key| key.key_id.as_str()));
     let mut text = match key_file {
-        "" => format!("No secret needs key {ids} any more: start the coordinators without it.\n"),
-        file => format!("No secret needs key {ids} any more. '{file}' keeps it behind the new one.\n"),
+        "" => format!("No secret needs key {ids} any more: restart the coordinators without it.\n"),
+        file => format!("No secret needs key {ids} any more. It remains in '{file}', after the new key.\n"),
     };
-    text += &format!("Backups made before {} open with it only: keep a copy.\n", time(status.since_ms));
+    text += &format!("Backups made before {} can be decrypted only with that key: keep a copy.\n", time(status.since_ms));
     if status.sessions_end_ms > 0 && key_file.is_empty() {
         text += &format!(
-            "Without it, clients that have been idle since then sign in again; from {} on none has to.\n",
+            "If you remove it before {}, clients that have been idle since the rotation must sign in again.\n",
             time(status.sessions_end_ms)
         );
     }
@@ -136,21 +136,21 @@ fn described(status: &v1::SealingStatusResponse) -> String {
     let mut text = format!("{:<10} {:>7} {:>5}\n", "key", "secrets", "jobs");
     for key in &status.keys {
         let state = match () {
-            () if key.key_id == status.key_id && status.since_ms == 0 => "seals".to_owned(),
-            () if key.key_id == status.key_id => format!("seals since {}", time(status.since_ms)),
+            () if key.key_id == status.key_id && status.since_ms == 0 => "active".to_owned(),
+            () if key.key_id == status.key_id => format!("active since {}", time(status.since_ms)),
             () if !key.lost.is_empty() => {
-                format!("no coordinator has it: {}", joined(key.lost.iter().map(String::as_str)))
+                format!("missing on all coordinators: {}", joined(key.lost.iter().map(String::as_str)))
             }
             () if key.needed => "still needed".to_owned(),
-            () => "not needed, but for older backups".to_owned(),
+            () => "needed only for older backups".to_owned(),
         };
         text += &format!("{:<10} {:>7} {:>5}  {state}\n", key.key_id, key.secrets, key.jobs);
     }
-    text += &format!("\n{:<24} keys, the newest first\n", "coordinator");
+    text += &format!("\n{:<24} keys, newest first\n", "coordinator");
     for one in &status.coordinators {
         let keys = match one.reachable {
             true => one.key_ids.join(", "),
-            false => "does not answer".to_owned(),
+            false => "unreachable".to_owned(),
         };
         text += &format!("{:<24} {keys}\n", one.name);
     }

@@ -28,7 +28,7 @@ impl SealingKeyArgs {
         let is_told = self.sealing_key.is_some() || self.sealing_key_command.is_some();
         match if is_told { self } else { of_file } {
             Self { sealing_key: Some(_), sealing_key_command: Some(_) } => {
-                Err(Error::invalid("sealing_key and sealing_key_command exclude each other"))
+                Err(Error::invalid("sealing_key and sealing_key_command cannot be used together"))
             }
             Self { sealing_key, sealing_key_command: None } => Ok(sealing_key),
             Self { sealing_key: None, sealing_key_command: Some(command) } => {
@@ -49,15 +49,15 @@ async fn printed(command: &str, patience: Duration) -> Result<String> {
     let run = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(patience, run)
         .await
-        .map_err(|_| Error::unavailable(format!("it did not end within {} seconds", patience.as_secs())))??;
+        .map_err(|_| Error::unavailable(format!("timed out after {} seconds", patience.as_secs())))??;
     // What it prints may be half a key, and stays here.
     let told: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(MAX_REPORTED).collect();
-    let told = if told.is_empty() { "it printed no error".to_owned() } else { told };
+    let told = if told.is_empty() { "no error output".to_owned() } else { told };
     if !output.status.success() {
-        return Err(Error::unavailable(format!("it failed ({}): {told}", output.status)));
+        return Err(Error::unavailable(format!("failed ({}): {told}", output.status)));
     }
     let text = String::from_utf8(output.stdout).unwrap_or_default();
-    SealingKey::all_from_text(&text).map_err(|e| e.context(format!("what it printed is no key ({told})")))?;
+    SealingKey::all_from_text(&text).map_err(|e| e.context(format!("the output is not a valid key ({told})")))?;
     Ok(text)
 }
 

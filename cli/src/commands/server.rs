@@ -109,8 +109,8 @@ fn chosen_profile(named: Option<&str>, addr: Option<&str>) -> Result<Option<Prof
         None => None,
     };
     match (found, named) {
-        (None, Some(name)) => Err(Error::not_found(format!("there is no profile '{name}'"))
-            .hint(format!("make it: stevedore login --profile {name}"))),
+        (None, Some(name)) => Err(Error::not_found(format!("profile '{name}' does not exist"))
+            .hint(format!("create it with stevedore login --profile {name}"))),
         (found, _) => Ok(found),
     }
 }

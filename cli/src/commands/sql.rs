@@ -64,7 +64,7 @@ async fn speak(args: &SqlArgs, client: Client) -> Result<()> {
     let ran = match args.script()? {
         Some(text) => run_script(args, &client, &text, &options).await,
         None if args.output.is_some() || args.format == Format::Parquet => Err(Error::invalid(
-            "--output and --format parquet are for statements of -e, -f or standard input",
+            "--output and --format parquet require statements from -e, -f or standard input",
         )),
         None => shell::prompt(&client, &options).await,
     };
@@ -77,7 +77,7 @@ async fn run_script(args: &SqlArgs, client: &Client, text: &str, options: &Optio
     let _listening = state.listen(client.clone())?;
     let Some(path) = &args.output else {
         if options.format == Format::Parquet && std::io::stdout().is_terminal() {
-            return Err(Error::invalid("Parquet is nothing for a terminal").hint("name a file with --output"));
+            return Err(Error::invalid("cannot write Parquet to a terminal").hint("specify a file with --output"));
         }
         let mut out = Escaping::new(std::io::stdout(), options.format);
         return shell::run_interruptible(client, text, options, &state, &mut out).await;

@@ -57,7 +57,7 @@ fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> S
         vec![
             member.node_id.to_string(),
             member.name.clone(),
-            if member.reachable { member.role.clone() } else { format!("{}, away", member.role) },
+            if member.reachable { member.role.clone() } else { format!("{}, unreachable", member.role) },
             member.version.clone(),
             if member.applied_index == 0 { String::new() } else { behind.to_string() },
             member.disk_free.map(|free| HumanBytes(free).to_string()).unwrap_or_default(),
@@ -118,7 +118,7 @@ fn troubles(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
     let mut troubles = Vec::new();
     if status.leader_id == 0 {
         troubles
-            .push("There is no leader: nothing is written until a majority of coordinators runs.".to_owned());
+            .push("There is no leader: writes are blocked until a majority of coordinators is running.".to_owned());
     }
     let newest = newest(status);
     for member in &status.coordinators {
@@ -128,7 +128,7 @@ fn troubles(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
             if member.name.is_empty() { id.to_string() } else { format!("'{}' (id {id})", member.name) };
         let behind = newest.saturating_sub(member.applied_index);
         match member {
-            member if !member.reachable => troubles.push(format!("Coordinator {who} does not answer.")),
+            member if !member.reachable => troubles.push(format!("Coordinator {who} is unreachable.")),
             member if member.applied_index > 0 && behind > ON_THE_WAY => {
                 troubles.push(format!("Coordinator {who} is {behind} entries behind."));
             }
@@ -147,8 +147,8 @@ fn troubles(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
     for group in waiting.chunk_by(|a, b| a == b) {
         let what = group.first().copied().unwrap_or_default();
         troubles.push(match group.len() {
-            1 => format!("1 job waits for {what}."),
-            count => format!("{count} jobs wait for {what}."),
+            1 => format!("1 job is waiting for {what}."),
+            count => format!("{count} jobs are waiting for {what}."),
         });
     }
     troubles

@@ -65,8 +65,8 @@ impl ClusterTlsArgs {
         else {
             return match of_clients {
                 Some(_) => {
-                    Err(Error::invalid("a certificate for clients is set (tls_client_cert), and no tls_cert")
-                        .hint("the cluster's own connections need one as well"))
+                    Err(Error::invalid("tls_client_cert is set, but tls_cert is not")
+                        .hint("connections within the cluster also need a certificate"))
                 }
                 None if is_optional => Err(optional_without_certificate()),
                 None => Ok((None, None)),
@@ -89,10 +89,10 @@ fn load(
         (Some(certificate), Some(key)) => CertificateFiles { certificate, key, authorities },
         (None, None) => return Ok(None),
         (Some(_), None) => {
-            return Err(Error::invalid(format!("a certificate is set ({option}_cert), and no {option}_key")));
+            return Err(Error::invalid(format!("{option}_cert is set, but {option}_key is not")));
         }
         (None, Some(_)) => {
-            return Err(Error::invalid(format!("a key is set ({option}_key), and no {option}_cert")));
+            return Err(Error::invalid(format!("{option}_key is set, but {option}_cert is not")));
         }
     };
     let certificates = Certificates::load(files)?;
@@ -101,7 +101,7 @@ fn load(
 }
 
 fn optional_without_certificate() -> Error {
-    Error::invalid("TLS is to be optional, and there is no certificate").hint("set tls_cert and tls_key")
+    Error::invalid("TLS is set to optional, but there is no certificate").hint("set tls_cert and tls_key")
 }
 
 /// The scheme of the addresses of a client port.

@@ -83,8 +83,8 @@ impl Files {
     }
 
     pub(super) fn not_found(&self) -> Error {
-        Error::not_found(format!("no file that holds anything matches '{}'", self.shown))
-            .hint("the path is looked for by the server")
+        Error::not_found(format!("no file matches '{}' (empty files are ignored)", self.shown))
+            .hint("the path is resolved on the server")
     }
 
     /// The arguments of a table function that looks at the files. Of many that are named it gets some, from

@@ -25,7 +25,7 @@ impl FormatOptions {
         let text = text.trim();
         let inner = text.strip_prefix('(').and_then(|text| text.strip_suffix(')')).unwrap_or(text).trim();
         let found = options(inner)
-            .ok_or_else(|| Error::invalid(format!("--format-options '{text}' is no list of NAME = value")))?;
+            .ok_or_else(|| Error::invalid(format!("invalid --format-options '{text}': expected a list of NAME = value")))?;
         let mut kind = kind;
         let mut others = Vec::new();
         for (name, value) in found {

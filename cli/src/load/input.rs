@@ -38,7 +38,7 @@ impl Input {
             };
             let _ = done.send(copied());
         });
-        let file = read.await.map_err(|_| Error::internal("reading standard input broke off"))?;
+        let file = read.await.map_err(|_| Error::internal("reading standard input was aborted"))?;
         let file = file.context(|| "standard input".to_owned())?;
         let metadata = file.as_file().metadata()?;
         if metadata.len() == 0 {

@@ -41,11 +41,11 @@ async fn listen(asked: CancellationToken, job: Arc<OnceLock<String>>) {
     let Ok(mut interrupts) = signal(SignalKind::interrupt()) else { return };
     interrupts.recv().await;
     asked.cancel();
-    print_message("interrupted: cancelling the load; Ctrl-C again leaves at once");
+    print_message("interrupted: cancelling the load; press Ctrl-C again to exit immediately");
     interrupts.recv().await;
     match job.get() {
-        Some(job) => print_message(&format!("left: job {job} may still load; the server knows how it ends")),
-        None => print_message("left before the load began"),
+        Some(job) => print_message(&format!("exiting: job {job} may still be running; SHOW JOBS shows its outcome")),
+        None => print_message("exiting before the load started"),
     }
     std::process::exit(EXIT_INTERRUPTED);
 }

@@ -47,7 +47,7 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<Str
             Err(error) => {
                 return Err(Error::new(
                     ErrorKind::OutcomeUnknown,
-                    format!("whether the load has begun is unknown: {}", error.message_with_context()),
+                    format!("cannot determine whether the load started: {}", error.message_with_context()),
                 )
                 .hint("run the command again: files that were loaded are not loaded twice"));
             }
@@ -113,20 +113,20 @@ async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
                 match jobs.message().await {
                     Ok(Some(job)) if has_ended(job.phase()) => return Ok(job),
                     Ok(Some(_)) => heard = Instant::now(),
-                    Ok(None) => break Error::unavailable("the server stopped telling"),
+                    Ok(None) => break Error::unavailable("the server stopped sending job updates"),
                     Err(status) => break error_of_status(&status),
                 }
             },
             Err(error) => error,
         };
         if !is_lost(&error) {
-            return Err(error.context(format!("following job {job_id}")));
+            return Err(error.context(format!("watching job {job_id}")));
         }
         if heard.elapsed() > TIMEOUT {
             return Err(Error::new(
                 ErrorKind::OutcomeUnknown,
                 format!(
-                    "the server is lost, and job {job_id} may still load: {}",
+                    "lost the connection to the server, and job {job_id} may still be running: {}",
                     error.message_with_context()
                 ),
             )

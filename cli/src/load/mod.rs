@@ -108,8 +108,8 @@ fn table_name(table: &str, database: Option<&str>) -> Result<String> {
     };
     let Some(database) = database else { return Ok(name) };
     if stevedore_sql::parse_table_name(&name)?.database.is_some() {
-        return Err(Error::invalid(format!("--into {table} and --database {database} both name a database"))
-            .hint("leave one of them out"));
+        return Err(Error::invalid(format!("--into {table} and --database {database} both specify a database"))
+            .hint("remove one of them"));
     }
     let database = if database.contains('"') { database.to_owned() } else { lower(database) };
     Ok(format!("{database}.{name}"))
@@ -162,7 +162,7 @@ pub async fn run(
     work.clear_scratch().await;
     if let Err(error) = uploads.clear().await {
         print_message(&format!(
-            "note: files that were sent for the load were not removed from your stage: {error}"
+            "note: failed to remove the uploaded files from your stage: {error}"
         ));
     }
     result

@@ -120,8 +120,8 @@ fn new_columns(columns: &[Column], shown: &str) -> Result<String> {
     }
     if let Some((first, second)) = alike(columns) {
         return Err(Error::bad_data(format!(
-            "the files of '{shown}' have the columns '{first}' and '{second}', and a table has no two columns whose \
-             names differ in case only"
+            "the files of '{shown}' have the columns '{first}' and '{second}', but a table's column names \
+             cannot differ only in case"
         ))
         .hint(
             "create the table first, and load with COPY INTO t FROM (SELECT $1:a, $1:A, … FROM …), where $1 is \

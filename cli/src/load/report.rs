@@ -79,7 +79,7 @@ pub(super) async fn print_all(
 ) {
     let mut out = UntilClosed { out, closed: false };
     if let Err(error) = print(&mut out).await {
-        print_message(&format!("note: the load has succeeded, but its report cannot be shown: {error}"));
+        print_message(&format!("note: the load succeeded, but its report cannot be shown: {error}"));
     }
 }
 

@@ -101,7 +101,7 @@ impl<'a> Scratch<'a> {
 
     async fn drop_object(&self, kind: &str, name: &str) -> Result<()> {
         let dropped = self.client.query(&format!("DROP {kind} IF EXISTS {name}")).await;
-        dropped.map(drop).map_err(unplaced).context(|| format!("dropping {name}, which a load used"))
+        dropped.map(drop).map_err(unplaced).context(|| format!("dropping temporary object {name}"))
     }
 }
 

@@ -59,14 +59,14 @@ impl Sources {
         match (local.as_slice(), urls.as_slice()) {
             ([input], []) if *input == "-" => return Ok(Self::Input),
             (local, _) if arguments.len() > 1 && local.iter().any(|argument| *argument == "-") => {
-                return Err(Error::invalid("standard input (-) is loaded alone")
-                    .hint("load the other files by a command of their own"));
+                return Err(Error::invalid("standard input (-) cannot be combined with other files")
+                    .hint("load the other files with a separate command"));
             }
             ([file, ..], [url, ..]) => {
                 return Err(Error::invalid(format!(
-                    "'{file}' is a local path and '{url}' a URL; one load reads from one place"
+                    "'{file}' is a local path and '{url}' is a URL, but a load reads from only one location"
                 ))
-                .hint("load them by two commands"));
+                .hint("load them with separate commands"));
             }
             _ => {}
         }
@@ -111,7 +111,7 @@ impl LocalSources {
         let target = StageFiles {
             url: format!("fs://{folder}"),
             path: String::new(),
-            choice: named(names, "quote the glob, or name the folder")?,
+            choice: named(names, "quote the glob, or specify the directory")?,
             spelled: None,
         };
         let step = files.len().div_ceil(COMPARED).max(1);
@@ -147,7 +147,7 @@ pub(super) fn folders(arguments: &[String], current: &Path) -> Result<Vec<PathBu
 
 fn text_of(path: &Path) -> Result<String> {
     let text = path.to_str().map(str::to_owned);
-    text.ok_or_else(|| Error::invalid(format!("the path '{}' is no UTF-8", path.display())))
+    text.ok_or_else(|| Error::invalid(format!("the path '{}' is not valid UTF-8", path.display())))
 }
 
 fn target_of(source: &FileSource, argument: &str) -> StageFiles {
@@ -195,8 +195,8 @@ fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> 
     };
     let first = sources.first().map(|source| root(&source.url)).unwrap_or_default();
     if let Some((_, other)) = sources.iter().zip(arguments).find(|(source, _)| root(&source.url) != first) {
-        return Err(Error::invalid(format!("'{other}' is not in {first}; one load reads from one place"))
-            .hint("load them by two commands"));
+        return Err(Error::invalid(format!("'{other}' is not in {first}, and a load reads from only one location"))
+            .hint("load them with separate commands"));
     }
     let places: Vec<String> = sources.iter().map(|source| format!("{}{}", source.url, source.path)).collect();
     let (url, names) = below_one_folder(&places);
@@ -206,12 +206,12 @@ fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> 
             arguments.iter().find(|url| is_http && url.contains(['?', '{', '[']) || url.ends_with('/'))
         {
             return Err(Error::invalid(format!("'{argument}' cannot be loaded together with other URLs"))
-                .hint("load it by a command of its own"));
+                .hint("load it with a separate command"));
         }
         return Ok(StageFiles {
             url,
             path: String::new(),
-            choice: named(names, "name a folder or a glob")?,
+            choice: named(names, "specify a directory or a glob")?,
             spelled: None,
         });
     }
@@ -226,8 +226,8 @@ fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> 
     });
     let pattern = each.collect::<Vec<_>>().join("|");
     if pattern.len() > MAX_PATTERN {
-        return Err(Error::exhausted("these are too many folders and globs for one load")
-            .hint("name one glob that all files match"));
+        return Err(Error::exhausted("too many directories and globs for one load")
+            .hint("use one glob that matches all the files"));
     }
     Ok(StageFiles { url, path: String::new(), choice: Choice::Pattern(pattern), spelled: None })
 }

@@ -112,10 +112,10 @@ impl<'a> Uploads<'a> {
         let bytes = |file: &Sending| OTHER_BYTES + file.known_as.rsplit('/').next().map_or(0, str::len);
         if files.iter().map(bytes).sum::<usize>() > MAX_NAMES {
             return Err(Error::exhausted(format!(
-                "{} files are too many to be sent for one load",
+                "too many files to upload in one load: {}",
                 files.len()
             ))
-            .hint("load them in parts, from a bucket, or let the server read the folder (--allow-fs)"));
+            .hint("load them in batches or from a bucket, or let the server read the directory (--allow-fs)"));
         }
         bar.expect(files.len(), files.iter().map(|file| file.file.size).sum());
         let (mut ready, mut loaded) = (Ready::default(), LoadedFiles::new(self.client, table));
@@ -150,7 +150,7 @@ impl<'a> Uploads<'a> {
             if let Some((file, _)) = files.iter().zip(statuses).find(|(_, status)| !is_to_be_loaded(*status))
             {
                 return Err(Error::conflict(format!(
-                    "another job has loaded '{}' meanwhile",
+                    "another job loaded '{}' in the meantime",
                     file.given_path
                 ))
                 .hint("run the command again"));
@@ -259,7 +259,8 @@ impl Ready {
     pub(super) fn notes(&self) -> Vec<String> {
         let reloaded = |name| {
             format!(
-                "'{name}' has changed since it was loaded before; it was loaded as a new file, and the earlier rows remain"
+                "'{name}' has changed since it was last loaded; it was loaded as a new file, and the earlier \
+                 rows remain"
             )
         };
         let skipped = [

@@ -84,13 +84,13 @@ impl Work<'_> {
     async fn load_sources(&self, out: &mut (dyn Write + Send)) -> Result<()> {
         if let Some(job) = self.known_job().await? {
             print_message(&format!(
-                "note: the idempotency key is that of job {}, which is not run again",
+                "note: the idempotency key belongs to job {}, which is not run again",
                 job.job_id
             ));
             return self.finish(&job.job_id, &Ready::default(), out).await;
         }
         let arguments = self.load.sources.clone();
-        let current = std::env::current_dir().context(|| "the current folder".to_owned())?;
+        let current = std::env::current_dir().context(|| "the current directory".to_owned())?;
         let sources = blocking(move || Sources::parse(&arguments, &current)).await?;
         let input = match &sources {
             Sources::Input => Some(self.unless_interrupted(Input::read(self.load.name.as_deref())).await?),
@@ -114,7 +114,7 @@ impl Work<'_> {
         tokio::select! {
             result = work => result,
             () = self.interrupt.asked() => {
-                Err(Error::cancelled("interrupted before the load began; nothing was loaded"))
+                Err(Error::cancelled("interrupted before the load started; nothing was loaded"))
             }
         }
     }
@@ -128,7 +128,7 @@ impl Work<'_> {
         let known = known_columns(self.client, self.table).await?;
         if known.is_none() && !self.load.create {
             return Err(Error::not_found(format!("table '{}' does not exist", self.load.table))
-                .hint("create it first, or leave --no-create out"));
+                .hint("create it first, or omit --no-create"));
         }
         let (files, ready) = self.unless_interrupted(self.files(sources, input, known.is_some())).await?;
         if ready.is_all_skipped() {
@@ -168,7 +168,8 @@ impl Work<'_> {
                     // It is not on this machine, and elsewhere nobody may look.
                     Err(error) if error.kind() == ErrorKind::PermissionDenied && !shown.contains("://") => {
                         return Err(nothing_found(&files_of(target, None, "", shown)).hint(
-                            "it was looked for on this machine; the server may not read that folder (--allow-fs)",
+                            "the path was looked up on this machine; the server is not allowed to read that \
+                             directory (--allow-fs)",
                         ));
                     }
                     Err(error) => return Err(connection.masked(error)),
@@ -224,7 +225,7 @@ impl Work<'_> {
 
     async fn send(&self, files: &[Sending], exists: bool, shown: String) -> Result<(Files, Ready)> {
         if files.iter().all(|sending| sending.file.size == 0) {
-            return Err(Error::not_found(format!("no file that holds anything matches '{shown}'")));
+            return Err(Error::not_found(format!("no file matches '{shown}' (empty files are ignored)")));
         }
         self.check_formats(files)?;
         let bar = Progress::new(self.options.progress);
@@ -244,9 +245,9 @@ impl Work<'_> {
         let Some((first, name)) = formats.next() else { return Ok(()) };
         match formats.find(|(format, _)| *format != first) {
             Some((other, other_name)) => Err(Error::invalid(format!(
-                "'{name}' is {first} and '{other_name}' is {other}: the format cannot be told by one extension"
+                "'{name}' is {first} and '{other_name}' is {other}: the extensions indicate different formats"
             ))
-            .hint("load them by commands of their own, or name the format with --format")),
+            .hint("load them with separate commands, or specify the format with --format")),
             None => Ok(()),
         }
     }
@@ -284,7 +285,7 @@ impl Work<'_> {
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
             print_message(&format!(
-                "note: table {} exists; --partition-by is for a new one",
+                "note: table {} already exists; --partition-by applies only to a new table",
                 self.load.table
             ));
         }
@@ -320,7 +321,7 @@ impl Work<'_> {
             return Err(error);
         }
         print_message(&format!(
-            "note: later records have other types or fields than the first ones, so table {} is ({columns})",
+            "note: later records have different types or fields, so table {} was recreated as ({columns})",
             self.load.table
         ));
         self.run_job(&plan, ready, out).await
@@ -447,7 +448,7 @@ impl Work<'_> {
             Ok(true) => {}
             // Another load has found the table meanwhile, and uses it.
             Ok(false) => return error,
-            Err(_) => return error.context(format!("table {} was created and stays", self.load.table)),
+            Err(_) => return error.context(format!("table {} was created and has not been dropped", self.load.table)),
         }
         match self.client.query(&format!("DROP TABLE {}", self.table)).await {
             Ok(_) => error,
@@ -463,10 +464,10 @@ impl Work<'_> {
             return Ok(Some(job));
         }
         Err(Error::conflict(format!(
-            "the idempotency key '{key}' is that of job {}, which loads something else",
+            "the idempotency key '{key}' belongs to job {}, which is a different load",
             job.job_id
         ))
-        .hint("use a key of its own for each load"))
+        .hint("use a unique key for each load"))
     }
 
     /// What tells a request from others under the same key: names of stages differ each time.
@@ -508,7 +509,7 @@ impl Work<'_> {
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|e| Error::internal(format!("looking for files failed: {e}")))?
+    done.map_err(|e| Error::internal(format!("listing files failed: {e}")))?
 }
 
 fn files_of(target: &StageFiles, spelled: Option<String>, stage: &str, shown: String) -> Files {
@@ -548,12 +549,12 @@ fn nothing_found(files: &Files) -> Error {
     let shown = &files.shown;
     match &files.choice {
         Choice::Pattern(_) => {
-            Error::not_found(format!("no file that holds anything matches the glob '{shown}'"))
-                .hint("*, ?, [ ] and { } stand for other characters, unless a file has exactly this name")
+            Error::not_found(format!("no file matches the glob '{shown}' (empty files are ignored)"))
+                .hint("*, ?, [ ] and { } are wildcards, unless a file has exactly this name")
         }
-        Choice::Named(_) => Error::not_found(format!("no file that holds anything has the name '{shown}'"))
-            .hint("it was looked for on this machine, then by the server"),
-        Choice::All => Error::not_found(format!("no file that holds anything is in '{shown}'")),
+        Choice::Named(_) => Error::not_found(format!("no file named '{shown}' was found, or it is empty"))
+            .hint("the path was looked up on this machine, then on the server"),
+        Choice::All => Error::not_found(format!("no file found in '{shown}' (empty files are ignored)")),
     }
 }
 

@@ -9,7 +9,7 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
 const MARKER: &str = ".stevedore-quickstart";
-const MARKER_TEXT: &str = "Made by 'stevedore quickstart', which empties 'files' and 'instance' beside this file when it runs again.\n";
+const MARKER_TEXT: &str = "Created by 'stevedore quickstart'. Running it again empties 'files' and 'instance' in this directory.\n";
 const FILES: &str = "files";
 const INSTANCE: &str = "instance";
 
@@ -28,17 +28,17 @@ impl TourFolder {
     /// Invalid input where the folder is somebody else's; conflict where another tour runs in it; those of
     /// the file system.
     pub(super) fn prepare(data_dir: &Path) -> Result<Self> {
-        let named = || format!("folder '{}'", data_dir.display());
+        let named = || format!("directory '{}'", data_dir.display());
         fs::create_dir_all(data_dir).context(named)?;
         let root = data_dir.canonicalize().context(named)?;
         let marker_path = root.join(MARKER);
         if !marker_path.is_file() {
             if fs::read_dir(&root).context(named)?.next().is_some() {
                 return Err(Error::invalid(format!(
-                    "'{}' is not empty and was not made by the quickstart, so nothing in it is touched",
+                    "'{}' is not empty and was not created by the quickstart, so it was left unchanged",
                     root.display()
                 ))
-                .hint("name an empty or new folder with --data-dir"));
+                .hint("specify an empty or new directory with --data-dir"));
             }
             fs::write(&marker_path, MARKER_TEXT).context(named)?;
         }
@@ -46,8 +46,8 @@ impl TourFolder {
         match marker.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(Error::conflict(format!("another quickstart runs in '{}'", root.display()))
-                    .hint("wait for it, or name another folder with --data-dir"));
+                return Err(Error::conflict(format!("another quickstart is running in '{}'", root.display()))
+                    .hint("wait for it to finish, or specify another directory with --data-dir"));
             }
             // A file system without locks still gets its tour.
             Err(TryLockError::Error(_)) => {}
@@ -58,12 +58,12 @@ impl TourFolder {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     return Err(Error::from(error).context(format!("removing '{}'", old.display())));
                 }
-                _ => fs::create_dir(&old).context(|| format!("folder '{}'", old.display()))?,
+                _ => fs::create_dir(&old).context(|| format!("directory '{}'", old.display()))?,
             }
         }
         if root.to_str().is_none() {
-            return Err(Error::invalid(format!("the path '{}' is not UTF-8", root.display()))
-                .hint("name another folder with --data-dir"));
+            return Err(Error::invalid(format!("the path '{}' is not valid UTF-8", root.display()))
+                .hint("specify another directory with --data-dir"));
         }
         Ok(Self { root, _marker: marker })
     }
@@ -91,7 +91,7 @@ impl TourFolder {
         let tables = self.instance().join("warehouse").join(database);
         let mut newest: Option<(String, PathBuf)> = None;
         let listing =
-            |folder: &Path| fs::read_dir(folder).context(|| format!("folder '{}'", folder.display()));
+            |folder: &Path| fs::read_dir(folder).context(|| format!("directory '{}'", folder.display()));
         for folder in listing(&tables)? {
             let folder = folder?;
             let name = folder.file_name().to_string_lossy().into_owned();
@@ -109,7 +109,7 @@ impl TourFolder {
             }
         }
         newest.map(|(_, path)| path).ok_or_else(|| {
-            Error::not_found(format!("table '{table}' has no metadata file below '{}'", tables.display()))
+            Error::not_found(format!("table '{table}' has no metadata file under '{}'", tables.display()))
         })
     }
 }

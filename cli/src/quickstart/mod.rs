@@ -32,7 +32,7 @@ pub async fn run(data_dir: PathBuf) -> Result<()> {
     let started = Instant::now();
     let folder = blocking(move || TourFolder::prepare(&data_dir)).await?;
     println!(
-        "This tour works in {}: files in 'files', the instance in 'instance'.\n",
+        "This tour runs in {}: sample files go in 'files', tables and the catalog in 'instance'.\n",
         folder.root().display()
     );
 

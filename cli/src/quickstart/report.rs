@@ -31,20 +31,20 @@ pub(super) fn farewell(folder: &TourFolder) -> Result<String> {
     // The program as it was started: after `cargo run`, it is not on the PATH.
     let program = shell_word(std::env::args_os().next().unwrap_or_else(|| "stevedore".into()).as_ref());
     Ok(format!(
-        r#"── Where the tables lie, and how to go on
+        r#"── Where the tables are, and what to do next
 
-The newest Iceberg metadata of frame_events is
+The latest Iceberg metadata file of frame_events is
   {metadata}
-and other engines read the table from it:
+Other engines can read the table from that file:
   PyIceberg   from pyiceberg.table import StaticTable
               StaticTable.from_metadata("{quoted}").scan().to_arrow()
   DuckDB      INSTALL iceberg; LOAD iceberg;
               SELECT count(*) FROM iceberg_scan('{sql_quoted}');
 
-A server over the same data, and a shell for it:
+Start a server on the same data, and connect a shell to it:
   {program} local --data-dir {instance} --allow-fs {files}
   {program} sql
-or the shell alone, without a server:
+Or run the shell without a server:
   {program} sql --data-dir {instance} --allow-fs {files}
 From Python, with the server running (pip install adbc-driver-flightsql pyarrow):
   import adbc_driver_flightsql.dbapi as flightsql
@@ -52,12 +52,12 @@ From Python, with the server running (pip install adbc-driver-flightsql pyarrow)
       cursor.execute("SELECT event_type, count(*) FROM frame_events GROUP BY 1")
       print(cursor.fetch_arrow_table())
 
-To try next:
+Try next:
   SHOW CREATE TABLE frame_payloads;
   SELECT payload:detections[0].box FROM frame_payloads LIMIT 5;
-  SHOW TASKS;      -- collect_risky_frames goes on every minute while a server runs
+  SHOW TASKS;      -- collect_risky_frames runs every minute while a server is up
   CREATE TABLE near_misses AS SELECT * FROM frame_events WHERE event_type = 'near_miss';
-  your own files: CREATE STAGE mine URL = 's3://bucket/path/' CONNECTION = (…);
+  For your own files: CREATE STAGE mine URL = 's3://bucket/path/' CONNECTION = (…);
 "#,
         metadata = metadata.display(),
     ))

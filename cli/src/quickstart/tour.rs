@@ -56,14 +56,14 @@ impl ResultTable {
             .columns
             .iter()
             .position(|column| column == name)
-            .ok_or_else(|| Error::internal(format!("the answer has no column '{name}'")))?;
+            .ok_or_else(|| Error::internal(format!("the result has no column '{name}'")))?;
         Ok(self.rows.iter().filter_map(|row| row.get(index)).map(String::as_str).collect())
     }
 
     fn sum(&self, name: &str) -> Result<u64> {
         let number = |text: &str| {
             text.parse::<u64>()
-                .map_err(|_| Error::internal(format!("column '{name}' holds '{text}', no count")))
+                .map_err(|_| Error::internal(format!("column '{name}' contains '{text}', which is not a count")))
         };
         self.column(name)?.into_iter().map(number).sum()
     }
@@ -74,7 +74,7 @@ fn check<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> R
     if found == expected {
         return Ok(());
     }
-    Err(Error::internal(format!("{what}: {expected:?} expected, {found:?} found")))
+    Err(Error::internal(format!("{what}: expected {expected:?}, found {found:?}")))
 }
 
 impl<'a> Tour<'a> {
@@ -101,7 +101,7 @@ impl<'a> Tour<'a> {
         self.task().await?;
         self.text_formats().await?;
         self.bad_row().await?;
-        self.say("What there is now")?;
+        self.say("The tables that the tour created")?;
         let tables = self.statement(sql::SHOW_TABLES).await?;
         check("tables", tables.rows.len(), 7)
     }
@@ -146,19 +146,19 @@ impl<'a> Tour<'a> {
     }
 
     async fn stage(&mut self) -> Result<()> {
-        self.say("A connection says how a store is reached, a stage where files are")?;
+        self.say("A connection describes how to reach storage; a stage points to files in it")?;
         self.statement(sql::CREATE_CONNECTION).await?;
         let files = self.folder.files();
-        let files = files.to_str().ok_or_else(|| Error::invalid("the path of the files is not UTF-8"))?;
+        let files = files.to_str().ok_or_else(|| Error::invalid("the path of the files is not valid UTF-8"))?;
         self.statement(&sql::create_stage(files)).await?;
         let listed = self.statement(sql::LIST).await?;
         check("files listed", listed.rows.len(), 13)?;
-        self.say("Files can be looked at before anything is loaded; LIMIT stops reading early")?;
+        self.say("You can query files before loading them; LIMIT stops reading early")?;
         let preview = self.statement(sql::PREVIEW).await?;
         check("rows of the preview", preview.rows.len(), 5)?;
         self.statement(sql::CREATE_FILE_FORMAT).await?;
         let preview = self.statement(sql::PREVIEW_CSV).await?;
-        check("rows of the preview of CSV", preview.rows.len(), 3)
+        check("rows of the CSV preview", preview.rows.len(), 3)
     }
 
     async fn load(&mut self) -> Result<()> {
@@ -167,7 +167,7 @@ impl<'a> Tour<'a> {
         self.statement(&sql::create_events("frame_events")).await?;
         self.statement(sql::CREATE_PAYLOADS).await?;
         self.statement(sql::CREATE_EMBEDDINGS).await?;
-        self.say("COPY INTO loads files in one transaction, with casts on the way")?;
+        self.say("COPY INTO loads files in one transaction and can cast their values")?;
         self.copy(sql::COPY_SESSIONS, 2, self.expected.sessions).await?;
         self.copy(sql::COPY_EVENTS, 2, self.expected.frames).await?;
         self.copy(sql::COPY_PAYLOADS, 2, self.expected.payloads).await?;
@@ -183,7 +183,7 @@ impl<'a> Tour<'a> {
     }
 
     async fn query(&mut self) -> Result<()> {
-        self.say("Queries join, read paths in JSON, and measure distances between vectors")?;
+        self.say("Queries can join tables, read JSON paths and compute vector distances")?;
         let routes = self.statement(sql::RISKY_ROUTES).await?;
         check("near misses", routes.sum("near_misses")?, self.expected.near_misses)?;
         let fast = self.statement(sql::FAST_DETECTIONS).await?;
@@ -204,22 +204,22 @@ impl<'a> Tour<'a> {
     }
 
     async fn load_again(&mut self) -> Result<()> {
-        self.say("The same COPY again loads nothing: each file is loaded once")?;
+        self.say("Running the same COPY again loads nothing: each file is loaded once")?;
         self.copy(sql::COPY_EVENTS, 0, 0).await
     }
 
     async fn stream(&mut self) -> Result<()> {
-        self.say("A stream shows what comes into a table from here on")?;
+        self.say("A stream tracks the changes to a table from now on")?;
         self.statement(sql::CREATE_STREAM).await?;
         let (folder, expected) = (self.folder.files(), self.expected.clone());
         let late_rows = expected.late_frames;
         super::blocking(move || late_file(&folder, &expected)).await?;
-        self.say(&format!("One more file comes in ({}), and only that one is loaded", late_file_name()))?;
+        self.say(&format!("A new file arrives ({}), and only that file is loaded", late_file_name()))?;
         self.copy(sql::COPY_EVENTS, 1, late_rows).await?;
         let new = self.statement(sql::NEW_FRAMES).await?;
         check("rows of the stream", new.sum("num_rows")?, late_rows)?;
         check(
-            "changes that are no insertions",
+            "changes other than inserts",
             new.column("change$action")?.iter().any(|a| *a != "INSERT"),
             false,
         )
@@ -230,13 +230,13 @@ impl<'a> Tour<'a> {
         self.statement(sql::CREATE_RISKY).await?;
         self.statement(sql::CREATE_TASK).await?;
         self.statement(sql::RESUME_TASK).await?;
-        self.say("EXECUTE TASK runs it now, without waiting for the minute")?;
+        self.say("EXECUTE TASK runs it now, without waiting for the schedule")?;
         self.statement(sql::EXECUTE_TASK).await?;
         self.wait_for_a_run().await?;
         let runs = self.statement(sql::TASK_RUNS).await?;
         check("the state of the run", runs.column("state")?, vec!["SUCCEEDED"])?;
         let risky = self.statement(sql::RISKY).await?;
-        check("rows that the task took from the stream", risky.sum("num_rows")?, self.expected.late_risky)?;
+        check("rows that the task consumed from the stream", risky.sum("num_rows")?, self.expected.late_risky)?;
         check("rows left in the stream", risky.sum("left_in_the_stream")?, 0)
     }
 
@@ -249,7 +249,7 @@ impl<'a> Tour<'a> {
                 return Ok(());
             }
             if started.elapsed() > RUN_WITHIN {
-                return Err(Error::internal(format!("the task did not end within {RUN_WITHIN:?}")));
+                return Err(Error::internal(format!("the task did not finish within {RUN_WITHIN:?}")));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -266,11 +266,11 @@ impl<'a> Tour<'a> {
         check("rows from CSV and NDJSON", compared.column("num_rows")?, vec![rows.as_str(); 2])?;
         for risk in compared.column("risk")? {
             let found: f64 =
-                risk.parse().map_err(|_| Error::internal(format!("the sum '{risk}' is no number")))?;
+                risk.parse().map_err(|_| Error::internal(format!("the sum '{risk}' is not a number")))?;
             let expected = self.expected.risk_sum as f64 / 10_000.0;
             if (found - expected).abs() > 0.001 {
                 return Err(Error::internal(format!(
-                    "sum of the risk scores: {expected} expected, {found} found"
+                    "sum of the risk scores: expected {expected}, found {found}"
                 )));
             }
         }
@@ -278,7 +278,7 @@ impl<'a> Tour<'a> {
     }
 
     async fn bad_row(&mut self) -> Result<()> {
-        self.say("A file with a bad row: ON_ERROR = CONTINUE drops the row and reports it")?;
+        self.say("A file with a bad row: ON_ERROR = CONTINUE skips the row and reports it")?;
         let answer = self.statement(sql::COPY_BROKEN).await?;
         check("files of the load with a bad row", answer.rows.len(), 1)?;
         check("rows of the load with a bad row", answer.sum("Rows_loaded")?, BAD_FILE_ROWS - 1)?;

@@ -10,15 +10,15 @@ use crate::sql_text;
 
 /// What `help` says.
 pub(super) const HELP: &str = "\
-Statements end with ';' and may span lines. The arrow keys walk through the history, Tab completes.
-  \\d [table]       tables, or the columns of one    \\x        one field a line (a statement: \\G)
-  \\dt [pattern]    tables (.tables)                 \\rows N   rows that are shown (40); \\rows all
-  .schema [table]  CREATE TABLE statements          \\pager    results in $PAGER
-  \\l               databases                        \\timing   how long statements take
+Statements end with ';' and may span lines. Use the arrow keys for history and Tab to complete.
+  \\d [table]       list tables, or describe one     \\x        expanded display (one statement: \\G)
+  \\dt [pattern]    list tables (.tables)            \\rows N   set the row limit (40), or \\rows all
+  .schema [table]  show CREATE TABLE statements     \\pager    send results to $PAGER
+  \\l               list databases                   \\timing   show elapsed time
   \\c database      use a database                   .mode F   table, csv, tsv, json or markdown
-  \\i FILE          run a file of statements         \\q        leave (exit, Ctrl-D)
-  Ctrl-C           clear the line, or cancel what runs
-To begin with:
+  \\i FILE          run a file of statements         \\q        quit (exit, Ctrl-D)
+  Ctrl-C           clear the line, or cancel the running statement
+To get started:
   SHOW TABLES;   SHOW STAGES;   DESC TABLE t;   LIST @stage;
   SELECT * FROM @stage/path/ (FILE_FORMAT => 'PARQUET') LIMIT 5;
   COPY INTO t FROM @stage/path/ FILE_FORMAT = (TYPE = PARQUET);
@@ -80,11 +80,11 @@ pub(super) fn command(line: &str) -> Option<Command> {
         ("mode" | "format", format) => mode(format.as_deref()),
         ("i" | "read", Some(file)) => Command::File(file.into()),
         ("copy" | "import", _) => {
-            refused("'stevedore load FILES --into TABLE' loads local files, COPY INTO those of a stage")
+            refused("use 'stevedore load FILES --into TABLE' for local files, or COPY INTO for files in a stage")
         }
-        ("df", _) => refused("functions complete with Tab; what they do is in docs/guide/functions.md"),
-        ("c" | "connect" | "u" | "use" | "i" | "read", None) => refused(&format!("{word} needs a name")),
-        _ => refused(&format!("{word} is no command; 'help' lists them")),
+        ("df", _) => refused("press Tab to complete function names; docs/guide/functions.md describes them"),
+        ("c" | "connect" | "u" | "use" | "i" | "read", None) => refused(&format!("{word} requires a name")),
+        _ => refused(&format!("unknown command {word}; type 'help' for a list")),
     })
 }
 
@@ -118,7 +118,7 @@ fn switch(state: Option<String>, command: fn(Option<bool>) -> Command) -> Comman
         None => command(None),
         Some("on") => command(Some(true)),
         Some("off") => command(Some(false)),
-        Some(_) => refused("'on' or 'off' is expected"),
+        Some(_) => refused("expected 'on' or 'off'"),
     }
 }
 
@@ -126,17 +126,17 @@ fn rows(count: Option<&str>) -> Command {
     match count.map(|count| (count, count.parse())) {
         Some((_, Ok(count))) if count > 0 => Command::Rows(Some(count)),
         Some(("all" | "ALL", _)) => Command::Rows(None),
-        _ => refused("a number of rows is expected, or 'all'"),
+        _ => refused("expected a number of rows or 'all'"),
     }
 }
 
 fn mode(format: Option<&str>) -> Command {
     let format = format.unwrap_or("");
     match Format::from_str(format, true) {
-        Ok(Format::Parquet) => refused("'stevedore sql --format parquet --output FILE -c …' writes a file"),
+        Ok(Format::Parquet) => refused("to write a Parquet file, use 'stevedore sql --format parquet --output FILE -c …'"),
         Ok(format) => Command::Format(format),
         Err(_) if format.eq_ignore_ascii_case("line") => Command::Expanded(Some(true)),
-        Err(_) => refused("table, csv, tsv, json or markdown is expected"),
+        Err(_) => refused("expected table, csv, tsv, json or markdown"),
     }
 }
 

@@ -43,14 +43,14 @@ impl ScriptState {
                 state.job_id.clone()
             };
             if let Some(job_id) = job_id {
-                print_message(&format!("interrupted: cancelling job {job_id}; Ctrl-C again leaves at once"));
+                print_message(&format!("interrupted: cancelling job {job_id}; press Ctrl-C again to exit immediately"));
                 let mut jobs = client.jobs();
                 tokio::select! {
                     // If the server takes the request, the script ends the process with the job's outcome.
                     Err(_) = jobs.cancel_job(v1::CancelJobRequest { job_id }) => {}
                     _ = interrupts.recv() => {}
                 }
-                print_message("left: the job may still run; SHOW JOBS says how it ends");
+                print_message("exiting: the job may still be running; SHOW JOBS shows its outcome");
             }
             std::process::exit(EXIT_INTERRUPTED);
         })))

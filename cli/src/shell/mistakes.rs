@@ -25,7 +25,7 @@ pub(super) fn excerpt(text: &str, error: &Error) -> Option<String> {
 pub(super) fn in_script(error: Error, statement: Position, statements: usize) -> Error {
     let Some(position) = error.position() else {
         return if statements > 1 {
-            error.context(format!("statement in line {}", statement.line))
+            error.context(format!("statement at line {}", statement.line))
         } else {
             error
         };

@@ -59,10 +59,10 @@ impl Pager {
         let code = self.leave();
         if code == Some(NOT_FOUND) {
             return Err(stevedore_types::Error::not_found(format!(
-                "the pager '{}' is not there",
+                "pager '{}' not found",
                 self.command
             ))
-            .hint("set PAGER to another program, or do without: \\pager off"));
+            .hint("set PAGER to another program, or turn paging off with \\pager off"));
         }
         Ok(self.is_closed)
     }

@@ -113,7 +113,7 @@ fn description(job: &Job, elapsed: Duration) -> String {
     let progress = job.progress.unwrap_or_default();
     let mut parts = Vec::new();
     if !job.waits_for.is_empty() {
-        parts.push(format!("waits for {}", job.waits_for));
+        parts.push(format!("waiting for {}", job.waits_for));
     }
     match job.phase() {
         JobPhase::Claiming => parts.push("finding files".to_owned()),

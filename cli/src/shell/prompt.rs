@@ -39,7 +39,7 @@ pub async fn prompt(client: &Client, options: &Options) -> Result<()> {
         pager: false,
         in_transaction: false,
     };
-    println!("Stevedore {}. 'help' helps, 'exit' leaves.", env!("CARGO_PKG_VERSION"));
+    println!("Stevedore {}. Type 'help' for help, 'exit' to quit.", env!("CARGO_PKG_VERSION"));
     loop {
         match reader.next(shell.in_transaction).await {
             Input::Text(text) => match (commands::command(&text), commands::expanded(&text)) {
@@ -89,7 +89,7 @@ impl Shell<'_> {
             }
             Command::Expanded(state) => {
                 self.expanded = state.unwrap_or(!self.expanded);
-                println!("one field a line: {}", on(self.expanded));
+                println!("expanded display: {}", on(self.expanded));
             }
             Command::Timing(state) => {
                 self.options.timing = state.unwrap_or(!self.options.timing);
@@ -224,7 +224,7 @@ impl Shell<'_> {
         tokio::select! {
             answer = answer => answer,
             _ = tokio::signal::ctrl_c() => {
-                Err(Error::cancelled(format!("left: job {job_id} may still go on; the server knows how it ends")))
+                Err(Error::cancelled(format!("stopped waiting for job {job_id}, which may still be running; SHOW JOBS shows its outcome")))
             }
         }
     }

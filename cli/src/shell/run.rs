@@ -78,8 +78,8 @@ async fn run_printed(
     let started = Instant::now();
     let only_one = |gives_rows: bool| {
         if gives_rows && options.format == Format::Parquet && out.is_begun {
-            return Err(Error::invalid("a Parquet file holds the rows of one statement")
-                .hint("run the others by themselves, or with another format"));
+            return Err(Error::invalid("a Parquet file can hold the rows of only one statement")
+                .hint("run the other statements separately, or use another format"));
         }
         Ok(())
     };
@@ -242,7 +242,7 @@ pub(crate) async fn run_interruptible(
     }
     if open {
         print_message(
-            "warning: the statements end within a transaction, which is rolled back; COMMIT would keep it",
+            "warning: the open transaction was rolled back; end the statements with COMMIT to keep it",
         );
     }
     Ok(())

@@ -39,18 +39,18 @@ pub(super) fn summary(seen: &Seen, elapsed: Duration, timing: bool) -> String {
     let count = HumanCount(seen.rows);
     let count = if seen.more { format!("more than {count}") } else { count.to_string() };
     let time = if timing { format!(", {}", duration(elapsed)) } else { String::new() };
-    format!("({} of {count} rows shown{time}; all with \\rows all)", seen.shown)
+    format!("({} of {count} rows shown{time}; use \\rows all to show all)", seen.shown)
 }
 
 /// What the width of the terminal has cost, if anything.
 pub(super) fn lost(seen: &Seen) -> Option<String> {
-    let parts = [("not shown", &seen.left_out), ("cut short", &seen.cut)];
+    let parts = [("not shown", &seen.left_out), ("truncated", &seen.cut)];
     let parts: Vec<String> = parts
         .into_iter()
         .filter(|(_, names)| !names.is_empty())
         .map(|(what, names)| format!("{what}: {}", listed(names)))
         .collect();
-    (!parts.is_empty()).then(|| format!("({}; whole with \\x)", parts.join("; ")))
+    (!parts.is_empty()).then(|| format!("({}; use \\x to show everything)", parts.join("; ")))
 }
 
 fn listed(names: &[String]) -> String {

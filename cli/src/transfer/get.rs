@@ -23,7 +23,7 @@ pub(super) async fn run(client: &Client, get: &GetFiles, bar: &Progress) -> Resu
     let folder = local_folder(&get.local)?;
     let files = list(client, &from, get.pattern.as_deref()).await?;
     if files.is_empty() {
-        return Err(Error::not_found(format!("no file of the stage matches {}", get.location))
+        return Err(Error::not_found(format!("no file in the stage matches {}", get.location))
             .hint("LIST shows the files of a stage"));
     }
     let above = from.path.rfind('/').map_or("", |slash| from.path.get(..=slash).unwrap_or_default());
@@ -38,7 +38,7 @@ pub(super) async fn run(client: &Client, get: &GetFiles, bar: &Progress) -> Resu
         let from = from.clone();
         async move {
             let result = retried(|| fetch(client, &from, &file, &local, bar)).await;
-            result.map_err(|e| e.context(format!("file '{}' of the stage", file.path)))
+            result.map_err(|e| e.context(format!("stage file '{}'", file.path)))
         }
     })
     .await
@@ -47,12 +47,12 @@ pub(super) async fn run(client: &Client, get: &GetFiles, bar: &Progress) -> Resu
 fn local_folder(url: &str) -> Result<PathBuf> {
     let path = url.split_once("://").map_or(url, |(_, rest)| rest);
     if !path.starts_with('/') || path.split('/').any(|part| part == "..") {
-        return Err(Error::invalid(format!("'{url}' is not a local folder")).hint("write fs:///folder/"));
+        return Err(Error::invalid(format!("'{url}' is not a local directory")).hint("use fs:///dir/"));
     }
     let folder = PathBuf::from(path);
     if folder.is_file() {
         return Err(
-            Error::invalid(format!("'{path}' is a file, and GET needs a folder")).hint("write fs:///folder/")
+            Error::invalid(format!("'{path}' is a file, but GET requires a directory")).hint("use fs:///dir/")
         );
     }
     Ok(folder)
@@ -62,7 +62,7 @@ fn local_folder(url: &str) -> Result<PathBuf> {
 fn local_path(folder: &Path, name: &str) -> Result<PathBuf> {
     let bad = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains(['\0', '\\']);
     if name.split('/').any(bad) {
-        return Err(Error::invalid(format!("the name '{name}' of a file in the stage is no local path")));
+        return Err(Error::invalid(format!("stage file name '{name}' is not a valid local path")));
     }
     Ok(folder.join(name))
 }
@@ -107,7 +107,7 @@ async fn is_here(client: &Client, at: &v1::StagePath, file: &v1::StageFile, loca
     match tokio::fs::metadata(local).await {
         Ok(here) if here.is_file() && here.len() == file.size => {}
         Ok(here) if here.is_dir() => {
-            return Err(Error::invalid(format!("'{}' is a folder", local.display())));
+            return Err(Error::invalid(format!("'{}' is a directory", local.display())));
         }
         _ => return Ok(false),
     }
@@ -173,7 +173,7 @@ async fn fetch(
             // What has come stays, for the next try.
             Ok(None) => {
                 out.flush().await.map_err(&failed)?;
-                return Err(Error::unavailable("the file did not come whole"));
+                return Err(Error::unavailable("the download is incomplete"));
             }
             Err(status) => {
                 out.flush().await.map_err(&failed)?;
@@ -184,14 +184,14 @@ async fn fetch(
     if end.size != size || end.sha256 != hash.finalize().to_vec() || offset + size != file.size {
         drop(out);
         tokio::fs::remove_file(&unfinished).await.map_err(&failed)?;
-        return Err(Error::bad_data("the file came damaged: its checksum is another").retryable(true));
+        return Err(Error::bad_data("the download is corrupt: checksum mismatch").retryable(true));
     }
     out.sync_all().await.map_err(&failed)?;
     drop(out);
     // The checksum was that of what came just now; what an earlier try has left may be damaged.
     if offset > 0 && sha256_of(&unfinished, file.size).await? != sha256_there(client, &at).await? {
         tokio::fs::remove_file(&unfinished).await.map_err(&failed)?;
-        return Err(Error::bad_data("what an earlier try has fetched is damaged").retryable(true));
+        return Err(Error::bad_data("the partial download from an earlier attempt is corrupt").retryable(true));
     }
     tokio::fs::rename(&unfinished, local).await.map_err(about(local))?;
     Ok(moved(Outcome::Success))

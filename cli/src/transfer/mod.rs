@@ -84,7 +84,7 @@ pub async fn run(client: &Client, statement: &Statement, progress: bool) -> Resu
     let moved = match statement {
         Statement::Put(put) => put::run(client, put, &bar).await,
         Statement::Get(get) => get::run(client, get, &bar).await,
-        other => Err(Error::internal(format!("{} moves no files", other.name()))),
+        other => Err(Error::internal(format!("{} transfers no files", other.name()))),
     };
     bar.finish();
     rows(&moved?)
@@ -154,7 +154,7 @@ async fn each<T, F: Future<Output = Result<TransferredFile>>>(
         futures::stream::iter(files).map(one).buffered(at_once).collect().await;
     let failed = results.iter().filter(|result| result.is_err()).count();
     results.into_iter().collect::<Result<Vec<_>>>().map_err(|error| {
-        error.context(format!("{failed} of {count} files failed; run the statement again to go on"))
+        error.context(format!("{failed} of {count} files failed; run the statement again to resume"))
     })
 }
 
@@ -177,7 +177,7 @@ fn stage_path(location: &LocationRef) -> Result<v1::StagePath> {
     match location {
         LocationRef::Stage { name, path } => Ok(v1::StagePath { stage: name.clone(), path: path.clone() }),
         LocationRef::UserStage { path } => Ok(v1::StagePath { stage: "~".to_owned(), path: path.clone() }),
-        LocationRef::Uri { url, .. } => Err(Error::invalid(format!("'{url}' is no stage"))),
+        LocationRef::Uri { url, .. } => Err(Error::invalid(format!("'{url}' is not a stage"))),
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn run(client: &Client, put: &PutFiles, bar: &Progress) -> Resu
     let local = put.local.clone();
     let files = tokio::task::spawn_blocking(move || local_files(&local))
         .await
-        .map_err(|e| Error::internal(format!("looking for files failed: {e}")))??;
+        .map_err(|e| Error::internal(format!("listing files failed: {e}")))??;
     if files.is_empty() {
         return Err(Error::not_found(format!("no local file matches '{}'", put.local)));
     }
@@ -80,8 +80,8 @@ fn local_files(url: &str) -> Result<Vec<LocalFile>> {
     if source.pattern.as_deref() == Some("") {
         let file = source.local.clone().unwrap_or_default().join(&source.path);
         if file.is_dir() {
-            return Err(Error::invalid(format!("'{}' is a folder", file.display()))
-                .hint(format!("write fs://{}/*", file.display())));
+            return Err(Error::invalid(format!("'{}' is a directory", file.display()))
+                .hint(format!("use fs://{}/*", file.display())));
         }
     }
     source.pattern.get_or_insert_with(|| "[^/]*".to_owned());
@@ -90,11 +90,11 @@ fn local_files(url: &str) -> Result<Vec<LocalFile>> {
     for LocalFile { path, .. } in &found {
         if let Some(other) = seen.insert(path.file_name(), path) {
             return Err(Error::invalid(format!(
-                "'{}' and '{}' would be one file in the stage",
+                "'{}' and '{}' would have the same name in the stage",
                 other.display(),
                 path.display()
             ))
-            .hint("put them into folders of their own"));
+            .hint("upload them to separate directories"));
         }
     }
     Ok(found)
@@ -130,7 +130,7 @@ pub(crate) async fn upload_file(client: &Client, upload: &Upload, bar: &Progress
     let (parts, sent) = mpsc::channel(WAITING_PIECES);
     let message = |part| v1::UploadStageFileRequest { part: Some(part) };
     let read = async move {
-        let gone = |_| Error::unavailable("the server took no more");
+        let gone = |_| Error::unavailable("the server closed the upload stream");
         parts.send(message(Part::File(upload.to.clone()))).await.map_err(gone)?;
         let mut file = tokio::fs::File::open(&upload.local).await.map_err(about(&upload.local))?;
         let mut packed = upload.gzip.then(|| GzEncoder::new(Vec::new(), Compression::default()));
@@ -164,7 +164,7 @@ pub(crate) async fn upload_file(client: &Client, upload: &Upload, bar: &Progress
         // Without its end the file does not appear.
         if upload.sha256.as_ref().is_some_and(|expected| *expected != sha256) {
             return Err(
-                Error::conflict("it changes while it is sent").hint("load files once they are complete")
+                Error::conflict("the file changed during the upload").hint("load files only after they are completely written")
             );
         }
         let end = v1::TransferEnd { size, sha256 };

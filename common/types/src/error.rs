@@ -325,13 +325,13 @@ impl From<object_store::Error> for Error {
         match &e {
             E::NotFound { path, .. } => Self::not_found(format!("object '{path}' does not exist")),
             E::PermissionDenied { path, .. } | E::Unauthenticated { path, .. } => {
-                Self::denied(format!("the object store refused access to '{path}'"))
+                Self::denied(format!("the object store denied access to '{path}'"))
                     .hint("check the credentials of the connection")
             }
             E::Precondition { path, .. } | E::NotModified { path, .. } => {
-                Self::conflict(format!("object '{path}' changed while it was read"))
+                Self::conflict(format!("object '{path}' changed while it was being read"))
             }
-            E::AlreadyExists { path, .. } => Self::already_exists(format!("object '{path}' exists already")),
+            E::AlreadyExists { path, .. } => Self::already_exists(format!("object '{path}' already exists")),
             _ => Self::storage(e.to_string()).retryable(true),
         }
     }

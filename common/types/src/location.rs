@@ -61,7 +61,7 @@ impl Location {
         let wrong = |what: &str| Error::invalid(format!("invalid location '{}': {what}", shown(uri)));
         let Some((scheme, rest)) = uri.split_once("://") else {
             return Err(
-                wrong("it has no scheme").hint("write s3://bucket/path/, fs:///dir/ or https://host/file")
+                wrong("missing scheme").hint("use s3://bucket/path/, fs:///dir/ or https://host/file")
             );
         };
         let storage_type = StorageType::of_scheme(scheme)?;
@@ -76,8 +76,8 @@ impl Location {
         let authority = match syntax {
             Authority::Repository => {
                 if matches!(authority.split('/').next(), Some("datasets" | "models" | "spaces")) {
-                    return Err(wrong("the kind of a repository is not part of it").hint(
-                        "write hf://org/name/path/, and REPO_TYPE = 'dataset' or 'model' in the connection",
+                    return Err(wrong("the repository type is not part of the URL").hint(
+                        "use hf://org/name/path/, and set REPO_TYPE = 'dataset' or 'model' in the connection",
                     ));
                 }
                 let plain = |name: &str| {
@@ -86,35 +86,35 @@ impl Location {
                 };
                 match authority.split_once('/') {
                     Some((org, name)) if plain(org) && plain(name) => authority.to_owned(),
-                    _ => return Err(wrong("it needs a repository").hint("write hf://org/name/path/")),
+                    _ => return Err(wrong("expected a repository").hint("use hf://org/name/path/")),
                 }
             }
             Authority::Cid => {
                 if authority.is_empty() || !authority.chars().all(|c| c.is_ascii_alphanumeric()) {
-                    return Err(wrong("it needs the CID of a folder").hint("write ipfs://bafy…/path/"));
+                    return Err(wrong("expected the CID of a directory").hint("use ipfs://bafy…/path/"));
                 }
                 authority.to_owned()
             }
             Authority::Bucket => {
                 let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
                 if authority.is_empty() || !authority.chars().all(plain) || authority.starts_with('.') {
-                    return Err(wrong("the bucket's name must be letters, digits, '.', '-' or '_'"));
+                    return Err(wrong("the bucket name must consist of letters, digits, '.', '-' or '_'"));
                 }
                 authority.to_owned()
             }
             Authority::Nothing => {
                 if !authority.is_empty() || !rest.starts_with('/') {
                     return Err(
-                        wrong("a local path starts at the root").hint("write fs:///dir/ with three slashes")
+                        wrong("a local path must be absolute").hint("use fs:///dir/ with three slashes")
                     );
                 }
                 String::new()
             }
             Authority::Host => normal_authority(storage_type, authority)
-                .ok_or_else(|| wrong("it needs a host, an optional port, and no user name or password"))?,
+                .ok_or_else(|| wrong("expected a host and an optional port, without a user name or password"))?,
         };
         if storage_type.is_http() && path.contains('#') {
-            return Err(wrong("a '#' in a file's name must be written %23"));
+            return Err(wrong("a '#' in a file name must be written as %23"));
         }
         check_path(storage_type, path).map_err(|e| wrong(e.message()))?;
         Ok(Self { storage_type, authority, path: path.to_owned() })
@@ -131,12 +131,12 @@ impl Location {
             if local.starts_with('/') { Self::parse(&format!("fs://{local}"))? } else { Self::parse(text)? };
         let traits = location.storage_type.traits();
         if traits.is_read_only {
-            return Err(Error::invalid(format!("'{}' cannot be written to", shown(text)))
-                .hint("use s3://bucket/path/ or a local folder"));
+            return Err(Error::invalid(format!("'{}' is read-only", shown(text)))
+                .hint("use s3://bucket/path/ or a local directory"));
         }
         if !traits.holds_tables {
             return Err(Error::not_supported_yet(format!("tables in '{}'", shown(text)))
-                .hint("use s3://bucket/path/ or a local folder"));
+                .hint("use s3://bucket/path/ or a local directory"));
         }
         if !location.path.is_empty() && !location.path.ends_with('/') {
             location.path.push('/');
@@ -185,7 +185,7 @@ impl Location {
         if self.storage_type.is_http() || self.is_folder() {
             return Ok(());
         }
-        Err(Error::invalid(format!("the URL '{self}' must name a folder")).hint(format!("write '{self}/'")))
+        Err(Error::invalid(format!("the URL '{self}' must refer to a directory")).hint(format!("use '{self}/'")))
     }
 
     /// The top of the store: `s3://bucket/`, `fs:///`, `https://host/`. Its paths are those of [`Location::path`].
@@ -206,7 +206,7 @@ impl Location {
         }
         let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", shown(relative)));
         if self.path.contains('?') && self.storage_type.is_http() {
-            return Err(wrong("nothing can be joined to a URL with a query"));
+            return Err(wrong("cannot append a path to a URL with a query string"));
         }
         if relative.starts_with('/') {
             return Err(wrong("it must be relative, without a leading slash"));
@@ -224,7 +224,7 @@ impl Location {
     /// As [`Location::join`]; also for an empty name and one with a trailing slash.
     pub fn join_file(&self, relative: &str) -> Result<Self> {
         if relative.is_empty() || relative.ends_with('/') {
-            return Err(Error::invalid(format!("'{}' does not name a file", shown(relative))));
+            return Err(Error::invalid(format!("'{}' is not a file name", shown(relative))));
         }
         self.join(relative)
     }
@@ -235,7 +235,7 @@ impl Location {
     /// Invalid input if `stage` (an id) is not one plain segment.
     pub fn internal_stage(&self, stage: &str) -> Result<Self> {
         if stage.contains('/') {
-            return Err(Error::internal(format!("'{}' is not the id of a stage", shown(stage))));
+            return Err(Error::internal(format!("'{}' is not a valid stage id", shown(stage))));
         }
         self.join(&format!("stages/{stage}/"))
     }
@@ -360,19 +360,19 @@ pub fn can_be_named(storage_type: StorageType, path: &str) -> bool {
 pub fn check_store_path(storage_type: StorageType, path: &str) -> Result<()> {
     let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", shown(path)));
     if path.is_empty() || path.ends_with('/') {
-        return Err(wrong("it does not name a file"));
+        return Err(wrong("it is not a file name"));
     }
     if storage_type.is_http() {
         return check_path(storage_type, path).map_err(|e| wrong(e.message()));
     }
     if path.starts_with('/') || path.contains('\0') {
-        return Err(wrong("it must be relative and free of NUL"));
+        return Err(wrong("it must be relative and must not contain NUL"));
     }
     if path.split('/').any(|segment| matches!(segment, "." | "..")) {
-        return Err(wrong("'..' and '.' are refused"));
+        return Err(wrong("'..' and '.' are not allowed"));
     }
     if !storage_type.traits().has_keys && path.contains("//") {
-        return Err(wrong("empty segments are refused"));
+        return Err(wrong("empty segments are not allowed"));
     }
     Ok(())
 }
@@ -383,28 +383,28 @@ fn check_path(storage_type: StorageType, path: &str) -> Result<()> {
         return Err(Error::invalid(format!("it is longer than {MAX_PATH_BYTES} bytes")));
     }
     if path.chars().any(char::is_control) {
-        return Err(Error::invalid("control characters are refused"));
+        return Err(Error::invalid("control characters are not allowed"));
     }
     // The query of a URL is opaque: it names no segment of the path.
     let path = if storage_type.is_http() { path.split('?').next().unwrap_or(path) } else { path };
     if path.contains('\\') {
-        return Err(Error::invalid("backslashes are refused").hint("separate folders with '/'"));
+        return Err(Error::invalid("backslashes are not allowed").hint("separate directories with '/'"));
     }
     let body = path.strip_suffix('/').unwrap_or(path);
     if path.starts_with('/') {
         return Err(Error::invalid("a name that begins with '/' cannot be read"));
     }
     if !storage_type.traits().has_keys && body.split('/').skip(1).any(str::is_empty) {
-        return Err(Error::invalid("empty segments ('//') are refused"));
+        return Err(Error::invalid("empty segments ('//') are not allowed"));
     }
     // Decoded as often as a careless layer below might: `%252e%252e` is no way out either.
     let mut text = path.to_owned();
     for _ in 0..4 {
         if text.split(['/', '\\']).any(|segment| matches!(segment, "." | "..")) {
-            return Err(Error::invalid("'..' and '.' are refused, also when encoded"));
+            return Err(Error::invalid("'..' and '.' are not allowed, even if encoded"));
         }
         if text.contains('\0') {
-            return Err(Error::invalid("an encoded NUL is refused"));
+            return Err(Error::invalid("an encoded NUL is not allowed"));
         }
         let decoded = percent_decoded(&text);
         if decoded == text {
@@ -412,7 +412,7 @@ fn check_path(storage_type: StorageType, path: &str) -> Result<()> {
         }
         text = decoded;
     }
-    Err(Error::invalid("it is percent-encoded too many times over"))
+    Err(Error::invalid("it has too many levels of percent-encoding"))
 }
 
 fn percent_decoded(text: &str) -> String {

@@ -22,7 +22,7 @@ const SALT: usize = 16;
 const NONCE: [u8; 7] = [0; 7];
 
 fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the sealed file is damaged, cut off, or of another key")
+    io::Error::new(io::ErrorKind::InvalidData, "the encrypted file is corrupt or truncated, or was encrypted with a different key")
 }
 
 /// Seals what is written to it. Only [`SealedWriter::finish`] makes the file whole.
@@ -59,7 +59,7 @@ impl<'a, W: Write> SealedWriter<'a, W> {
     /// Those of `out`.
     pub fn finish(mut self) -> io::Result<W> {
         let payload = Payload { msg: &self.piece, aad: self.header };
-        let sealed = self.cipher.encrypt_last(payload).map_err(|_| io::Error::other("sealing failed"))?;
+        let sealed = self.cipher.encrypt_last(payload).map_err(|_| io::Error::other("encryption failed"))?;
         Self::put(&mut self.out, sealed)?;
         self.out.flush()?;
         Ok(self.out)
@@ -71,7 +71,7 @@ impl<W: Write> Write for SealedWriter<'_, W> {
         // A full piece waits for more: the last one is sealed in another way.
         if self.piece.len() == PIECE {
             let payload = Payload { msg: &self.piece, aad: self.header };
-            let sealed = self.cipher.encrypt_next(payload).map_err(|_| io::Error::other("sealing failed"))?;
+            let sealed = self.cipher.encrypt_next(payload).map_err(|_| io::Error::other("encryption failed"))?;
             Self::put(&mut self.out, sealed)?;
             self.piece.clear();
         }

@@ -89,7 +89,7 @@ impl SealingKey {
     /// Invalid input, without the text.
     pub fn from_text(text: &str) -> Result<Self> {
         let bytes = BASE64.decode(text.trim()).ok().and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
-        bytes.map(Self::from_bytes).ok_or_else(|| Error::invalid("a sealing key must be base64 of 32 bytes"))
+        bytes.map(Self::from_bytes).ok_or_else(|| Error::invalid("a sealing key must be 32 bytes, encoded as base64"))
     }
 
     /// Reads one or several keys, with spaces, line ends or commas between them.
@@ -107,7 +107,7 @@ impl SealingKey {
         }
         if keys.is_empty() {
             return Err(
-                Error::invalid("the sealing key is empty").hint("make one: head -c 32 /dev/urandom | base64")
+                Error::invalid("the sealing key is empty").hint("generate one with: head -c 32 /dev/urandom | base64")
             );
         }
         Ok(keys)
@@ -159,7 +159,7 @@ impl SealingKey {
         let ciphertext = self
             .cipher
             .encrypt(Nonce::from_slice(&nonce), payload)
-            .map_err(|_| Error::internal("sealing a secret failed"))?;
+            .map_err(|_| Error::internal("encrypting a secret failed"))?;
         let mut data = nonce.to_vec();
         data.extend_from_slice(&ciphertext);
         Ok(Sealed { key_id: self.id.clone(), data: BASE64.encode(data) })
@@ -172,12 +172,12 @@ impl SealingKey {
     pub fn open(&self, owner: &str, sealed: &Sealed) -> Result<Secret<String>> {
         if sealed.key_id != self.id {
             return Err(Error::denied(format!(
-                "a secret of {owner} is sealed with key {}, this coordinator has key {}",
+                "a secret of {owner} is encrypted with key {}, but this coordinator has key {}",
                 sealed.key_id, self.id
             ))
             .hint("start the coordinator with the cluster's sealing key"));
         }
-        let damaged = || Error::internal(format!("the sealed secret of {owner} is damaged"));
+        let damaged = || Error::internal(format!("the encrypted secret of {owner} is corrupt"));
         let data = BASE64.decode(&sealed.data).map_err(|_| damaged())?;
         if data.len() < NONCE_BYTES {
             return Err(damaged());

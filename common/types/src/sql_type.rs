@@ -503,7 +503,7 @@ impl<'a> TypeParser<'a> {
                 }
             };
             if fields.iter().any(|(name, _)| name.eq_ignore_ascii_case(&field.0)) {
-                return Err(Error::invalid(format!("field '{}' stands twice in '{}'", field.0, self.text)));
+                return Err(Error::invalid(format!("duplicate field '{}' in '{}'", field.0, self.text)));
             }
             fields.push(field);
             if !self.eat(',') {

@@ -303,16 +303,16 @@ impl StorageType {
         match served().find(is_named) {
             Some(kind) => Ok(kind),
             None if lower == "file" => {
-                Err(Error::invalid("the scheme 'file' is not used for stages and locations")
-                    .hint("write fs:///dir/ for local folders"))
+                Err(Error::invalid("the scheme 'file' is not allowed for stages and locations")
+                    .hint("use fs:///dir/ for local directories"))
             }
             None if NOT_BUILT.contains(&lower.as_str()) => {
-                Err(Error::not_supported_yet(format!("locations of the scheme '{lower}'")))
+                Err(Error::not_supported_yet(format!("locations with the scheme '{lower}'")))
             }
             None => {
                 let known: Vec<&str> = served().map(Self::as_str).collect();
-                Err(Error::invalid(format!("unknown scheme '{lower}' of a location"))
-                    .hint(format!("known are {}", known.join(", "))))
+                Err(Error::invalid(format!("unknown location scheme '{lower}'"))
+                    .hint(format!("supported schemes: {}", known.join(", "))))
             }
         }
     }
@@ -324,7 +324,7 @@ impl StorageType {
     pub fn of_uri(uri: &str) -> Result<Self> {
         let Some((scheme, _)) = uri.split_once("://") else {
             return Err(Error::invalid(format!("the location '{uri}' has no scheme"))
-                .hint("write s3://bucket/path/, fs:///dir/ or https://host/file"));
+                .hint("use s3://bucket/path/, fs:///dir/ or https://host/file"));
         };
         Ok(match Self::of_scheme(scheme)? {
             Self::Http => Self::Https,

@@ -22,6 +22,6 @@ impl UnloadedFile {
     /// Internal, if it cannot be read.
     pub fn parse(json: &str) -> Result<Self> {
         serde_json::from_str(json)
-            .map_err(|e| Error::internal(format!("a reported file of an unload cannot be read: {e}")))
+            .map_err(|e| Error::internal(format!("cannot parse the report of an unloaded file: {e}")))
     }
 }

@@ -29,7 +29,7 @@ impl WorkerGroup {
         }
         let shown: String = text.chars().take(MAX_BYTES).collect();
         let cut = if shown.len() < text.len() { "…" } else { "" };
-        Err(Error::invalid(format!("'{shown}{cut}' is not the name of a worker group"))
+        Err(Error::invalid(format!("'{shown}{cut}' is not a valid worker group name"))
             .hint(format!("a name {}", Self::RULE)))
     }
 

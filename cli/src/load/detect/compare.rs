@@ -10,7 +10,7 @@ use super::report::{FileReport, FoundHeader};
 use crate::load::format::FormatOptions;
 
 const SELECT_FILES: &str =
-    "select only the data files with a glob such as 'folder/*.csv', or load the file separately";
+    "select only the data files with a glob such as 'dir/*.csv', or load the file separately";
 /// Further files that an error names.
 const MAX_NAMED: usize = 3;
 
@@ -87,7 +87,8 @@ fn formats_differ(first: &FileReport, other: &FileReport) -> Error {
         other.name,
         other.format.shown()
     ))
-    .hint("load one kind at a time, selected by a glob such as 'folder/*.csv', or state the format with --format and --format-options")
+    .hint("load one kind at a time with a glob such as 'dir/*.csv', or specify the format with --format and \
+         --format-options")
 }
 
 fn lower_case(table: Option<&[String]>) -> HashSet<String> {
@@ -274,7 +275,7 @@ fn check_rows(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<St
     refuse(
         &having(files, |file| file.is_side_file() && file.field_count == 1 && expected.same_width),
         |_| {
-            (format!("does not look like a data file, as '{}' does", reference.name), SELECT_FILES.to_owned())
+            (format!("does not look like a data file, unlike '{}'", reference.name), SELECT_FILES.to_owned())
         },
     )?;
     let skipped = expected.format.skipped_lines();

@@ -99,7 +99,7 @@ impl Detector<'_> {
         let asked = FormatOptions::parse(text, Some(kind))?;
         match (self.load.format, &asked) {
             (Some(chosen), Some(asked)) if chosen != asked.kind => Err(Error::invalid(format!(
-                "--format-options says TYPE = {}, --format says {chosen}",
+                "--format-options has TYPE = {}, but --format is {chosen}",
                 asked.kind
             ))),
             _ => Ok(asked),

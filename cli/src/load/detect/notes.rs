@@ -42,8 +42,8 @@ pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option
         (header, files.iter().find(|file| file.field_count > 0))
     {
         notes.push(format!(
-            "the first line ({}) names no column of the table and is loaded as a row, which is a guess; \
-             SKIP_HEADER = {} skips it",
+            "the first line ({}) matches no column of the table and is assumed to be a row; SKIP_HEADER = {} \
+             skips it",
             file.display_record(),
             format.skipped_lines().parse::<u64>().unwrap_or_default() + 1
         ));

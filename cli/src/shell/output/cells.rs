@@ -70,7 +70,7 @@ pub(super) fn json_texts(name: &str, array: &ArrayRef) -> Result<Vec<String>> {
         line.strip_prefix(KEY)
             .and_then(|rest| rest.strip_suffix('}'))
             .map(str::to_owned)
-            .ok_or_else(|| cannot_show(name, "it has no JSON form"))
+            .ok_or_else(|| cannot_show(name, "it cannot be represented as JSON"))
     };
     lines.lines().map(value).collect()
 }

@@ -9,13 +9,13 @@ impl FileFormat {
         let record = self.record_delimiter.as_bytes();
         if !(record.len() == 1 && record[0].is_ascii() || record == b"\r\n") {
             return Err(Error::invalid(format!(
-                "option RECORD_DELIMITER is {:?}; one byte or '\\r\\n' is expected",
+                "option RECORD_DELIMITER is {:?}; expected one byte or '\\r\\n'",
                 self.record_delimiter
             )));
         }
         if self.field_delimiter.len() > 20 {
             return Err(Error::invalid(format!(
-                "option FIELD_DELIMITER has {} bytes; 20 at most are expected",
+                "option FIELD_DELIMITER has {} bytes; the maximum is 20",
                 self.field_delimiter.len()
             )));
         }
@@ -29,7 +29,7 @@ impl FileFormat {
         }
         if !self.kind.is_text() && !matches!(self.compression, Compression::Auto | Compression::None) {
             return Err(Error::invalid(format!(
-                "option COMPRESSION is {}; {} files carry their own compression, allowed: AUTO, NONE",
+                "option COMPRESSION is {}, but {} files are compressed internally; allowed: AUTO, NONE",
                 self.compression, self.kind
             )));
         }
@@ -52,9 +52,9 @@ impl FileFormat {
         let holds = |c: char| self.field_delimiter.contains(c) || self.record_delimiter.contains(c);
         if self.kind == FormatKind::Tsv && holds('\\') {
             return Err(Error::invalid(
-                "a delimiter holds a backslash, which escapes delimiters in TSV; they must differ",
+                "a TSV delimiter cannot contain a backslash, which is the escape character",
             )
-            .hint("set FIELD_DELIMITER and RECORD_DELIMITER to others, or use TYPE = CSV"));
+            .hint("change FIELD_DELIMITER or RECORD_DELIMITER, or use TYPE = CSV"));
         }
         let csv = self.kind == FormatKind::Csv;
         for (name, c) in [("QUOTE", Some(self.quote)), ("ESCAPE", self.escape)] {
@@ -79,16 +79,16 @@ impl FileFormat {
         let what = if prefix.is_empty() {
             return Ok(());
         } else if prefix.contains(self.record_delimiter.as_str()) || prefix.contains(['\r', '\n']) {
-            "holds a line break: no line begins with it"
+            "contains a line break, so no line can start with it"
         } else if self.kind == FormatKind::Csv && self.has_fields() && prefix.starts_with(self.quote) {
-            "begins with the QUOTE, as records do"
+            "starts with the QUOTE, so it could match a record"
         } else if self.has_fields() && prefix.contains(&self.field_delimiter) {
-            "holds the FIELD_DELIMITER, as records do"
+            "contains the FIELD_DELIMITER, so it could match a record"
         } else {
             return Ok(());
         };
         Err(Error::invalid(format!("option COMMENT_PREFIX is {}, which {what}", quoted(prefix)))
-            .hint("set COMMENT_PREFIX to what comments begin with, such as '#'"))
+            .hint("set COMMENT_PREFIX to the string that starts a comment, such as '#'"))
     }
 
     /// Whether a field can have the text of NULL_DISPLAY or NULL_IF, bare or (where that is NULL too) in quotes.
@@ -104,9 +104,9 @@ impl FileFormat {
         } else if !self.has_fields() {
             return Ok(());
         } else if csv && null.starts_with(self.quote) {
-            "the QUOTE at its beginning"
+            "a leading QUOTE"
         } else if !csv && null.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 1 {
-            "a backslash at its end"
+            "a trailing backslash"
         } else {
             return Ok(());
         };
@@ -114,9 +114,9 @@ impl FileFormat {
             return Ok(());
         }
         Err(Error::invalid(format!(
-            "option {option} is {}, which holds {what}: no field has that text",
+            "option {option} is {}, which contains {what}, so no field can match it",
             quoted(null)
         ))
-        .hint(format!("set {option} to another text, such as ''")))
+        .hint(format!("set {option} to another string, such as ''")))
     }
 }

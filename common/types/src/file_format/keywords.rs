@@ -48,7 +48,7 @@ impl OptionValue {
     pub fn as_u64(&self, option: &str) -> Result<u64> {
         let text = self.as_text(option)?;
         text.parse().map_err(|_| {
-            Error::invalid(format!("option {option} is '{text}'; a whole number from 0 is expected"))
+            Error::invalid(format!("option {option} is '{text}'; expected a non-negative integer"))
         })
     }
 }

@@ -212,7 +212,7 @@ impl FileFormat {
         for (name, value) in options {
             let option = name.to_ascii_uppercase();
             if seen.contains(&option) {
-                return Err(Error::invalid(format!("option {option} is given twice")));
+                return Err(Error::invalid(format!("option {option} is specified more than once")));
             }
             if option != "TYPE" {
                 format.set(&option, value)?;
@@ -276,7 +276,7 @@ impl FileFormat {
                 let label = value.as_text(option)?;
                 if encoding_rs::Encoding::for_label_no_replacement(label.as_bytes()).is_none() {
                     return Err(Error::invalid(format!(
-                        "option ENCODING is '{label}'; a WHATWG label such as UTF-8, GBK or windows-1252 is expected"
+                        "option ENCODING is '{label}'; expected a WHATWG label such as UTF-8, GBK or windows-1252"
                     )));
                 }
                 self.encoding = label.to_owned();
@@ -297,7 +297,7 @@ impl FileFormat {
                     OptionValue::Text(text) => vec![text.clone()],
                     OptionValue::Word(word) => {
                         return Err(Error::invalid(format!(
-                            "option NULL_IF is {word}; a list of strings is expected"
+                            "option NULL_IF is {word}; expected a list of strings"
                         )));
                     }
                 }

@@ -24,7 +24,7 @@ pub(super) fn expand(pattern: &str, limit: usize) -> Result<Vec<String>> {
     let pieces = pieces(path, limit)?;
     let count = pieces.iter().try_fold(1usize, |count, piece| count.checked_mul(piece.len()));
     if count.is_none_or(|count| count > limit) {
-        return Err(Error::exhausted(format!("the globs stand for more than {limit} names")));
+        return Err(Error::exhausted(format!("the globs expand to more than {limit} names")));
     }
     let mut names = vec![String::new()];
     for piece in pieces {
@@ -49,17 +49,17 @@ fn pieces(path: &str, limit: usize) -> Result<Vec<Piece>> {
         let closing = if rest[open..].starts_with('{') { '}' } else { ']' };
         let body = &rest[open + 1..];
         let Some(close) = body.find(closing) else {
-            return Err(Error::invalid(format!("a '{}' is not closed", &rest[open..=open])));
+            return Err(Error::invalid(format!("unclosed '{}'", &rest[open..=open])));
         };
         let (inside, after) = (&body[..close], &body[close + 1..]);
         if inside.contains(['{', '[']) {
-            return Err(Error::not_supported("globs inside globs"));
+            return Err(Error::not_supported("nested globs"));
         }
         pieces.push(if closing == '}' { choices(inside)? } else { range(inside, limit)? });
         rest = after;
     }
     if rest.contains(['}', ']']) {
-        return Err(Error::invalid("a glob is closed that was never opened"));
+        return Err(Error::invalid("unmatched closing bracket in glob"));
     }
     pieces.push(vec![rest.to_owned()]);
     Ok(pieces)
@@ -67,7 +67,7 @@ fn pieces(path: &str, limit: usize) -> Result<Vec<Piece>> {
 
 fn choices(inside: &str) -> Result<Piece> {
     if inside.is_empty() {
-        return Err(Error::invalid("'{}' names nothing").hint("write {a,b}"));
+        return Err(Error::invalid("'{}' is an empty glob").hint("use {a,b}"));
     }
     Ok(inside.split(',').map(str::to_owned).collect())
 }
@@ -75,7 +75,7 @@ fn choices(inside: &str) -> Result<Piece> {
 /// `1-3`, `01-12` (padded as the first bound is), `a-f`.
 fn range(inside: &str, limit: usize) -> Result<Piece> {
     let wrong =
-        || Error::invalid(format!("'[{inside}]' is not a range")).hint("write [1-3], [01-12] or [a-f]");
+        || Error::invalid(format!("'[{inside}]' is not a range")).hint("use [1-3], [01-12] or [a-f]");
     let (from, to) = inside.split_once('-').ok_or_else(wrong)?;
     let is_number =
         |text: &str| !text.is_empty() && text.len() <= 18 && text.bytes().all(|b| b.is_ascii_digit());
@@ -87,7 +87,7 @@ fn range(inside: &str, limit: usize) -> Result<Piece> {
             return Err(wrong());
         }
         if to - from >= limit as u64 {
-            return Err(Error::exhausted(format!("'[{inside}]' stands for more than {limit} names")));
+            return Err(Error::exhausted(format!("'[{inside}]' expands to more than {limit} names")));
         }
         return Ok((from..=to).map(|n| format!("{n:0width$}")).collect());
     }

@@ -70,7 +70,7 @@ impl TableSchema {
         let schema = IcebergSchema::builder()
             .with_fields(fields)
             .build()
-            .map_err(|e| Error::invalid(format!("the columns make no valid table: {e}")))?;
+            .map_err(|e| Error::invalid(format!("invalid table schema: {e}")))?;
         Ok((schema, properties))
     }
 }
