@@ -1,4 +1,4 @@
-"""Puts the program into the wheel: the one that STEVEDORE_BIN names, else it is built."""
+"""Adds the stevedore binary to the wheel. Uses STEVEDORE_BIN if it is set, and builds the binary otherwise."""
 
 import os
 import re
@@ -11,7 +11,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 
 def platform(program: Path) -> str:
-    """Which systems the program runs on, as a wheel's tag: those whose C library has all that it asks for."""
+    """Returns the wheel's platform tag, based on the newest glibc version that the binary requires."""
     asked = re.findall(rb"\0GLIBC_(\d+)\.(\d+)(?=[\0.])", program.read_bytes())
     major, minor = max((int(major), int(minor)) for major, minor in asked)
     return f"manylinux_{major}_{minor}_{sysconfig.get_platform().rpartition('-')[2]}"

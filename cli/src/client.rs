@@ -1,4 +1,4 @@
-//! A client of the client port: statements through Flight SQL, progress through JobService.
+//! The client for the client port. Runs statements through Flight SQL and gets their progress from JobService.
 
 use std::time::{Duration, Instant};
 
@@ -31,18 +31,18 @@ use tonic::{Code, Status};
 pub use crate::compat::in_client::*;
 use crate::session::{Session, handshake};
 
-/// The largest message accepted, bytes.
+/// Maximum message size, in bytes.
 const MAX_MESSAGE: usize = 256 << 20;
-/// The longest password that any server takes, bytes: a token may stand in its place.
+/// The longest password that any server accepts, in bytes. A token may be passed as the password.
 const MAX_PASSWORD: usize = 16 << 10;
-/// How long a server that went away is waited for.
+/// How long to wait for an unreachable server to come back.
 const RETURNS_WITHIN: Duration = Duration::from_secs(20);
-/// Between two tries to reach it.
+/// Delay between reconnection attempts.
 const PAUSE: Duration = Duration::from_millis(250);
-/// How long the end of a session may take.
+/// Timeout for closing a session.
 const GOODBYE: Duration = Duration::from_secs(2);
 
-/// A connection with a session of its own.
+/// A connection with its own session.
 #[derive(Debug, Clone)]
 pub struct Client {
     session: Session,
@@ -50,13 +50,12 @@ pub struct Client {
 
 /// The rows of a statement.
 pub struct ResultRows {
-    /// Their schema; without fields for statements that give none.
+    /// Has no fields if the statement returns no rows.
     pub schema: SchemaRef,
-    /// The rows.
     pub batches: BoxStream<'static, Result<RecordBatch>>,
 }
 
-/// Whether the connection broke, and the server has said nothing.
+/// Whether the connection broke without a response from the server.
 fn is_lost(status: &Status) -> bool {
     is_broken(status) || (status.details().is_empty() && status.code() == Code::Unavailable)
 }
@@ -65,12 +64,12 @@ fn endpoint(server: &str) -> Result<Endpoint> {
     let endpoint = Endpoint::from_shared(format!("http://{server}")).map_err(|e| {
         Error::invalid(format!("invalid address '{server}': {e}")).hint("use grpc://host:port")
     })?;
-    // A server that takes connections and answers nothing, since it waits for its cluster or was frozen, is away.
+    // Keepalives detect a server that accepts connections but never responds, because it is frozen or waiting for its cluster.
     let endpoint = endpoint.http2_keep_alive_interval(Duration::from_secs(10)).keep_alive_while_idle(true);
     Ok(endpoint.keep_alive_timeout(Duration::from_secs(10)).connect_timeout(Duration::from_secs(5)))
 }
 
-/// The servers of an address, and whether it asks for TLS; `None`: it does not say.
+/// Splits an address into its servers and whether it requires TLS (`None` if it has no scheme).
 fn parts(address: &str) -> Result<(&str, Option<bool>)> {
     match address.split_once("://") {
         Some(("grpc" | "grpc+tcp" | "http", servers)) => Ok((servers, Some(false))),
@@ -83,7 +82,7 @@ fn parts(address: &str) -> Result<(&str, Option<bool>)> {
     }
 }
 
-/// Makes a call that may be made again, until a server answers it or has been away for too long.
+/// Retries an idempotent call until a server responds or `RETURNS_WITHIN` has passed.
 async fn until_answered<T, Made: Future<Output = std::result::Result<T, Status>>>(
     call: impl Fn() -> Made,
 ) -> Result<T> {
@@ -101,18 +100,18 @@ async fn until_answered<T, Made: Future<Output = std::result::Result<T, Status>>
     }
 }
 
-/// A statement that was accepted and not run yet.
+/// A statement that the server has accepted but not yet run.
 #[derive(Debug, Clone)]
 pub struct Statement {
     info: FlightInfo,
-    /// The job that it will run as, if it is one.
+    /// The job's id, if the statement runs as a job.
     pub job_id: Option<String>,
-    /// What the server says of it although it may run.
+    /// Warnings from the server that do not prevent the statement from running.
     pub notes: Vec<String>,
 }
 
 impl Statement {
-    /// The schema of its rows, as announced.
+    /// The result schema that the server announced.
     ///
     /// # Errors
     /// Internal, if the server announced none.
@@ -124,19 +123,19 @@ impl Statement {
 }
 
 impl Client {
-    /// Connects to the first server of `grpc://host:port,host:port` that answers; the session stays there.
+    /// Connects to the first server in `grpc://host:port,host:port` that responds. The session stays on that server.
     ///
     /// # Errors
-    /// Invalid input for a bad address; unavailable.
+    /// Invalid input for a malformed address; unavailable if no server responds.
     pub async fn connect(address: &str) -> Result<Self> {
         Self::connect_trusting(address, &Authorities::System).await
     }
 
-    /// The same; with `grpc+tls://`, or no scheme where a file of authorities is named, a server must show a certificate
-    /// of theirs.
+    /// Like [`Client::connect`], but verifies the server's certificate against `authorities`. Uses TLS for `grpc+tls://`, and
+    /// for an address without a scheme if `authorities` is a file.
     ///
     /// # Errors
-    /// As there; what is wrong with the file.
+    /// Also fails if the CA file is unreadable or invalid.
     pub async fn connect_trusting(address: &str, authorities: &Authorities) -> Result<Self> {
         let (servers, is_secured) = parts(address)?;
         let tls = match is_secured.unwrap_or(*authorities != Authorities::System) {
@@ -164,10 +163,10 @@ impl Client {
         Ok(Self { session: Session::new(channel, &token, None) })
     }
 
-    /// The same connection with a session of a user.
+    /// Starts a session for `user` on the same connection.
     ///
     /// # Errors
-    /// Unauthenticated, for another password; unavailable.
+    /// Unauthenticated for a wrong password; unavailable.
     pub async fn sign_in(self, user: &str, password: &Secret<String>) -> Result<Self> {
         if password.expose().len() > MAX_PASSWORD {
             return Err(Error::unauthenticated(format!("the password is longer than {MAX_PASSWORD} bytes")));
@@ -176,10 +175,10 @@ impl Client {
         self.begin_session(&format!("Basic {basic}")).await
     }
 
-    /// The same with an access token, which says whose it is.
+    /// Starts a session with an access token, which identifies its user.
     ///
     /// # Errors
-    /// Unauthenticated, for one that is not taken; unavailable.
+    /// Unauthenticated if the token is rejected; unavailable.
     pub async fn sign_in_with_token(self, token: &Secret<String>) -> Result<Self> {
         self.begin_session(&format!("Bearer {}", token.expose())).await
     }
@@ -200,28 +199,23 @@ impl Client {
             .max_encoding_message_size(MAX_MESSAGE)
     }
 
-    /// The jobs of the cluster.
     pub fn jobs(&self) -> JobServiceClient<Session> {
         JobServiceClient::new(self.session.clone())
     }
 
-    /// What tables have loaded.
     pub(crate) fn ledgers(&self) -> LedgerServiceClient<Session> {
         LedgerServiceClient::new(self.session.clone())
     }
 
-    /// The files of stages.
     pub fn stages(&self) -> StageServiceClient<Session> {
         StageServiceClient::new(self.session.clone()).max_decoding_message_size(MAX_MESSAGE)
     }
 
-    /// The cluster itself.
     pub fn admin(&self) -> AdminServiceClient<Session> {
         AdminServiceClient::new(self.session.clone())
     }
 
-    /// Ends the session, and with it a transaction that was left open. Best effort: the server ends it after a while
-    /// as well.
+    /// Ends the session and any open transaction. This is best effort: the server also expires the session eventually.
     pub async fn close(&self) {
         let close = Action { r#type: "CloseSession".to_owned(), body: Default::default() };
         let mut flight = self.flight();
@@ -230,16 +224,13 @@ impl Client {
         }
     }
 
-    /// Hands a statement in; it runs when its rows are asked for.
-    ///
-    /// # Errors
-    /// What is wrong with the statement.
+    /// Submits a statement. It does not run until its rows are requested.
     pub async fn prepare(&self, sql: &str) -> Result<Statement> {
         let command = CommandStatementQuery { query: sql.to_owned(), transaction_id: None };
         let descriptor = FlightDescriptor::new_cmd(command.as_any().encode_to_vec());
         let info = until_answered(|| async {
             let mut request = tonic::Request::new(descriptor.clone());
-            // So a job's progress can be shown.
+            // Deferring the run lets the client show a job's progress.
             request.metadata_mut().insert(DEFERRED, MetadataValue::from_static("true"));
             self.flight().get_flight_info(request).await
         });
@@ -255,7 +246,7 @@ impl Client {
     /// Runs a statement.
     ///
     /// # Errors
-    /// What came in its way; later failures are items of the stream.
+    /// Fails if the statement cannot start. Later failures are items of the stream.
     pub async fn run(&self, statement: &Statement) -> Result<ResultRows> {
         let ticket: Ticket = statement
             .info
@@ -265,7 +256,7 @@ impl Client {
             .ok_or_else(|| Error::internal("the server returned no ticket"))?;
         let schema = Schema::try_from(statement.info.clone())
             .map_err(|e| Error::internal(format!("the server returned no schema: {e}")))?;
-        // The ticket names the run: whatever became of it, it is not done twice.
+        // Retrying is safe: the ticket identifies the run, so the statement never runs twice.
         let data = until_answered(|| async { self.flight().do_get(ticket.clone()).await });
         let data = data.await?.into_inner();
         let data = data.map_err(|status| FlightError::Tonic(Box::new(status)));
@@ -277,18 +268,15 @@ impl Client {
     }
 
     /// Runs a statement and collects its rows.
-    ///
-    /// # Errors
-    /// What is wrong with it, or came in its way.
     pub async fn query(&self, sql: &str) -> Result<Vec<RecordBatch>> {
         let statement = self.prepare(sql).await?;
         self.run(&statement).await?.batches.try_collect().await
     }
 
-    /// How far a running query is.
+    /// Returns the progress of a running query.
     ///
     /// # Errors
-    /// Invalid input from a server of an older version; unavailable.
+    /// Invalid input from an older server; unavailable.
     pub async fn query_progress(&self, statement: &Statement) -> Result<v1::Progress> {
         let action = Action::new(GET_QUERY_PROGRESS, statement.info.encode_to_vec());
         let answer = async { self.flight().do_action(action).await?.into_inner().message().await };
@@ -297,10 +285,10 @@ impl Client {
             .map_err(|e| Error::internal(format!("the server returned invalid progress: {e}")))
     }
 
-    /// How a job goes on, until its end.
+    /// Streams the state of a job until it ends.
     ///
     /// # Errors
-    /// Not found, as long as the job is not created.
+    /// Not found, until the job has been created.
     pub async fn watch(&self, job_id: &str) -> Result<tonic::Streaming<v1::Job>> {
         let request = v1::WatchJobRequest { job_id: job_id.to_owned() };
         Ok(self.jobs().watch_job(request).await.map_err(|s| error_of_status(&s))?.into_inner())

@@ -1,4 +1,4 @@
-//! Configuration files of the servers. Flags and `STEVEDORE_*` variables override what a file says.
+//! Server configuration files. Flags and `STEVEDORE_*` variables override their values.
 
 use std::path::{Path, PathBuf};
 
@@ -6,17 +6,17 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use stevedore_types::{Error, Result};
 
-/// Reads a TOML file. Unknown keys are errors that name the key and the line.
+/// Reads a TOML file.
 ///
 /// # Errors
-/// Not found; invalid input.
+/// Not found; invalid input, which for an unknown key names the key and its line.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
     let text = std::fs::read_to_string(path)
         .map_err(|e| Error::from(e).context(format!("configuration file '{}'", path.display())))?;
     toml::from_str(&text).map_err(|e| Error::invalid(format!("configuration file '{}': {e}", path.display())))
 }
 
-/// A coordinator of the group, in the file.
+/// A `[[peers]]` entry: one coordinator of the group.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerFile {
@@ -27,73 +27,72 @@ pub struct PeerFile {
     pub client_address: String,
 }
 
-/// What secures a server's ports.
+/// The `[tls]` section.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsFile {
-    /// The certificate, and those between it and its CA: a PEM file.
+    /// The certificate chain (PEM).
     pub cert: Option<PathBuf>,
-    /// Its private key: a PEM file.
+    /// The certificate's private key (PEM).
     pub key: Option<PathBuf>,
-    /// The CAs of the other processes' certificates: a PEM file.
+    /// The CAs of the other processes' certificates (PEM).
     pub ca: Option<PathBuf>,
-    /// Another certificate for clients and HTTP: a PEM file.
+    /// A separate certificate for the client and HTTP ports (PEM).
     pub client_cert: Option<PathBuf>,
-    /// Its private key: a PEM file.
+    /// The private key for `client_cert` (PEM).
     pub client_key: Option<PathBuf>,
-    /// Take connections without TLS as well.
+    /// Also accept plaintext connections.
     pub optional: Option<bool>,
 }
 
-/// An issuer whose tokens users may show.
+/// The `[issuer]` section: the OpenID Connect issuer whose tokens are accepted.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct IssuerFile {
-    /// Its URL, as its tokens have it.
+    /// The issuer's URL, as it appears in its tokens.
     pub url: Option<String>,
     /// The audience of tokens for this cluster.
     pub audience: Option<String>,
-    /// The claim that is the user's name.
+    /// The claim that contains the user name.
     pub user_claim: Option<String>,
     /// The claim that lists the user's groups.
     pub roles_claim: Option<String>,
-    /// The role that each group stands for.
+    /// Maps groups to roles.
     pub roles: std::collections::BTreeMap<String, String>,
-    /// A file with its keys (JWKS).
+    /// A file with the issuer's signing keys (JWKS).
     pub jwks_file: Option<PathBuf>,
-    /// CAs of its certificate: a PEM file.
+    /// CAs of the issuer's certificate (PEM).
     pub ca: Option<PathBuf>,
 }
 
-/// Where the records of the audit log go.
+/// Where the audit log is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum AuditFile {
-    /// Nowhere.
+    /// Disable the audit log.
     Off,
-    /// To files in the data folder.
+    /// Write to files in the data directory.
     File,
-    /// To standard output as well.
+    /// Write to both files and standard output.
     Stdout,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CoordinatorFile {
-    /// This node's id, from 1.
+    /// This node's id, starting at 1.
     pub node_id: Option<u64>,
     /// The name of this coordinator, unique in the cluster.
     pub name: Option<String>,
-    /// Where the others reach its cluster port: `http://host:8901`. With `join`.
+    /// The advertised URL of the cluster port, such as `http://host:8901`. Requires `join`.
     pub cluster_address: Option<String>,
-    /// Where clients reach it: `http://host:8900`. With `join`.
+    /// The advertised URL of the client port, such as `http://host:8900`. Requires `join`.
     pub client_address: Option<String>,
-    /// Cluster addresses where coordinators may answer: this one finds its cluster by itself, without `node_id` and
+    /// Cluster addresses at which to look for coordinators. This coordinator then joins automatically, without `node_id` and
     /// `peers`.
     pub join: Vec<String>,
     /// The cluster's name.
     pub cluster_id: Option<String>,
-    /// The data folder.
     pub data_dir: Option<PathBuf>,
     /// Client port.
     pub listen: Option<String>,
@@ -101,102 +100,101 @@ pub struct CoordinatorFile {
     pub cluster_listen: Option<String>,
     /// HTTP port.
     pub http: Option<String>,
-    /// Whether the HTTP port takes SQL, from Databend's clients; `None`: on loopback only.
+    /// Whether the HTTP port accepts SQL from Databend clients. `None` means only on loopback.
     pub http_sql: Option<bool>,
     /// All coordinators of the group.
     pub peers: Vec<PeerFile>,
-    /// Where table data lies.
+    /// The location of table data.
     pub warehouse: Option<String>,
-    /// Connection keys of the warehouse.
+    /// Connection parameters of the warehouse.
     pub warehouse_options: std::collections::BTreeMap<String, String>,
-    /// Local folders that stages may name.
+    /// Local directories that stages may access.
     pub allow_fs: Vec<PathBuf>,
-    /// Whether stages may name private addresses.
+    /// Whether stages may access private addresses.
     pub allow_private_network: Option<bool>,
     /// Whether S3 connections without keys use the identity of the machine.
     pub allow_ambient_credentials: Option<bool>,
-    /// base64 of 32 bytes; several, the newest first, while the key changes.
+    /// 32 bytes in base64. During a rotation, several keys, newest first.
     pub sealing_key: Option<String>,
-    /// A shell command that prints them instead.
+    /// A shell command that prints the keys, instead of `sealing_key`.
     pub sealing_key_command: Option<String>,
     /// A file with the password of the first administrator.
     pub admin_password_file: Option<PathBuf>,
     /// Single sign-on.
     pub issuer: IssuerFile,
     pub tls: TlsFile,
-    /// Listen on other addresses than loopback without TLS.
+    /// Allow listening on non-loopback addresses without TLS.
     pub insecure: Option<bool>,
-    /// Whether answers of Flight SQL name all coordinators as places to fetch rows from.
+    /// Whether Flight SQL responses list all coordinators as locations to fetch rows from.
     pub flight_locations: Option<bool>,
-    /// What of the replicated state is kept in memory, bytes as on disk.
+    /// Size of the in-memory cache of the replicated state, in bytes as measured on disk.
     pub state_cache_bytes: Option<u64>,
-    /// A worker that was not heard for this long has lost its slices, milliseconds.
+    /// A worker that is silent for this many milliseconds loses its slices.
     pub lease_ms: Option<i64>,
-    /// Input bytes that a slice is packed to.
+    /// Target input size of a slice, in bytes.
     pub slice_bytes: Option<u64>,
-    /// Input bytes that small files are gathered to, so that their data files are of a good size.
+    /// Target input size of a lane, in bytes. A lane combines small files so that its data files are large enough.
     pub lane_bytes: Option<u64>,
-    /// Size that written data files aim at, bytes.
+    /// Target size of data files, in bytes.
     pub target_file_bytes: Option<u64>,
-    /// The records of jobs that ended this many days ago are trimmed.
+    /// Job records are trimmed this many days after the job ends.
     pub job_history_days: Option<u32>,
-    /// Runs of scheduled tasks that ended this many days ago are forgotten.
+    /// Runs of scheduled tasks are deleted this many days after they end.
     pub task_history_days: Option<u32>,
-    /// Data files that tables no longer need are kept for so many minutes.
+    /// How many minutes to keep data files that tables no longer need.
     pub keep_unused_minutes: Option<u32>,
-    /// Files that no table names are deleted after so many hours.
+    /// Files that no table references are deleted after this many hours.
     pub orphans_after_hours: Option<u32>,
-    /// Between two backups of the catalog and the ledger in the warehouse; 0: none are made by themselves.
+    /// Interval between automatic backups of the catalog and ledger to the warehouse. 0 disables them.
     pub backup_every_hours: Option<u32>,
-    /// So many of them are kept.
+    /// Number of backups to keep.
     pub backup_keep: Option<usize>,
-    /// They are kept for so many days, the newest always.
+    /// Maximum age of backups. The newest is always kept.
     pub backup_keep_days: Option<u32>,
-    /// Where the records of the audit log go.
     pub audit: Option<AuditFile>,
-    /// What its files may take together, MiB.
+    /// Maximum total size of the audit log files.
     pub audit_keep_mib: Option<u32>,
-    /// How many days they are kept at most.
+    /// Maximum age of the audit log files.
     pub audit_keep_days: Option<u32>,
-    /// Asked to stop, it goes on for so long, not ready, until nobody sends it calls.
+    /// On shutdown, how long to keep serving while reporting not ready, so that traffic can drain.
     pub stop_pause_seconds: Option<u32>,
-    /// Then open calls get so long to end.
+    /// After the pause, how long to wait for open calls to finish.
     pub stop_grace_seconds: Option<u32>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct WorkerFile {
-    /// Its name, unique in the cluster.
+    /// The worker's name, unique in the cluster.
     pub id: Option<String>,
     /// Cluster addresses of the coordinators.
     pub coordinators: Vec<String>,
-    /// Where its Flight service listens.
+    /// Listen address of the Flight service.
     pub flight_listen: Option<String>,
-    /// Under which URL coordinators reach it.
+    /// The URL at which coordinators reach the Flight service.
     pub flight_advertise: Option<String>,
-    /// Threads that compute.
+    /// Number of compute threads.
     pub cores: Option<usize>,
-    /// Bytes of memory for slices and queries.
+    /// Memory for slices and queries, in bytes.
     pub memory_budget: Option<u64>,
-    /// The largest record of a text file, bytes.
+    /// Maximum size of a record in a text file.
     pub max_record_bytes: Option<usize>,
-    /// The largest page of a Parquet file or block of an Avro file, decompressed, bytes.
+    /// Maximum decompressed size of a Parquet page or Avro block.
     pub max_block_bytes: Option<usize>,
-    /// Bytes that a compressed text file may become.
+    /// Maximum decompressed size of a text file.
     pub max_decompressed_bytes: Option<u64>,
-    /// Bytes that it may become for each of its own.
+    /// Maximum number of decompressed bytes per compressed byte.
     pub max_decompression_ratio: Option<u64>,
-    /// Slices at a time.
+    /// Number of concurrent slices.
     pub slots: Option<usize>,
-    /// A folder of its own, for spills.
+    /// A directory for spill files, used by this worker only.
     pub data_dir: Option<PathBuf>,
-    /// Its group: it gets the work of statements that name it as their warehouse.
+    /// The worker group. The worker runs the statements whose warehouse is this group.
     pub group: Option<String>,
     /// HTTP port.
     pub http: Option<String>,
     pub tls: TlsFile,
-    /// Asked to stop, it finishes what runs for so long, and gives the rest back.
+    /// On shutdown, how long to wait for running work before handing the rest back.
     pub stop_grace_seconds: Option<u32>,
 }
 
@@ -219,7 +217,7 @@ mod tests {
         let guide = std::fs::read_to_string(repository().join("docs/operator/README.md")).unwrap();
         for file in ["coordinator.toml", "worker.toml"] {
             let text = std::fs::read_to_string(folder.join(file)).unwrap();
-            // The guide explains around the file, the file begins with a comment of its own.
+            // Only the file starts with a comment. The guide explains the settings in its surrounding text.
             let (_, settings) = text.split_once("\n\n").unwrap();
             assert!(guide.contains(settings), "the guide does not show {file} as it is");
         }

@@ -1,7 +1,6 @@
 //! An embedded instance: one coordinator and one worker in this process, on loopback ports.
 //!
-//! It runs the very code of a cluster; only the ports are chosen here. One process at a time may use a data
-//! folder.
+//! It runs the same code as a cluster; this module only chooses the ports. Only one process at a time may use a data directory.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -25,64 +24,61 @@ use stevedore_worker::worker::{Worker, WorkerConfig};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Memory that the worker's slices and queries share where no container has a limit, bytes.
+/// The memory budget for slices and queries when there is no container limit, in bytes.
 pub const DEFAULT_MEMORY: u64 = 512 << 20;
 
-/// Of a container's limit, what a worker's slices and queries share, percent. The rest is for what is not counted: the
-/// program, its allocator, buffers of connections.
+/// The percentage of a container's memory limit that a worker's slices and queries share. The rest covers untracked memory: the
+/// binary, allocator overhead and connection buffers.
 pub const WORKER_SHARE: u64 = 60;
-/// The same where a coordinator runs in the process too.
+/// Like [`WORKER_SHARE`], for a process that also runs a coordinator.
 pub const INSTANCE_SHARE: u64 = 50;
 
-/// The memory that slices and queries share where nothing is set, bytes.
+/// The default memory budget in bytes: `share` percent of the container limit, or [`DEFAULT_MEMORY`].
 pub fn default_memory(share: u64) -> u64 {
     container::memory().map_or(DEFAULT_MEMORY, |container| container.limit / 100 * share)
 }
 
-/// The name of an instance's cluster.
+/// The cluster id of an embedded instance.
 pub(crate) const LOCAL_CLUSTER: &str = "local";
 
 const READY_WITHIN: Duration = Duration::from_secs(30);
 
-/// What an embedded instance is told.
+/// The configuration of an embedded instance.
 #[derive(Debug, Clone)]
 pub struct InstanceConfig {
-    /// The data folder.
     pub data_dir: PathBuf,
     /// Client port.
     pub listen: SocketAddr,
     /// HTTP port.
     pub http: Option<SocketAddr>,
-    /// Whether the HTTP port takes SQL, from Databend's clients; `None`: on loopback only.
+    /// Whether the HTTP port accepts SQL from Databend clients. `None` means only on loopback.
     pub http_sql: Option<bool>,
-    /// Local folders that stages may name.
+    /// Local directories that stages may access.
     pub allowed_fs_roots: Vec<PathBuf>,
-    /// Whether stages may name private addresses.
+    /// Whether stages may access private addresses.
     pub allow_private_network: bool,
     /// Whether S3 connections without keys use the identity of the machine.
     pub allow_ambient_credentials: bool,
-    /// Where table data lies.
+    /// The location of table data.
     pub warehouse: Option<String>,
-    /// The password of the administrator `admin`, who is created as long as there are no users.
+    /// The password of the administrator `admin`, which is created if there are no users.
     pub admin_password: Option<Secret<String>>,
-    /// Whose tokens users may show in place of a password.
+    /// The issuer whose tokens are accepted instead of a password.
     pub issuer: Option<IssuerConfig>,
-    /// What secures the client port and HTTP.
+    /// TLS for the client and HTTP ports.
     pub tls: Option<ServerTls>,
-    /// Listen on other addresses than loopback without TLS.
+    /// Allow listening on non-loopback addresses without TLS.
     pub insecure: bool,
-    /// Bytes of memory for slices and queries.
+    /// Memory for slices and queries, in bytes.
     pub memory_budget: u64,
-    /// What one text file may ask for.
+    /// Resource limits for reading one file.
     pub limits: ReadLimits,
-    /// Sizes and times.
     pub scheduling: Scheduling,
-    /// The audit log.
     pub audit: AuditConfig,
 }
 
 impl InstanceConfig {
-    /// The defaults, on ports that the system chooses.
+    /// The default configuration, with ports chosen by the operating system.
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
             data_dir,
@@ -107,9 +103,9 @@ impl InstanceConfig {
 
 /// A running instance.
 pub struct Instance {
-    /// Where the client port answers.
+    /// The bound address of the client port.
     pub client_address: SocketAddr,
-    /// Where HTTP answers.
+    /// The bound address of the HTTP port.
     pub http_address: Option<SocketAddr>,
     shutdown: CancellationToken,
     coordinator: JoinHandle<Result<()>>,
@@ -117,10 +113,10 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Starts an instance and waits until it can serve.
+    /// Starts an instance and waits until it is ready.
     ///
     /// # Errors
-    /// Whatever is wrong with the folder or the ports.
+    /// Fails if the data directory or a port cannot be used.
     pub async fn start(config: InstanceConfig, metrics: Metrics) -> Result<Self> {
         let shutdown = CancellationToken::new();
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
@@ -133,7 +129,7 @@ impl Instance {
                     .map_err(|e| Error::from(e).context(format!("allowed directory '{}'", root.display())))
             })
             .collect::<Result<Vec<_>>>()?;
-        // Other accounts of the machine can reach loopback too, and a worker gets credentials.
+        // Other local users can reach loopback too, and workers receive credentials, so the cluster port needs a token.
         let token = Secret::new(uuid::Uuid::new_v4().simple().to_string());
         let mut options = StartOptions::default();
         options.cluster_token = Some(token.clone());
@@ -193,14 +189,14 @@ impl Instance {
             data_dir: config.data_dir.join("worker"),
             group: WorkerGroup::default(),
             tls: None,
-            // What it runs goes on with the next start.
+            // Interrupted work resumes at the next start.
             stop_grace: Duration::ZERO,
         })
         .await?
         .with_cluster_token(&token)?;
         let (client_address, http_address) = (coordinator.client_address, coordinator.http_address);
         let worker = tokio::spawn(worker.serve(shutdown.clone()));
-        // Whatever keeps it away is told when it ends.
+        // If the worker fails to register, its error is reported when it ends.
         let _ = tokio::time::timeout(READY_WITHIN, coordinator.engine.has_worker()).await;
         let coordinator = tokio::spawn(coordinator.wait());
         Ok(Self { client_address, http_address, shutdown, coordinator, worker })
@@ -211,10 +207,7 @@ impl Instance {
         format!("http://{}", self.client_address)
     }
 
-    /// Runs until a part of it ends by itself.
-    ///
-    /// # Errors
-    /// Why it ended.
+    /// Waits until the coordinator or the worker exits on its own, and returns its result.
     pub async fn ended(&mut self) -> Result<()> {
         let result = tokio::select! {
             ended = &mut self.coordinator => ended,
@@ -223,10 +216,7 @@ impl Instance {
         result.map_err(|e| Error::internal(format!("the instance panicked: {e}")))?
     }
 
-    /// Stops it.
-    ///
-    /// # Errors
-    /// What failed on the way.
+    /// Stops the instance and returns the coordinator's result.
     pub async fn stop(self) -> Result<()> {
         self.shutdown.cancel();
         let _ = self.worker.await;
@@ -234,7 +224,7 @@ impl Instance {
     }
 }
 
-/// Metrics that are not collected.
+/// A metrics source that reports nothing.
 pub fn no_metrics() -> Metrics {
     Arc::new(String::new)
 }

@@ -1,6 +1,6 @@
-//! The `stevedore` binary: an embedded instance, the servers, and the client verbs.
+//! The `stevedore` binary: an embedded instance, the servers and the client commands.
 //!
-//! The library is what the binary is made of, so that tests can start the very same instance.
+//! The binary is built from this library, so that tests can start exactly the same instance.
 
 pub mod client;
 pub mod commands;

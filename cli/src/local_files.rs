@@ -1,4 +1,4 @@
-//! The files of this machine that a path, folder or glob names.
+//! Finds the local files that match a path, directory or glob.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -14,13 +14,13 @@ use crate::source::FileSource;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LocalFile {
     pub(crate) path: PathBuf,
-    /// Bytes.
+    /// Size in bytes.
     pub(crate) size: u64,
-    /// Last modification, milliseconds since 1970.
+    /// Modification time, in milliseconds since the Unix epoch.
     pub(crate) modified_ms: i64,
 }
 
-/// A failure that names the local file.
+/// Returns a function that adds the file's path to an I/O error.
 pub(crate) fn about(path: &Path) -> impl Fn(std::io::Error) -> Error {
     let path = path.display().to_string();
     move |error| Error::from(error).context(format!("local file '{path}'"))
@@ -32,24 +32,23 @@ fn described(path: PathBuf) -> Result<Option<LocalFile>> {
     Ok(metadata.is_file().then_some(LocalFile { path, size: metadata.len(), modified_ms }))
 }
 
-/// The files that a local source names, by path, and no more than `most` of them. A folder is everything below
-/// it; a glob reaches into folders where it says so.
+/// Returns up to `most` files of a local source, sorted by path. A directory includes everything under it. A glob descends into
+/// directories only if its pattern does.
 ///
 /// # Errors
-/// Not found for a path or folder that is not there; invalid input for a source that is not local.
+/// Not found for a missing path or directory; invalid input for a source that is not local.
 pub(crate) fn find(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
     find_where(source, most, |_| Ok(true))
 }
 
-/// [`find`] without what is no data: names and folders that begin with `_` or `.`, unless the source spells them
-/// out.
+/// Like [`find`], but skips files and directories that start with `_` or `.`, unless the source names them explicitly.
 ///
 /// # Errors
-/// As [`find`]; not supported for a folder that is or contains the directory of a table.
+/// As [`find`]; not supported for a directory that is or contains a table directory.
 pub(crate) fn find_data(source: &FileSource, most: usize) -> Result<Vec<LocalFile>> {
     find_where(source, most, |below| {
         if source.pattern.is_none() {
-            // `below` is a file or a folder.
+            // `below` may be a file or a directory.
             let (prefix, path) = (&source.url, format!("{}{below}", source.url));
             refuse_table_directory(prefix, &path).and(refuse_table_directory(prefix, &format!("{path}/")))?;
         }
@@ -59,7 +58,7 @@ pub(crate) fn find_data(source: &FileSource, most: usize) -> Result<Vec<LocalFil
     })
 }
 
-/// `may` is asked for files and folders by their path below the source's folder.
+/// `may` filters files and directories by their path relative to the source's directory.
 fn find_where(
     source: &FileSource,
     most: usize,
@@ -85,7 +84,7 @@ fn find_where(
         .map_err(|e| Error::invalid(format!("'{}' is not a valid glob: {e}", source.url)))?;
     let deep = rest.contains('/') || rest.contains(".*");
     let mut found = Vec::new();
-    // In the order of their paths, so that the first ones are always the same.
+    // Visit paths in sorted order, so that the first results are deterministic.
     let mut waiting = BTreeSet::from([folder.to_path_buf()]);
     while let Some(at) = waiting.pop_first() {
         if at != folder && !at.is_dir() {
@@ -98,7 +97,7 @@ fn find_where(
         for entry in std::fs::read_dir(&at).map_err(about(&at))? {
             let path = entry.map_err(about(&at))?.path();
             let Some(below) = path.strip_prefix(folder).ok().and_then(Path::to_str) else { continue };
-            // A link to a folder could lead back up; one that leads nowhere is nothing.
+            // Skip links to directories, which could form a cycle, and dangling links.
             let wanted = match std::fs::metadata(&path) {
                 Ok(metadata) if metadata.is_dir() => deep && !path.is_symlink(),
                 Ok(metadata) => metadata.is_file() && pattern.is_match(below),

@@ -16,7 +16,7 @@ fn main() -> ExitCode {
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Nobody may be there to read it.
+            // Standard error may be closed.
             let _ = writeln!(std::io::stderr(), "error: {}", printable(&error.to_string(), &['\n', '\t']));
             ExitCode::FAILURE
         }

@@ -1,4 +1,4 @@
-//! Profiles: where `stevedore login` has signed in, a file each, which only its owner can read.
+//! Profiles: the logins that `stevedore login` saves. Each is a file that only its owner can read.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -8,21 +8,21 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use stevedore_types::secret::Secret;
 use stevedore_types::{Error, Result};
 
-/// The profile of commands that name none.
+/// The profile that commands use if none is specified.
 pub const DEFAULT_PROFILE: &str = "default";
 
-/// A server and how to sign in there.
+/// A server and the credentials for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
-    /// The addresses, as `--addr` has them.
+    /// The addresses, in the syntax of `--addr`.
     pub address: String,
-    /// The CA of the servers' certificate; none: those that the machine trusts.
+    /// The CA of the servers' certificates. `None` means the system trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_ca: Option<PathBuf>,
-    /// The user who has signed in; none: the token was given.
+    /// The user who signed in. May be `None` if an existing token was saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The name of the access token that was made for this profile; none: it was given.
+    /// The name of the access token created for this profile. `None` if an existing token was saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_name: Option<String>,
     /// The access token.
@@ -38,27 +38,26 @@ fn hidden<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Sec
     String::deserialize(deserializer).map(Secret::new)
 }
 
-/// The profiles of a user of this machine.
+/// The profile directory of a local user.
 #[derive(Debug, Clone)]
 pub struct Profiles(PathBuf);
 
 impl Profiles {
-    /// Those of a folder.
     pub fn new(folder: PathBuf) -> Self {
         Self(folder)
     }
 
-    /// Those of whoever runs the program; none: he has no folder for them.
+    /// The current user's profiles, or `None` if they have no configuration directory.
     pub fn own() -> Option<Self> {
         let folder = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let config = folder("XDG_CONFIG_HOME").or_else(|| folder("HOME").map(|home| home.join(".config")))?;
         Some(Self::new(config.join("stevedore/profiles")))
     }
 
-    /// The file of a profile.
+    /// The path of a profile's file.
     ///
     /// # Errors
-    /// Invalid input, for a name that is none.
+    /// Invalid input, if the name is not valid.
     pub fn file(&self, name: &str) -> Result<PathBuf> {
         let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(is_name) {
@@ -68,10 +67,10 @@ impl Profiles {
         Ok(self.0.join(format!("{name}.toml")))
     }
 
-    /// A profile; none: there is no such file.
+    /// Reads a profile. Returns `None` if its file does not exist.
     ///
     /// # Errors
-    /// Permission denied, for a file that others can read; invalid input; what the file system says.
+    /// Permission denied if other users can read the file; invalid input; I/O errors.
     pub fn load(&self, name: &str) -> Result<Option<Profile>> {
         let path = self.file(name)?;
         let about = |error: Error| error.context(format!("profile '{}'", path.display()));
@@ -87,15 +86,12 @@ impl Profiles {
         }
         let mut text = String::new();
         file.read_to_string(&mut text).map_err(|error| about(error.into()))?;
-        // The whole error would show the line, and with it the token.
+        // The full error would quote the line, which may contain the token.
         let profile = toml::from_str(&text).map_err(|error| about(Error::invalid(error.message())))?;
         Ok(Some(profile))
     }
 
-    /// Writes a profile, whole or not at all.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Writes a profile atomically and returns its path.
     pub fn save(&self, name: &str, profile: &Profile) -> Result<PathBuf> {
         let path = self.file(name)?;
         self.write(&path, profile).map_err(|error| error.context(format!("profile '{}'", path.display())))?;
@@ -114,10 +110,7 @@ impl Profiles {
         Ok(())
     }
 
-    /// Forgets a profile.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Deletes a profile.
     pub fn remove(&self, name: &str) -> Result<()> {
         let path = self.file(name)?;
         std::fs::remove_file(&path)

@@ -1,8 +1,8 @@
-//! The session of a client: it shows its token with each call, and takes the newer ones that answers bring.
+//! A client's session. Sends its token with each call and adopts the newer tokens that responses carry.
 //!
-//! A server takes a token for a day and gives a newer one after half of it. So a client that waits for long makes a call
-//! now and then. Where a session has ended all the same (the machine slept, a password was changed), the client signs in
-//! again; the call that found it out fails, since what the session had chosen, as its database, is forgotten.
+//! A token is valid for a day, and the server renews it after half a day, so an idle client makes periodic keepalive calls. If
+//! the session ends anyway (the machine slept, or the password changed), the client signs in again. The call that discovered
+//! this fails, because session state such as the current database is lost.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -23,20 +23,20 @@ use tonic::transport::{self, Channel};
 use tonic::{Code, Status};
 use tower::Service;
 
-/// Between two calls that keep a session; a token is renewed in the second half of its day.
+/// A token is renewed only in the second half of its day, so this must be less than 12 hours.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(4 * 3_600);
 
 struct Kept {
     channel: Channel,
-    /// What calls show.
+    /// The token sent with each call.
     token: RwLock<HeaderValue>,
-    /// What a new session begins with; none: nobody has signed in.
+    /// The credentials for starting a new session. `None` if no user signed in.
     credentials: Option<MetadataValue<Ascii>>,
-    /// Whoever signs in again.
+    /// Held while signing in again.
     turn: tokio::sync::Mutex<()>,
 }
 
-/// A channel whose calls are of one session.
+/// A channel whose calls all belong to one session.
 #[derive(Clone)]
 pub struct Session {
     channel: Channel,
@@ -49,7 +49,7 @@ impl fmt::Debug for Session {
     }
 }
 
-/// Begins a session with what a user shows. Answers its token.
+/// Starts a session with the user's credentials and returns its token.
 pub(crate) async fn handshake(
     channel: &Channel,
     credentials: &MetadataValue<Ascii>,
@@ -69,7 +69,7 @@ fn sensitive(token: &HeaderValue) -> HeaderValue {
 }
 
 impl Kept {
-    /// Signs in again after a call with this token was refused. Answers whether there is a new session.
+    /// Signs in again after the server rejected this token. Returns whether there is a new session.
     async fn renew(&self, refused: &HeaderValue) -> bool {
         let Some(credentials) = &self.credentials else { return false };
         let _turn = self.turn.lock().await;
@@ -89,7 +89,7 @@ impl Kept {
     }
 }
 
-/// Makes a call now and then, as long as somebody has the session.
+/// Makes periodic keepalive calls until the session is dropped.
 async fn keep(session: Weak<Kept>) {
     loop {
         tokio::time::sleep(KEEPALIVE_INTERVAL).await;
@@ -103,7 +103,7 @@ async fn keep(session: Weak<Kept>) {
 }
 
 impl Session {
-    /// The session of a token. With the credentials that it began with the client goes on when it ends.
+    /// Creates a session from a token. With `credentials`, the client signs in again when the session ends.
     pub(crate) fn new(
         channel: Channel,
         token: &HeaderValue,
@@ -122,7 +122,7 @@ impl Session {
         Self { channel, kept }
     }
 
-    /// The channel without the session.
+    /// The underlying channel, without the session's token.
     pub(crate) fn channel(&self) -> &Channel {
         &self.channel
     }
@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    /// Notes what each call shows, and answers with a newer token.
+    /// Records the token of each call and responds with a newer one.
     #[derive(Clone, Default)]
     struct Renewing(Arc<RwLock<Vec<HeaderValue>>>);
 
@@ -209,7 +209,7 @@ mod tests {
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
         let session = Session::new(channel, &HeaderValue::from_static("Bearer 0"), None);
         for _ in 0..3 {
-            // A copy has the same session.
+            // A clone shares the session.
             let mut session = session.clone();
             poll_fn(|cx| session.poll_ready(cx)).await.unwrap();
             session.call(Request::builder().uri("/renewing/x").body(Body::empty()).unwrap()).await.unwrap();

@@ -1,8 +1,8 @@
-//! What the user named, as a folder, a path in it and a pattern.
+//! Splits a user's file argument into a directory, a path prefix and a pattern.
 //!
-//! Comes in: a local path, a glob or a URL. Goes out: the URL of a folder that a stage can have, the literal
-//! beginning of the paths below it, and the PATTERN of what follows. Local paths become absolute. A local path
-//! that exists is never taken for a glob, whatever its name holds. Does no I/O but looking whether it exists.
+//! Takes a local path, a glob or a URL. Returns a directory URL that is valid for a stage, the literal path prefix under it,
+//! and a PATTERN for the rest. Local paths become absolute. An existing local path is never treated as a glob, whatever
+//! characters it contains. The only I/O is checking whether a path exists.
 
 use std::path::{Path, PathBuf};
 
@@ -12,28 +12,28 @@ use stevedore_types::{Error, Result};
 /// Characters that begin a glob.
 pub(crate) const GLOB: &[char] = &['*', '?', '[', '{'];
 
-/// Files of a place.
+/// A set of files in one location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FileSource {
-    /// The URL of the folder, with its slash (HTTP: the URL as it is).
+    /// The directory's URL, with a trailing slash. For HTTP, the URL as given.
     pub(crate) url: String,
-    /// The literal beginning of the paths below the folder; maybe empty.
+    /// The literal path prefix under the directory, which may be empty.
     pub(crate) path: String,
-    /// A regular expression for what follows; `None` for everything.
+    /// A regular expression for the rest of the path. `None` matches everything.
     pub(crate) pattern: Option<String>,
-    /// The folder, if it is a local one.
+    /// The directory, if it is local.
     pub(crate) local: Option<PathBuf>,
 }
 
 impl FileSource {
-    /// Reads what the user wrote; local paths are relative to `current`.
+    /// Parses a user's argument. Local paths are relative to `current`.
     ///
     /// # Errors
-    /// Invalid input for globs that do not end, and for `..` in a URL.
+    /// Invalid input for an unclosed glob or a path that is not valid UTF-8.
     pub(crate) fn parse(text: &str, current: &Path) -> Result<Self> {
         if let Some((scheme, rest)) = text.split_once("://") {
             if scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https") {
-                // The server expands the globs of such a URL itself; there is no folder to list.
+                // The server expands the globs of such a URL itself, because there is no directory to list.
                 return Ok(Self { url: text.to_owned(), path: String::new(), pattern: None, local: None });
             }
             let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
@@ -61,10 +61,10 @@ impl FileSource {
     }
 }
 
-/// A local path from the root on, without `.`, `..` and a slash at its end.
+/// Makes a local path absolute, without `.`, `..` or a trailing slash.
 ///
 /// # Errors
-/// Invalid input for a path that is no UTF-8.
+/// Invalid input if the path is not valid UTF-8.
 pub(crate) fn absolute(text: &str, current: &Path) -> Result<String> {
     let joined = current.join(text);
     let mut parts: Vec<&str> = Vec::new();
@@ -81,19 +81,19 @@ pub(crate) fn absolute(text: &str, current: &Path) -> Result<String> {
     Ok(format!("/{}", parts.join("/")))
 }
 
-/// Whether something has exactly this path from the root on.
+/// Whether exactly this path exists, relative to the root.
 fn exists(path: &str) -> bool {
     Path::new("/").join(path).symlink_metadata().is_ok()
 }
 
-/// [`split`] for a path whose characters stand for themselves.
+/// Like [`split`], but treats all characters literally.
 fn split_name(path: &str) -> (String, String, Option<String>) {
     let (folder, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
-    // One file and nothing whose name only begins like it.
+    // The empty pattern matches only this file, not others with the same prefix.
     (folder.to_owned(), name.to_owned(), (!name.is_empty()).then(String::new))
 }
 
-/// The folder (with its slash, or empty), the literal beginning after it, the pattern of the rest.
+/// Returns the directory (empty or with a trailing slash), the literal prefix after it, and a pattern for the rest.
 fn split(path: &str) -> Result<(String, String, Option<String>)> {
     let Some(glob) = path.find(GLOB) else { return Ok(split_name(path)) };
     let (literal, rest) = path.split_at(glob);
@@ -101,7 +101,7 @@ fn split(path: &str) -> Result<(String, String, Option<String>)> {
     Ok((folder.to_owned(), name.to_owned(), Some(expression(rest)?)))
 }
 
-/// A glob as a regular expression: `*` and `?` stay within a folder, `**` does not.
+/// Converts a glob to a regular expression. `*` and `?` match within one directory, and `**` across directories.
 fn expression(glob: &str) -> Result<String> {
     let mut expression = String::new();
     let mut chars = glob.chars().peekable();
@@ -110,7 +110,7 @@ fn expression(glob: &str) -> Result<String> {
         match c {
             '*' if chars.peek() == Some(&'*') => {
                 chars.next();
-                // `**/` also stands for no folder at all.
+                // `**/` also matches zero directories.
                 if chars.peek() == Some(&'/') {
                     chars.next();
                     expression.push_str("(?:.*/)?");
@@ -139,7 +139,7 @@ fn expression(glob: &str) -> Result<String> {
     Ok(expression)
 }
 
-/// `[abc]`, `[a-z]` or `[!a]`, after its bracket.
+/// Converts a class such as `[abc]`, `[a-z]` or `[!a]`. `chars` starts after the opening bracket.
 fn class(chars: &mut impl Iterator<Item = char>, glob: &str) -> Result<String> {
     let mut members = String::new();
     for c in chars {
@@ -153,7 +153,7 @@ fn class(chars: &mut impl Iterator<Item = char>, glob: &str) -> Result<String> {
     Err(Error::invalid(format!("unclosed [ in glob '{glob}'")))
 }
 
-/// A character that stands for itself.
+/// Appends a literal character, escaped if necessary.
 fn literal(c: char, expression: &mut String) {
     if r"\.+*?()|[]{}^$#&-~".contains(c) {
         expression.push('\\');
@@ -161,12 +161,12 @@ fn literal(c: char, expression: &mut String) {
     expression.push(c);
 }
 
-/// The format of files by their extension, an extension of compression left out.
+/// Returns the format that the file extension indicates, ignoring any compression extension.
 pub(crate) fn format_of(text: &str) -> Option<FormatKind> {
-    // Only the query of a URL begins with these; files may have them in their names.
+    // These characters are special only in a URL. Local file names may contain them.
     let path = if text.contains("://") { text.split(['?', '#']).next().unwrap_or(text) } else { text };
     let name = path.rsplit('/').next()?;
-    // Of `{csv,csv.gz}` and `csv*` the last extension counts.
+    // For globs such as `{csv,csv.gz}` and `csv*`, use the last extension.
     let last =
         |part: &str| part.trim_end_matches(['}', '*', ']']).rsplit([',', '{']).next().map(str::to_owned);
     let parts: Vec<String> = name.split('.').filter_map(last).collect();

@@ -1,11 +1,11 @@
-//! Texts of users in statements that this client writes.
+//! Quotes user input for the statements that this client generates.
 
-/// The text as a string literal.
+/// Quotes `text` as a string literal.
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
-/// The text as a quoted name.
+/// Quotes `text` as an identifier.
 pub(crate) fn name(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }

@@ -1,12 +1,13 @@
-"""Stevedore from Python: files into Iceberg tables, each exactly once, and SQL over them.
+"""Load files into Iceberg tables exactly once, and query them with SQL.
 
 >>> import stevedore_load
 >>> stevedore_load.load("orders.csv", into="orders")
 >>> stevedore_load.load(data_frame, into="customers")
 >>> stevedore_load.sql("SELECT * FROM orders").pandas()
 
-Both use one connection, to the server that STEVEDORE_ADDR names, else to one that is started in the background on
-`./stevedore-data`. It is replaced when that variable or the credentials change. `connect()` opens others.
+`load` and `sql` share a default connection to the server at STEVEDORE_ADDR. If that variable is not set, a server is
+started in the background on `./stevedore-data`. The connection is replaced when the variable or the credentials change.
+Use `connect()` to open more connections.
 """
 
 from __future__ import annotations

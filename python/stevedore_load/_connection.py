@@ -1,4 +1,4 @@
-"""A connection: SQL over Flight SQL, and loads by the program's `load`, which finds out what the files are like."""
+"""A connection. Runs SQL through Flight SQL, and loads through `stevedore load`, which detects the files' format."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ if TYPE_CHECKING:
     from adbc_driver_manager.dbapi import Connection as DriverConnection
 
 Sources: TypeAlias = "str | os.PathLike[str] | Sequence[str | os.PathLike[str]]"
-"""Files, folders and globs of this machine, or URLs of one place."""
+"""Local files, directories and globs, or URLs in one bucket or on one host."""
 Parameters: TypeAlias = "Sequence[object] | None"
-"""A value for each `?` of a statement."""
+"""A value for each `?` in a statement."""
 
 SIGN_IN_VARIABLES = ("STEVEDORE_USER", "STEVEDORE_PASSWORD", "STEVEDORE_TLS_CA")
 
 
 class Result:
-    """The rows that a statement gives."""
+    """The rows that a statement returns."""
 
     def __init__(self, table: pyarrow.Table) -> None:
         self._table = table
@@ -57,7 +57,7 @@ class Result:
 
 
 class Connection:
-    """A session with a server: USE and SET hold for it. Made by `connect`."""
+    """A session with a server, created by `connect`. USE and SET apply to the session."""
 
     def __init__(
         self,
@@ -68,14 +68,14 @@ class Connection:
         follows_password: bool = False,
     ) -> None:
         self.adbc = adbc
-        """The driver's own connection, for programs that take one (DB-API 2, bulk ingestion)."""
+        """The underlying ADBC connection, for libraries that need one (DB-API 2, bulk ingestion)."""
         self.closed = False
         self._load_command = load_command
         self._environment = environment
         self._follows_password = follows_password
 
     def sql(self, statement: str, parameters: Parameters = None) -> Result:
-        """Runs a statement to its end."""
+        """Runs a statement and fetches all its rows."""
         with _errors(), self.adbc.cursor() as cursor:
             cursor.execute(statement, parameters)
             return Result(cursor.fetch_arrow_table())
@@ -96,8 +96,8 @@ class Connection:
         `into` is `table` or `database.table`. The other arguments are those of `stevedore load`; without them the
         files' format is detected, and a bad row fails the load.
 
-        A table loads a file once, but a data frame with every call, unless the frame has a `name`: then it is skipped
-        if the table has loaded the same rows under that name.
+        Each file is loaded only once per table. A data frame is loaded on every call, unless you pass `name`: then it
+        is skipped if the table has already loaded the same rows under that name.
         """
         options = {"--into": into, "--format": format, "--format-options": format_options, "--on-error": on_error}
         if header is not None:
@@ -116,7 +116,7 @@ class Connection:
 
     def _run_load(self, options: dict[str, str | None], sources: list[str], stdin: int | IO[bytes]) -> Loaded:
         given = [f"{name}={value}" for name, value in options.items() if value is not None]
-        # Not `run`, which would kill the command on Ctrl-C: it has the server cancel the load.
+        # `subprocess.run` would kill the command on Ctrl-C, before it can ask the server to cancel the load.
         with subprocess.Popen(
             [*self._load_command, *given, "--", *sources],
             stdin=stdin,
@@ -140,7 +140,7 @@ class Connection:
         return current
 
     def close(self) -> None:
-        """Ends the session. The server goes on."""
+        """Ends the session. The server keeps running."""
         self.closed = True
         self.adbc.close()
 
@@ -163,14 +163,16 @@ def connect(
 ) -> Connection:
     """Connects to a server.
 
-    That of `address` (`grpc://host:8900`, with TLS `grpc+tls://host:8900`; of several, `grpc://a:8900,b:8900`, the
-    first that answers), else that of the variable STEVEDORE_ADDR.
-    Where neither is named, or with `data_dir`, it is the server of a data folder (`./stevedore-data`): one that this
-    package has started already is used, else one is started, which ends with this process.
+    `address` is `grpc://host:8900`, or `grpc+tls://host:8900` for TLS, and defaults to STEVEDORE_ADDR. With several
+    servers, as in `grpc://a:8900,b:8900`, the first one that responds is used.
 
-    `user`, `password` and `tls_ca`, the CA of the server's certificate, are else those of the variables
-    STEVEDORE_USER, STEVEDORE_PASSWORD and STEVEDORE_TLS_CA. The connection keeps its server and user; each load reads
-    all other variables again, such as the keys of object stores.
+    With `data_dir`, or without any address, connects to a local server on that directory (default `./stevedore-data`).
+    A server that this package has already started there is reused. Otherwise one is started, and it stops when this
+    process exits.
+
+    `user`, `password` and `tls_ca` (the CA of the server's certificate) default to STEVEDORE_USER, STEVEDORE_PASSWORD
+    and STEVEDORE_TLS_CA. The connection keeps its server and user. Each load rereads all other environment variables,
+    such as object store credentials.
     """
     if address and data_dir:
         raise ValueError("address and data_dir cannot be used together")

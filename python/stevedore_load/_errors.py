@@ -1,4 +1,4 @@
-"""Errors of the server and of the program as one exception."""
+"""One exception type for errors from the server and from the stevedore binary."""
 
 import re
 
@@ -17,15 +17,15 @@ class StevedoreError(Exception):
     error names no row."""
     message: str
     hint: str | None
-    """What can be done about it."""
+    """How to fix the error."""
     file: str | None
-    """The file that is at fault."""
+    """The file that caused the error."""
     line: int | None
-    """The line or row in that file, else the line in the statement; from 1."""
+    """The 1-based line or row in that file, or else the line in the statement."""
     column: int | None
-    """In the statement; from 1."""
+    """The 1-based column in the statement."""
     retryable: bool
-    """Whether the same may succeed later."""
+    """Whether the same request may succeed later."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class StevedoreError(Exception):
 
 
 def of_driver(error: DriverError) -> StevedoreError:
-    """The server's own error where it has sent one, else what the driver says."""
+    """Returns the server's error if it sent one, and otherwise the driver's."""
     for name, value in error.details:
         if name in _DETAILS and (info := _error_info(value)):
             return info
@@ -58,7 +58,7 @@ def of_driver(error: DriverError) -> StevedoreError:
 
 
 def of_program(printed: str, code: str) -> StevedoreError:
-    """What the program prints in the end: `error: message; hint`. Its kind is `code`, unless it is about a row."""
+    """Parses the binary's final `error: message; hint` output. The kind is `code`, unless the error is about a row."""
     _, _, text = f"\n{printed}".rpartition("\nerror: ")
     message, _, hint = (text or printed).strip().partition("; ")
     of_a_row = (of_a_file := _OF_A_FILE.search(message)) and of_a_file["line"]
@@ -85,7 +85,7 @@ def _error_info(details: bytes) -> StevedoreError | None:
 
 
 class _Message:
-    """A Protobuf message whose fields are integers, texts and messages, each at most once."""
+    """A Protobuf message whose fields are integers, strings and messages, each at most once."""
 
     def __init__(self, encoded: bytes) -> None:
         self._fields: dict[int, int | bytes] = {}
@@ -114,7 +114,7 @@ class _Message:
 
 
 def _varint(encoded: bytes, at: int) -> tuple[int, int]:
-    """An integer, and where it ends."""
+    """Returns the decoded integer and the offset after it."""
     value = shift = 0
     while True:
         byte = encoded[at]

@@ -1,4 +1,4 @@
-"""Arrow tables, record batch readers and data frames as a temporary Parquet file.
+"""Converts Arrow tables, record batch readers and data frames to a temporary Parquet file.
 
 A table recognizes a named frame by the checksum of that file. So the file depends on the values and types only, not on
 how they are split into chunks or laid out in memory.
@@ -33,7 +33,7 @@ class Frame(Protocol):
 
 
 def is_frame(source: object) -> bool:
-    """A column of a frame has the same interface, but is a list of paths."""
+    """A frame's column has the same interface, but is treated as a list of paths."""
     is_column = isinstance(source, pa.ChunkedArray) or hasattr(type(source), "dtype")
     return _is_frame_of("pandas", source) or (hasattr(source, "__arrow_c_stream__") and not is_column)
 
@@ -61,7 +61,7 @@ def _is_frame_of(library: str, source: object) -> bool:
 
 
 def _opaque_column(frame: object) -> str | None:
-    """A column that Arrow gets as meaningless values: addresses of Polars objects, ordinals of pandas periods."""
+    """Finds a column that converts to meaningless Arrow values: Polars object addresses or pandas period ordinals."""
     columns: list[tuple[object, object]] = []
     if _is_frame_of("polars", frame):
         columns = list(cast("polars.DataFrame", frame).schema.items())
@@ -100,7 +100,7 @@ def _plain_field(field: pa.Field, keep_dictionaries: bool) -> pa.Field:
 
 
 def _plain_type(kind: pa.DataType, keep_dictionaries: bool) -> pa.DataType:
-    """The type with the same values in the layout that every version of pyarrow writes to Parquet."""
+    """Returns an equivalent type with a layout that every version of pyarrow can write to Parquet."""
     if pa.types.is_string(kind) or pa.types.is_string_view(kind):
         return pa.large_string()
     if pa.types.is_binary(kind) or pa.types.is_binary_view(kind):

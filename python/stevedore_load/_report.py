@@ -1,4 +1,4 @@
-"""The result of a load, from what `stevedore load` prints. The module and the program come in one wheel."""
+"""Parses the output of `stevedore load`. This module and the binary ship in the same wheel."""
 
 import re
 from dataclasses import dataclass
@@ -14,9 +14,9 @@ class Loaded:
 
     rows: int
     files: int
-    """New files, including rejected ones: a table loads a file once. A data frame is one file."""
+    """New files, including rejected ones; already loaded files are not counted. A data frame counts as one file."""
     report: str
-    """What `stevedore load` prints: a row for each file, with its first error, and a summary line."""
+    """The output of `stevedore load`: a row for each file, with its first error, and a summary line."""
     rejected_rows: int = 0
     """Bad rows that `on_error` tolerated. A file that cannot be read counts as one."""
     rejected_files: int = 0

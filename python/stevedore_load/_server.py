@@ -1,7 +1,7 @@
-"""The program that comes with this package, and servers that it runs in the background.
+"""Finds the bundled stevedore binary and runs servers with it in the background.
 
-A data folder has one server at a time. Who starts it holds a lock on `server.log` in that folder, which the server
-inherits as its standard error: it is held for as long as the server runs. `server.address` says where it answers.
+A data directory has one server at a time. The process that starts it locks `server.log` in that directory. The server
+inherits the file as its standard error, so the lock is held while it runs. `server.address` contains its address.
 """
 
 import atexit
@@ -19,13 +19,13 @@ from ._errors import StevedoreError, of_program
 
 _STARTS_WITHIN_SECONDS = 60.0
 _STOPS_WITHIN_SECONDS = 30.0
-# Stops the server when standard input ends, as it does with the process at its other end, however that ends.
+# Stops the server when standard input closes, which happens however the parent process exits.
 _KEEPER = '"$@" </dev/null & exec >/dev/null 2>&1; read -r _; kill "$!"; wait "$!"'
 _READY = "Stevedore is ready: "
 
 
 def program() -> Path:
-    """The `stevedore` that this package has installed."""
+    """The path of the `stevedore` binary that this package installed."""
     for file in metadata.files("stevedore-load") or ():
         if file.name == "stevedore":
             return Path(os.fspath(file.locate()))
@@ -33,7 +33,7 @@ def program() -> Path:
 
 
 def address_of(data_dir: Path) -> str:
-    """The address of the folder's server, which is started if none runs; it then ends with this process."""
+    """Returns the address of the directory's server. If none is running, starts one that stops with this process."""
     data_dir.mkdir(parents=True, exist_ok=True)
     address = data_dir / "server.address"
     deadline = time.monotonic() + _STARTS_WITHIN_SECONDS
@@ -45,7 +45,7 @@ def address_of(data_dir: Path) -> str:
                 pass
             else:
                 return _start(data_dir, address, log.fileno())
-        # Another process has started one, starts one now, or is stopping it.
+        # Another process is starting, running or stopping a server.
         with contextlib.suppress(OSError):
             found = address.read_text()
             if _answers(found):
@@ -57,7 +57,7 @@ def address_of(data_dir: Path) -> str:
 
 
 def first_that_answers(addresses: str, scheme: str) -> str:
-    """One of `scheme://a:8900,b:8900`; `scheme` is for those that have none."""
+    """Picks the first reachable server in `scheme://a:8900,b:8900`. `scheme` applies if the address has none."""
     named, found, hosts = addresses.rpartition("://")
     each = [f"{named if found else scheme}://{host.strip()}" for host in hosts.split(",")]
     return each[0] if len(each) == 1 else next(filter(_answers, each), each[0])
@@ -97,7 +97,7 @@ def _start(data_dir: Path, address: Path, log: int) -> str:
 
 
 def _stop(keeper: "subprocess.Popen[str]") -> None:
-    """Waits for the end too: the next process may want the folder."""
+    """Also waits for the server to exit, because the next process may need the directory."""
     if keeper.stdin:
         keeper.stdin.close()
     with contextlib.suppress(subprocess.TimeoutExpired):

@@ -1,5 +1,5 @@
-//! Who runs a command: a user's name, and a password that is never an argument, where other users of the machine would
-//! read it.
+//! The user name and password of a command. The password is never an argument, because other users of the machine could read it
+//! there.
 
 use std::path::{Path, PathBuf};
 
@@ -14,20 +14,20 @@ const PASSWORD_VARIABLE: &str = "STEVEDORE_PASSWORD";
 
 #[derive(Debug, Args)]
 pub(super) struct AccountArgs {
-    /// Sign in as this user. The password is that of --password-file or STEVEDORE_PASSWORD, else it is asked for.
+    /// Sign in as this user. The password comes from --password-file, then STEVEDORE_PASSWORD, then a prompt.
     #[arg(long, env = "STEVEDORE_USER")]
     user: Option<String>,
-    /// A file that holds the password.
+    /// Read the password from this file.
     #[arg(long, env = "STEVEDORE_PASSWORD_FILE", requires = "user")]
     password_file: Option<PathBuf>,
 }
 
-/// The password in a file, without the end of its line.
+/// Reads a password from a file, without the trailing line break.
 pub(super) fn password_in(file: &Path) -> Result<Secret<String>> {
     secret_in(file, "password file")
 }
 
-/// The same, of any secret.
+/// Reads a secret from a file, without the trailing line break. `what` describes the file in errors.
 pub(super) fn secret_in(file: &Path, what: &str) -> Result<Secret<String>> {
     let text = std::fs::read_to_string(file)
         .map_err(|e| Error::from(e).context(format!("{what} '{}'", file.display())))?;
@@ -52,12 +52,11 @@ impl AccountArgs {
         Ok(Secret::new(terminal.read_secure_line()?))
     }
 
-    /// The user who is named, if one is.
     pub(super) fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
 
-    /// A user and his password, asked for where they are not given.
+    /// Returns the user name and password, and prompts for whichever is missing.
     pub(super) fn asked(&self) -> Result<(String, Secret<String>)> {
         let user = match &self.user {
             Some(user) => user.clone(),
@@ -75,7 +74,7 @@ impl AccountArgs {
         Ok((user, password))
     }
 
-    /// The client, signed in where a user is named.
+    /// Signs the client in if a user was specified.
     pub(super) async fn sign_in(&self, client: Client) -> Result<Client> {
         match &self.user {
             Some(user) => client.sign_in(user, &self.password(user)?).await,

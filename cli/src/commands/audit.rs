@@ -1,4 +1,4 @@
-//! What is kept of who did what.
+//! Audit log options.
 
 use clap::Args;
 use stevedore_coordinator::config::{AuditConfig, AuditTarget};
@@ -9,19 +9,19 @@ const DAY_MS: i64 = 24 * 3_600_000;
 
 #[derive(Debug, Args)]
 pub(super) struct AuditArgs {
-    /// Where the records of the audit log go: to files in the data folder, to standard output as well, or nowhere (file).
+    /// Where to write the audit log [default: file]
     #[arg(long, env = "STEVEDORE_AUDIT")]
     audit: Option<AuditFile>,
-    /// What its files may take together, MiB (512).
+    /// Maximum total size of the audit log files, in MiB [default: 512]
     #[arg(long, env = "STEVEDORE_AUDIT_KEEP_MIB", value_parser = clap::value_parser!(u32).range(1..))]
     audit_keep_mib: Option<u32>,
-    /// How many days they are kept at most (90).
+    /// Maximum age of the audit log files, in days [default: 90]
     #[arg(long, env = "STEVEDORE_AUDIT_KEEP_DAYS")]
     audit_keep_days: Option<u32>,
 }
 
 impl AuditArgs {
-    /// What is said here, else in the file, else the defaults.
+    /// Takes each setting from the flags, then the configuration file, then the defaults.
     pub(super) fn or(&self, file: &CoordinatorFile) -> AuditConfig {
         let defaults = AuditConfig::default();
         AuditConfig {

@@ -1,4 +1,4 @@
-//! `stevedore backup`: the catalog and the ledger of a running cluster, in its warehouse or in a folder.
+//! `stevedore backup`: backs up the catalog and ledger of a running cluster to its warehouse or a local directory.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use super::server::AddressArgs;
 pub(super) struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// A local folder for the backup, instead of the warehouse.
+    /// Write the backup to this local directory instead of the warehouse.
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
     #[command(flatten)]
@@ -73,11 +73,11 @@ async fn last(mut parts: Streaming<v1::CreateBackupResponse>) -> Result<v1::Back
     }
 }
 
-/// Writes a backup to a folder. It has its name once it is whole.
+/// Downloads a backup into a directory. The file gets its final name only when it is complete.
 async fn download(mut parts: Streaming<v1::CreateBackupResponse>, folder: &Path) -> Result<v1::Backup> {
     let failed = |e: std::io::Error| Error::from(e).context(format!("writing to '{}'", folder.display()));
     let Some(Part::Backup(begun)) = next(&mut parts).await? else { return Err(cut_off()) };
-    // The server says it, and it becomes a path here.
+    // The name comes from the server and is used as a local path.
     if begun.name.contains(['/', '\\']) || begun.name.starts_with('.') {
         return Err(Error::bad_data(format!("'{}' is not a valid backup name", begun.name)));
     }

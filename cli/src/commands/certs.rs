@@ -1,4 +1,4 @@
-//! `stevedore certs`: a CA and certificates, for people without one.
+//! `stevedore certs`: creates a CA and certificates for users who have no CA.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -17,33 +17,34 @@ use stevedore_types::{Error, Result};
 
 const CA_CERTIFICATE: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
-/// Every key that got a certificate here, with the name of its process. A renewal leaves older certificates valid.
+/// Lists every key that was issued a certificate here, with its process name. Renewal leaves older certificates valid.
 const ISSUED_FILE: &str = "issued.txt";
 const CA_DAYS: u32 = 3650;
-/// Certificates are valid from a while ago on, for machines whose clocks are behind.
+/// Certificates are backdated by this much, for machines whose clocks are behind.
 const SINCE: Duration = Duration::from_secs(3600);
-/// Under these every process is reached by whoever is on its machine.
+/// Hosts that every certificate includes, for clients on the same machine.
 const OWN_HOST: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 #[derive(Debug, Args)]
 pub(super) struct CertsArgs {
-    /// The folder: of the CA, which is made in an empty one, and with a folder for each process.
+    /// The output directory, which holds the CA and one subdirectory per process. A CA is created if there is none.
     #[arg(long, default_value = "./stevedore-certs")]
     out: PathBuf,
-    /// The name of the cluster, as in its coordinators' files.
+    /// The cluster name, as in the coordinators' configuration.
     #[arg(long, env = "STEVEDORE_CLUSTER_ID", default_value = "stevedore")]
     cluster_id: String,
-    /// A coordinator, or `stevedore local`: the name of its folder, and under which hosts and addresses clients reach
-    /// it, as in coordinator-1=db1.example.com,10.0.0.1. Repeat it for more.
+    /// Create a certificate for a coordinator or `stevedore local`. NAME is its subdirectory, followed by the hosts and
+    /// addresses that clients connect to, as in coordinator-1=db1.example.com,10.0.0.1. May be repeated.
     #[arg(long = "coordinator", value_name = "NAME=HOST,…")]
     coordinators: Vec<String>,
-    /// A worker, in the same way; it needs no hosts. One name for both gives a certificate for both.
+    /// Create a certificate for a worker; hosts are optional. A name that is also passed to --coordinator gets one certificate
+    /// for both roles. May be repeated.
     #[arg(long = "worker", value_name = "NAME")]
     workers: Vec<String>,
-    /// Revoke all certificates that were made for this name so far. Then give every process the new revoked.txt.
+    /// Revoke all certificates issued to this name so far. Afterwards, copy the new revoked.txt to every process.
     #[arg(long, value_name = "NAME")]
     revoke: Vec<String>,
-    /// For how many days the certificates are valid.
+    /// How long the certificates are valid, in days.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
 }
@@ -95,7 +96,7 @@ fn issue(args: &CertsArgs, processes: &[Process<'_>]) -> Result<()> {
     Ok(())
 }
 
-/// Adds all keys of these processes to the list beside the CA.
+/// Adds all keys of these processes to the revocation list next to the CA.
 fn revoke(folder: &Path, names: &[String]) -> Result<()> {
     let issued = read_list(&folder.join(ISSUED_FILE))?;
     let path = folder.join(REVOKED_FILE);
@@ -115,7 +116,7 @@ fn revoke(folder: &Path, names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Copies the list of revoked keys into the folder of each process.
+/// Copies the revocation list into each process's directory.
 fn hand_out_revoked(folder: &Path) -> Result<()> {
     let revoked = read_list(&folder.join(REVOKED_FILE))?;
     if revoked.is_empty() {
@@ -134,7 +135,7 @@ fn name_in(line: &str) -> Option<&str> {
     line.split_once(' ').map(|(_, name)| name)
 }
 
-/// The lines of a file; none if it is missing.
+/// Returns the lines of a file, or none if it is missing.
 fn read_list(path: &Path) -> Result<Vec<String>> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(text.lines().map(str::to_owned).collect()),
@@ -165,7 +166,7 @@ impl<'a> Process<'a> {
         Ok(Self { name, hosts, roles: vec![role] })
     }
 
-    /// Its certificate as PEM, and its key.
+    /// Creates the process's certificate (as PEM) and key.
     fn certificate(
         &self,
         cluster_id: &str,
@@ -191,7 +192,7 @@ impl<'a> Process<'a> {
     }
 }
 
-/// The CA of a folder, made if there is none, and its certificate as PEM.
+/// Returns the directory's CA and its certificate as PEM. Creates the CA if there is none.
 fn authority(folder: &Path) -> Result<(Issuer<'static, KeyPair>, String)> {
     let (certificate_path, key_path) = (folder.join(CA_CERTIFICATE), folder.join(CA_KEY));
     if !key_path.exists() && certificate_path.exists() {
@@ -217,7 +218,7 @@ fn authority(folder: &Path) -> Result<(Issuer<'static, KeyPair>, String)> {
 
 fn ca_params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
-    // The name follows from the key, and tells two CAs apart while one takes the place of the other.
+    // The name is derived from the key, so the old and the new CA differ while one replaces the other.
     let id = hex::encode(Sha256::digest(key.der_bytes()));
     params.distinguished_name = named(&format!("Stevedore CA {}", &id[..8]));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -238,7 +239,7 @@ fn valid_for(params: &mut CertificateParams, days: u32) {
     params.not_after = (now + Duration::from_secs(u64::from(days) * 24 * 3600)).into();
 }
 
-/// Writes a file that takes the place of an older one at once.
+/// Writes a file, atomically replacing any existing one.
 fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
     let new = path.with_extension("new");
     let write = || {

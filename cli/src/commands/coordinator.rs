@@ -1,4 +1,4 @@
-//! `stevedore coordinator`: one coordinator of a group of 1, 3 or 5.
+//! `stevedore coordinator`: runs one coordinator in a group of 1, 3 or 5.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,61 +26,61 @@ const HOUR_MS: i64 = 3_600_000;
 
 #[derive(Debug, Args)]
 pub(super) struct CoordinatorArgs {
-    /// The configuration file (TOML).
+    /// Path to the configuration file (TOML).
     #[arg(long, env = "STEVEDORE_CONFIG")]
     config: Option<PathBuf>,
-    /// This node's id, from 1.
+    /// This coordinator's id, starting at 1, for static membership [default: 1]
     #[arg(long, env = "STEVEDORE_NODE_ID")]
     node_id: Option<u64>,
-    /// Its name, unique in the cluster. With --join by default the host's.
+    /// This coordinator's name, unique in the cluster. With --join, defaults to the host name.
     #[arg(long, env = "STEVEDORE_NAME")]
     name: Option<String>,
-    /// Find the cluster of the warehouse, or found it: the cluster addresses where coordinators may answer, separated
-    /// by commas.
+    /// Join the warehouse's cluster, or bootstrap it if there is none. Takes the cluster addresses of the coordinators,
+    /// separated by commas.
     #[arg(long, env = "STEVEDORE_JOIN", value_delimiter = ',')]
     join: Vec<String>,
-    /// Where other coordinators and workers reach the cluster port, as in http://host:8901. With --join.
+    /// The URL at which other coordinators and workers reach the cluster port, such as http://host:8901. Requires --join.
     #[arg(long, env = "STEVEDORE_CLUSTER_ADDRESS")]
     cluster_address: Option<String>,
-    /// Where clients reach the client port, as in http://host:8900. With --join.
+    /// The URL at which clients reach the client port, such as http://host:8900. Requires --join.
     #[arg(long, env = "STEVEDORE_CLIENT_ADDRESS")]
     client_address: Option<String>,
-    /// The cluster's name.
+    /// The cluster name [default: stevedore]
     #[arg(long, env = "STEVEDORE_CLUSTER_ID")]
     cluster_id: Option<String>,
-    /// Where the log and the catalog lie.
+    /// The directory for the Raft log and the catalog.
     #[arg(long, env = "STEVEDORE_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// Client port.
+    /// Listen address of the client port [default: 127.0.0.1:8900]
     #[arg(long, env = "STEVEDORE_LISTEN")]
     listen: Option<String>,
-    /// Cluster port: Raft and worker sessions.
+    /// Listen address of the cluster port, for Raft and worker sessions [default: 127.0.0.1:8901]
     #[arg(long, env = "STEVEDORE_CLUSTER_LISTEN")]
     cluster_listen: Option<String>,
-    /// HTTP port.
+    /// Listen address of the HTTP port [default: disabled]
     #[arg(long, env = "STEVEDORE_HTTP")]
     http: Option<String>,
-    /// Take SQL on the HTTP port, from Databend's clients [default: only where it listens on loopback]
+    /// Accept SQL from Databend clients on the HTTP port [default: only if it listens on loopback]
     #[arg(long, env = "STEVEDORE_HTTP_SQL", num_args = 0..=1, default_missing_value = "true")]
     http_sql: Option<bool>,
-    /// Where table data lies.
+    /// The location of table data [default: warehouse/ in the data directory]
     #[arg(long, env = "STEVEDORE_WAREHOUSE")]
     warehouse: Option<String>,
-    /// A local folder that fs:// stages may name. Repeat it for more.
+    /// A local directory that fs:// URLs may access. May be repeated.
     #[arg(long = "allow-fs", env = "STEVEDORE_ALLOW_FS", value_delimiter = ',')]
     allow_fs: Vec<PathBuf>,
-    /// Let stages name loopback and private network addresses.
+    /// Allow URLs with loopback and private network addresses.
     #[arg(long, env = "STEVEDORE_ALLOW_PRIVATE_NETWORK")]
     allow_private_network: bool,
-    /// Let S3 connections without keys use the identity of the machine (environment, web identity, instance).
+    /// Let S3 connections without keys use the machine's identity (environment, web identity or instance role).
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
     #[command(flatten)]
     sealing: SealingKeyArgs,
-    /// Found a new group: once, on each of its first members, with empty data folders.
+    /// Bootstrap a new cluster. Use once, on each initial member, with empty data directories.
     #[arg(long, env = "STEVEDORE_BOOTSTRAP")]
     bootstrap: bool,
-    /// A file with the password of the administrator `admin`, who is created as long as there are no users.
+    /// A file with the password of the administrator `admin`, which is created if there are no users.
     #[arg(long, env = "STEVEDORE_ADMIN_PASSWORD_FILE")]
     admin_password_file: Option<PathBuf>,
     #[command(flatten)]
@@ -89,19 +89,21 @@ pub(super) struct CoordinatorArgs {
     audit: AuditArgs,
     #[command(flatten)]
     tls: ClusterTlsArgs,
-    /// Listen on other addresses than loopback without TLS, and found a cluster there without a user.
+    /// Allow listening on non-loopback addresses without TLS, and bootstrapping a cluster there without a user.
     #[arg(long, env = "STEVEDORE_INSECURE")]
     insecure: bool,
-    /// Asked to stop, go on for so long, not ready, until nobody sends it calls (0; on Kubernetes 5).
+    /// On shutdown, report not ready but keep serving for this many seconds, so that traffic can drain [default: 0, or 5 on
+    /// Kubernetes]
     #[arg(long, env = "STEVEDORE_STOP_PAUSE_SECONDS")]
     stop_pause_seconds: Option<u32>,
-    /// Then give open calls so long to end (5).
+    /// After the pause, wait this many seconds for open calls to finish [default: 5]
     #[arg(long, env = "STEVEDORE_STOP_GRACE_SECONDS")]
     stop_grace_seconds: Option<u32>,
-    /// How long a job waits for an unavailable warehouse before it fails (300); a fifth of that if access is denied.
+    /// How many seconds a job waits for an unavailable warehouse before it fails; a fifth of this if access is denied [default:
+    /// 300]
     #[arg(long, env = "STEVEDORE_WAREHOUSE_WAIT_SECONDS")]
     warehouse_wait_seconds: Option<u32>,
-    /// For tests: the Raft tick in milliseconds (100). An election begins after 10 to 20 ticks without a leader.
+    /// For tests: the Raft tick in milliseconds. An election starts after 10 to 20 ticks without a leader [default: 100]
     #[arg(long, env = "STEVEDORE_RAFT_TICK_MS", hide = true, value_parser = clap::value_parser!(u64).range(10..=1000))]
     raft_tick_ms: Option<u64>,
 }
@@ -229,7 +231,7 @@ pub(super) async fn assemble(args: CoordinatorArgs) -> Result<CoordinatorConfig>
     })
 }
 
-/// Where others reach a port: as told, or where it listens, if that is an address.
+/// Returns the advertised URL of a port: the configured one, or else the listen address unless that is a wildcard.
 fn reachable(option: &str, told: Option<String>, listen: &str) -> Result<String> {
     match told {
         Some(address) => Ok(address),
@@ -241,7 +243,7 @@ fn reachable(option: &str, told: Option<String>, listen: &str) -> Result<String>
     }
 }
 
-/// The name of this machine; in Kubernetes that of the pod.
+/// Returns the host name, which in Kubernetes is the pod name.
 fn host_name() -> Result<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     match name.trim() {
@@ -263,7 +265,7 @@ pub(super) async fn run(args: CoordinatorArgs) -> Result<()> {
         asked_to_stop().await;
         asked.cancel();
     });
-    // One that waits to join a cluster has nothing to hand over yet.
+    // A coordinator that is still waiting to join has nothing to hand over, so it can stop immediately.
     let coordinator = tokio::select! {
         started = Coordinator::start_with_options(config, options, metrics()?, shutdown.clone()) => started?,
         () = shutdown.cancelled() => return Ok(()),

@@ -1,4 +1,4 @@
-//! The issuer of tokens that users may show, by flag, variable or file.
+//! Options for the OpenID Connect issuer, from flags, environment variables or the configuration file.
 
 use std::path::PathBuf;
 
@@ -13,19 +13,19 @@ const ROLES_CLAIM: &str = "groups";
 
 #[derive(Debug, Args)]
 pub(super) struct IssuerArgs {
-    /// Let in users who show a token of this issuer (OpenID Connect), as in https://id.example.com/realms/company.
+    /// Accept tokens from this OpenID Connect issuer, such as https://id.example.com/realms/company.
     #[arg(long, env = "STEVEDORE_ISSUER")]
     issuer: Option<String>,
-    /// The audience that tokens for this cluster have.
+    /// The audience that tokens must have to be accepted by this cluster.
     #[arg(long, env = "STEVEDORE_ISSUER_AUDIENCE")]
     issuer_audience: Option<String>,
-    /// The claim that is the user's name (sub).
+    /// The claim that contains the user name [default: sub]
     #[arg(long, env = "STEVEDORE_ISSUER_USER_CLAIM")]
     issuer_user_claim: Option<String>,
-    /// The claim that lists the user's groups (groups).
+    /// The claim that lists the user's groups [default: groups]
     #[arg(long, env = "STEVEDORE_ISSUER_ROLES_CLAIM")]
     issuer_roles_claim: Option<String>,
-    /// The role that a group stands for, as in analysts=analyst. Repeat it for more.
+    /// Map a group to a role, as in analysts=analyst. May be repeated.
     #[arg(
         long = "issuer-role",
         env = "STEVEDORE_ISSUER_ROLES",
@@ -33,16 +33,16 @@ pub(super) struct IssuerArgs {
         value_name = "GROUP=ROLE"
     )]
     issuer_roles: Vec<String>,
-    /// A file with the issuer's keys (JWKS), where the issuer cannot be reached.
+    /// A file with the issuer's signing keys (JWKS), for when the issuer is not reachable.
     #[arg(long, env = "STEVEDORE_ISSUER_JWKS_FILE")]
     issuer_jwks_file: Option<PathBuf>,
-    /// CAs of the issuer's certificate (PEM), besides those that the machine trusts.
+    /// Additional CAs to trust for the issuer's certificate (PEM).
     #[arg(long, env = "STEVEDORE_ISSUER_CA")]
     issuer_ca: Option<PathBuf>,
 }
 
 impl IssuerArgs {
-    /// The issuer, if one is named.
+    /// Returns the issuer's configuration, or `None` if no issuer is set.
     pub(super) fn load(self, file: IssuerFile) -> Result<Option<IssuerConfig>> {
         let mut roles = file.roles;
         for pair in &self.issuer_roles {

@@ -1,4 +1,4 @@
-//! What one file may ask of a worker.
+//! Limits on the resources that one file may use on a worker.
 
 use clap::Args;
 use stevedore_worker::read::ReadLimits;
@@ -7,22 +7,22 @@ use crate::config::WorkerFile;
 
 #[derive(Debug, Args)]
 pub(super) struct LimitArgs {
-    /// The largest record of a text file, bytes (64 MiB).
+    /// Maximum size of a record in a text file, in bytes [default: 64 MiB]
     #[arg(long, env = "STEVEDORE_MAX_RECORD_BYTES")]
     max_record_bytes: Option<usize>,
-    /// The largest page of a Parquet file or block of an Avro file, decompressed, bytes (128 MiB).
+    /// Maximum decompressed size of a Parquet page or Avro block, in bytes [default: 128 MiB]
     #[arg(long, env = "STEVEDORE_MAX_BLOCK_BYTES")]
     max_block_bytes: Option<usize>,
-    /// Bytes that a compressed text file may become (1 TiB).
+    /// Maximum decompressed size of a text file, in bytes [default: 1 TiB]
     #[arg(long, env = "STEVEDORE_MAX_DECOMPRESSED_BYTES")]
     max_decompressed_bytes: Option<u64>,
-    /// Bytes that it may become for each of its own, once it is larger than 256 MiB (1000).
+    /// Maximum compression ratio of a text file, checked beyond 256 MiB of output [default: 1000]
     #[arg(long, env = "STEVEDORE_MAX_DECOMPRESSION_RATIO")]
     max_decompression_ratio: Option<u64>,
 }
 
 impl LimitArgs {
-    /// The limits: those given here, else those of the file, else the defaults.
+    /// Takes each limit from the flags, then the configuration file, then the defaults.
     pub(super) fn or(&self, file: &WorkerFile) -> ReadLimits {
         let known = ReadLimits::default();
         ReadLimits {

@@ -1,4 +1,4 @@
-//! `stevedore load`: files into a table in one command.
+//! `stevedore load`: loads files into a table with one command.
 
 use clap::{Args, ValueEnum};
 use stevedore_types::file_format::FormatKind;
@@ -18,38 +18,38 @@ enum HeaderArg {
 
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
-    /// Local files, folders and globs (orders/*.csv), or URLs of one place (s3://bucket/path/*.parquet); - is
-    /// standard input.
+    /// Local files, directories and globs (orders/*.csv), or URLs in one bucket or on one host (s3://bucket/path/*.parquet).
+    /// Use - for standard input.
     #[arg(required = true, value_name = "FILES")]
     sources: Vec<String>,
-    /// The table, created to fit the files if it does not exist.
+    /// The target table. If it does not exist, it is created with columns inferred from the files.
     #[arg(long, value_name = "TABLE")]
     into: String,
     #[command(flatten)]
     server: ServerArgs,
-    /// The database of the table, where --into does not say it.
+    /// The table's database, if --into omits it.
     #[arg(long, value_name = "DATABASE")]
     database: Option<String>,
-    /// How a table that is created is partitioned: 'day(placed)', 'country, month(at)'.
+    /// The partitioning of a new table, such as 'day(placed)' or 'country, month(at)'.
     #[arg(long, value_name = "COLUMNS")]
     partition_by: Option<String>,
-    /// Tell what would be loaded and which table would be created; change nothing.
+    /// Print the table definition and the files to load, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Loads with one key are one load: the second only tells how the first ended.
+    /// Run the load only once per key. A repeat reports the outcome of the first run.
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
-    /// What standard input is called: its name says the format, and tells it from other input.
+    /// A file name for standard input, such as late.ndjson. It implies the format and distinguishes the input from other loads.
     #[arg(long)]
     name: Option<String>,
-    /// The format of the files: csv, tsv, ndjson, json, parquet, orc, avro, arrow, arrow_stream; by default
-    /// that of their extension, of a folder that of all of its files.
+    /// The file format: csv, tsv, ndjson, json, parquet, orc, avro, arrow or arrow_stream [default: detected from the files'
+    /// contents]
     #[arg(long, value_parser = format_kind)]
     format: Option<FormatKind>,
-    /// Options of the format, as CREATE FILE FORMAT takes them: "FIELD_DELIMITER = ';' NULL_DISPLAY = ''".
+    /// Format options, as in CREATE FILE FORMAT: "FIELD_DELIMITER = ';' NULL_DISPLAY = ''". The rest are detected.
     #[arg(long, value_name = "OPTIONS")]
     format_options: Option<String>,
-    /// Whether the first line of CSV and TSV files names the columns: --header (it does), --header=no.
+    /// Whether CSV and TSV files have a header line. --header alone means yes.
     #[arg(long, value_enum, default_value = "auto", num_args = 0..=1, require_equals = true, default_missing_value = "yes")]
     header: HeaderArg,
     /// Create the table if it does not exist (the default).
@@ -58,16 +58,16 @@ pub(super) struct LoadArgs {
     /// Fail if the table does not exist.
     #[arg(long, overrides_with = "create")]
     no_create: bool,
-    /// What a bad row does: abort, abort_N, continue, skip_file, skip_file_N, skip_file_N%.
+    /// How to handle bad rows: abort, abort_N, continue, skip_file, skip_file_N or skip_file_N% [default: abort]
     #[arg(long, value_name = "MODE")]
     on_error: Option<String>,
-    /// The connection (CREATE CONNECTION) that the URL is reached by; by default the keys of AWS_ACCESS_KEY_ID,
-    /// AWS_SECRET_ACCESS_KEY and their company are used for this load.
+    /// The connection (see CREATE CONNECTION) to use for a URL. By default, the load uses credentials from the environment,
+    /// such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "NAME")]
     connection: Option<String>,
 }
 
-/// A format by its name.
+/// Parses the value of `--format`.
 fn format_kind(name: &str) -> std::result::Result<FormatKind, String> {
     FormatKind::parse("--format", name).map_err(|error| error.message().to_owned())
 }
@@ -101,7 +101,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<()> {
     if load.name.is_some() && load.sources != ["-"] {
         return Err(Error::invalid("--name applies only to standard input (-)"));
     }
-    // Who names files on the command line allows them.
+    // Naming files on the command line allows an embedded instance to read their directories.
     let folders = load::local_folders(&load.sources, &std::env::current_dir()?)?;
     args.server.run(folders, async |client| speak(&load, client).await).await
 }

@@ -1,4 +1,4 @@
-//! `stevedore local`: everything in one process.
+//! `stevedore local`: runs a coordinator and a worker in one process.
 
 use std::path::PathBuf;
 
@@ -17,31 +17,31 @@ use crate::instance::{INSTANCE_SHARE, Instance, InstanceConfig, default_memory};
 
 #[derive(Debug, Args)]
 pub(super) struct LocalArgs {
-    /// Where the catalog, the log and (unless --warehouse says otherwise) the tables lie.
+    /// The directory for the catalog, the Raft log and, unless --warehouse is set, table data.
     #[arg(long, env = "STEVEDORE_DATA_DIR")]
     data_dir: PathBuf,
-    /// Client port: Flight SQL, jobs, health, reflection.
+    /// Listen address of the client port (Flight SQL, jobs, health and reflection).
     #[arg(long, env = "STEVEDORE_LISTEN", default_value = "127.0.0.1:8900")]
     listen: String,
-    /// HTTP port: /health, /ready, /metrics, and Databend's clients.
+    /// Listen address of the HTTP port (/health, /ready, /metrics and Databend clients).
     #[arg(long, env = "STEVEDORE_HTTP", default_value = "127.0.0.1:8902")]
     http: String,
-    /// Take SQL on the HTTP port, from Databend's clients [default: only where it listens on loopback]
+    /// Accept SQL from Databend clients on the HTTP port [default: only if it listens on loopback]
     #[arg(long, env = "STEVEDORE_HTTP_SQL", num_args = 0..=1, default_missing_value = "true")]
     http_sql: Option<bool>,
-    /// A local folder that fs:// stages may name. Repeat it for more.
+    /// A local directory that fs:// URLs may access. May be repeated.
     #[arg(long = "allow-fs", env = "STEVEDORE_ALLOW_FS", value_delimiter = ',')]
     allow_fs: Vec<PathBuf>,
-    /// Where table data lies: a folder, or s3://bucket/path/ with credentials from the environment.
+    /// The location of table data: a directory, or s3://bucket/path/ with credentials from the environment.
     #[arg(long, env = "STEVEDORE_WAREHOUSE")]
     warehouse: Option<String>,
-    /// Let stages name loopback and private network addresses.
+    /// Allow URLs with loopback and private network addresses.
     #[arg(long, env = "STEVEDORE_ALLOW_PRIVATE_NETWORK")]
     allow_private_network: bool,
-    /// Let S3 connections without keys use the identity of the machine (environment, web identity, instance).
+    /// Let S3 connections without keys use the machine's identity (environment, web identity or instance role).
     #[arg(long, env = "STEVEDORE_ALLOW_AMBIENT_CREDENTIALS")]
     allow_ambient_credentials: bool,
-    /// A file with the password of the administrator `admin`, who is created as long as there are no users.
+    /// A file with the password of the administrator `admin`, which is created if there are no users.
     #[arg(long, env = "STEVEDORE_ADMIN_PASSWORD_FILE")]
     admin_password_file: Option<PathBuf>,
     #[command(flatten)]
@@ -50,10 +50,10 @@ pub(super) struct LocalArgs {
     audit: AuditArgs,
     #[command(flatten)]
     tls: TlsArgs,
-    /// Listen on other addresses than loopback without TLS, and found a cluster there without a user.
+    /// Allow listening on non-loopback addresses without TLS or users.
     #[arg(long, env = "STEVEDORE_INSECURE")]
     insecure: bool,
-    /// Bytes of memory that slices and queries share (half of the container's limit; without one 512 MiB).
+    /// Memory for loads and queries, in bytes [default: half the container limit, otherwise 512 MiB]
     #[arg(long, env = "STEVEDORE_MEMORY_BUDGET")]
     memory_budget: Option<u64>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `stevedore login` and `stevedore logout`: an access token for this machine, kept in a profile.
+//! `stevedore login` and `stevedore logout`: manage this machine's access token, which is stored in a profile.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -17,31 +17,31 @@ use crate::sql_text::literal;
 
 #[derive(Debug, Args)]
 pub(super) struct LoginArgs {
-    /// The server [env: STEVEDORE_ADDR] [default: grpc://127.0.0.1:8900]
+    /// The server address [env: STEVEDORE_ADDR] [default: grpc://127.0.0.1:8900]
     #[arg(long)]
     addr: Option<String>,
-    /// The CA of the server's certificate, a PEM file [env: STEVEDORE_TLS_CA] [default: those that this machine trusts]
+    /// A PEM file with the server's CA [env: STEVEDORE_TLS_CA] [default: the system trust store]
     #[arg(long)]
     tls_ca: Option<PathBuf>,
     #[command(flatten)]
     account: AccountArgs,
-    /// A file that has an access token, or - for standard input: it is kept, and no other one is made.
+    /// Save the access token from this file instead of creating one. Use - for standard input.
     #[arg(long, conflicts_with_all = ["password_file", "expires_in"])]
     token_file: Option<PathBuf>,
-    /// How long the token of this machine is taken, as in '30 days' [default: 90 days]
+    /// How long the new token is valid, such as '30 days' [default: 90 days]
     #[arg(long)]
     expires_in: Option<String>,
-    /// The name by which --profile chooses this sign-in. Commands that name no server use 'default'.
+    /// The profile to save the login in. Commands that specify no server use 'default'.
     #[arg(long, default_value = DEFAULT_PROFILE)]
     profile: String,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct LogoutArgs {
-    /// The profile to forget.
+    /// The profile to delete.
     #[arg(long, default_value = DEFAULT_PROFILE)]
     profile: String,
-    /// Forget it without asking the server, which goes on to take its token.
+    /// Delete the profile without contacting the server. Its token remains valid.
     #[arg(long)]
     offline: bool,
 }
@@ -52,7 +52,7 @@ fn profiles() -> Result<Profiles> {
     })
 }
 
-/// What the token of a profile is called: by who uses it and where.
+/// Names a profile's token after the local user and host.
 fn token_name(profile: &str) -> String {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let user = variable("USER").or_else(|| variable("LOGNAME")).unwrap_or_else(|| "somebody".to_owned());
@@ -65,7 +65,7 @@ fn token_name(profile: &str) -> String {
     }
 }
 
-/// The text in a column of an answer's only row.
+/// Returns a column of a single-row result as a string.
 fn value(rows: &[RecordBatch], column: &str) -> Result<String> {
     let found =
         rows.iter().find(|batch| batch.num_rows() == 1).and_then(|batch| batch.column_by_name(column));
@@ -83,10 +83,10 @@ fn say(text: &str) -> Result<()> {
 pub(super) async fn login(args: LoginArgs) -> Result<()> {
     let profiles = profiles()?;
     profiles.file(&args.profile)?;
-    // One that cannot be read is written anew.
+    // An unreadable profile is overwritten.
     let before = profiles.load(&args.profile).unwrap_or_default();
     let mut place = ServerAddress::said(args.addr.as_deref(), args.tls_ca.as_deref());
-    // Other commands run in other folders.
+    // Later commands may run in a different working directory.
     place.tls_ca = place.tls_ca.map(std::path::absolute).transpose()?;
     let client = place.connect().await?;
     let profile = match &args.token_file {

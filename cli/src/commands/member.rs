@@ -1,4 +1,4 @@
-//! `stevedore member`: who the coordinators of a cluster are, and who is to be.
+//! `stevedore member`: lists and changes the coordinators of a cluster.
 
 use clap::{Args, Subcommand};
 use stevedore_proto::v1;
@@ -20,24 +20,24 @@ enum MemberCommand {
         #[command(flatten)]
         server: AddressArgs,
     },
-    /// Let coordinators join again that were removed.
+    /// Allow removed coordinators to rejoin.
     Add {
-        /// Their names.
+        /// The names of the coordinators.
         #[arg(required = true)]
         names: Vec<String>,
         #[command(flatten)]
         server: AddressArgs,
     },
-    /// Take a coordinator out of the cluster, until it is added again.
+    /// Remove a coordinator from the cluster. It cannot rejoin until it is added again.
     Remove {
-        /// Its name, or its id.
+        /// The coordinator's name or id.
         member: String,
         #[command(flatten)]
         server: AddressArgs,
     },
-    /// Remove the coordinators with the highest numbers in their names, until so many are left.
+    /// Shrink the cluster by removing the coordinators whose names end in the highest numbers.
     Shrink {
-        /// How many are left: 1, 3 or 5.
+        /// The number of coordinators to keep: 1, 3 or 5.
         #[arg(long)]
         to: usize,
         #[command(flatten)]
@@ -107,7 +107,7 @@ async fn list(server: &AddressArgs) -> Result<()> {
     Ok(())
 }
 
-/// The number that a name ends with, as that of a pod does.
+/// Returns the number at the end of a name, such as a pod's ordinal.
 fn number_in(name: &str) -> Option<u64> {
     let digits = name.len() - name.trim_end_matches(|c: char| c.is_ascii_digit()).len();
     name[name.len() - digits..].parse().ok()

@@ -1,4 +1,4 @@
-//! The command line: what each verb and flag means.
+//! The command line: subcommands and their flags.
 
 mod account;
 mod audit;
@@ -45,39 +45,39 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run everything in one process on a data folder.
+    /// Run a single-process server on a data directory.
     Local(local::LocalArgs),
-    /// Run a coordinator of a cluster.
+    /// Run a cluster coordinator.
     Coordinator(coordinator::CoordinatorArgs),
-    /// Run a worker of a cluster.
+    /// Run a cluster worker.
     Worker(worker::WorkerArgs),
-    /// See and change who the coordinators of a cluster are.
+    /// List or change the coordinators of a cluster.
     Member(member::MemberArgs),
-    /// Back up the catalog and the ledger of a cluster.
+    /// Back up the catalog and ledger of a cluster.
     Backup(backup::BackupArgs),
-    /// Begin a new cluster with a backup, where the old one was lost.
+    /// Restore a lost cluster from a backup.
     Restore(restore::RestoreArgs),
-    /// See and change the keys that a cluster's secrets are sealed with.
+    /// Show or rotate the sealing key, which encrypts the cluster's secrets.
     Seal(seal::SealArgs),
-    /// Sign in at a server, for the commands that follow.
+    /// Sign in to a server and save an access token for later commands.
     Login(login::LoginArgs),
-    /// Sign out: end this machine's token and forget it.
+    /// Revoke this machine's access token and delete its profile.
     Logout(login::LogoutArgs),
-    /// Run SQL: a statement, a file, or a shell.
+    /// Run SQL statements or open the SQL shell.
     Sql(sql::SqlArgs),
-    /// Load files into a table, which is created to fit them if need be.
+    /// Load files into a table, creating the table if needed.
     Load(load::LoadArgs),
-    /// Put local files into a stage.
+    /// Upload local files to a stage.
     Put(transfer::PutArgs),
-    /// Get files of a stage into a local folder.
+    /// Download files from a stage to a local directory.
     Get(transfer::GetArgs),
-    /// Make a CA and certificates for TLS, or revoke certificates.
+    /// Create or revoke TLS certificates.
     Certs(certs::CertsArgs),
-    /// Show how a cluster is: coordinators, workers, jobs, and what needs somebody.
+    /// Show cluster health: problems, coordinators, workers and jobs.
     Status(status::StatusArgs),
-    /// Take the tour: generate files, load them, look at the tables.
+    /// Run a guided tour that generates, loads and queries sample files.
     Quickstart {
-        /// Where to put files, tables and the catalog. A second run starts clean.
+        /// The directory for the sample files, tables and catalog. Each run starts clean.
         #[arg(long, default_value = "./stevedore-quickstart")]
         data_dir: PathBuf,
     },
@@ -91,13 +91,13 @@ enum LogFormatArg {
 
 #[derive(Debug, Args)]
 struct LogArgs {
-    /// What to log, as in RUST_LOG.
+    /// The log filter, in RUST_LOG syntax.
     #[arg(long, global = true, env = "STEVEDORE_LOG")]
     log: Option<String>,
-    /// How log lines look.
+    /// The format of log lines.
     #[arg(long, global = true, env = "STEVEDORE_LOG_FORMAT", value_enum, default_value = "text")]
     log_format: LogFormatArg,
-    /// The gRPC endpoint of an OTLP collector that spans go to.
+    /// Export traces to the OTLP collector at this gRPC endpoint.
     #[arg(long, global = true, env = "STEVEDORE_OTLP_ENDPOINT")]
     otlp_endpoint: Option<String>,
 }
@@ -119,10 +119,7 @@ impl LogArgs {
 }
 
 impl Cli {
-    /// Runs the command.
-    ///
-    /// # Errors
-    /// What the user should read.
+    /// Runs the command. The caller prints any error for the user.
     pub fn run(self) -> Result<()> {
         telemetry::install_crypto_provider();
         if matches!(self.command, Command::Local(_) | Command::Worker(_)) {
@@ -133,7 +130,7 @@ impl Cli {
             Command::Local(_) => ("stevedore-local", "info"),
             Command::Coordinator(_) => ("stevedore-coordinator", "info"),
             Command::Worker(_) => ("stevedore-worker", "info"),
-            // A client's own output is what counts.
+            // Clients log only errors, to keep their own output readable.
             Command::Member(_)
             | Command::Backup(_)
             | Command::Restore(_)
@@ -184,7 +181,7 @@ fn runtime() -> Result<Runtime> {
         .map_err(|e| Error::internal(format!("starting the runtime: {e}")))
 }
 
-/// The process' metrics, kept up.
+/// Installs the process's metrics recorder and starts its periodic maintenance.
 fn metrics() -> Result<Metrics> {
     let handle = telemetry::init_metrics()?;
     let upkeep = handle.clone();
@@ -212,8 +209,8 @@ async fn asked_to_stop() {
     }
 }
 
-/// How long a server that is asked to stop goes on as before, unless it is told otherwise. On Kubernetes others learn
-/// only then that it is not ready.
+/// The default time that a server keeps serving after it is asked to stop. On Kubernetes, other components need that time to
+/// learn that it is no longer ready.
 fn stop_pause() -> Duration {
     let is_on_kubernetes = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
     if is_on_kubernetes { Duration::from_secs(5) } else { Duration::ZERO }

@@ -1,4 +1,4 @@
-//! `stevedore restore`: the first coordinator of a new cluster, from a backup of one that was lost.
+//! `stevedore restore`: creates the first coordinator of a new cluster from a backup of a lost one.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,15 +17,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// The file of a backup, or the name of one in the warehouse. By default the newest there.
+    /// A backup file, or the name of a backup in the warehouse [default: the newest in the warehouse]
     backup: Option<String>,
-    /// Continue although the outcome of a commit, the offset of a stream or some loaded files are unknown.
+    /// Continue even if the outcome of a commit, the offset of a stream or some loaded files are unknown.
     #[arg(long)]
     accept_gaps: bool,
-    /// Discard commits whose outcome is unknown. With --accept-gaps alone they are kept.
+    /// Discard commits whose outcome is unknown. With --accept-gaps alone, they are kept.
     #[arg(long)]
     discard_unconfirmed: bool,
-    /// Do nothing where the data folder has a store already, as before each start of a pod.
+    /// Do nothing if the data directory already contains a store. Use this to run the command before every pod start.
     #[arg(long)]
     if_empty: bool,
     #[command(flatten)]
@@ -59,7 +59,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<()> {
         println!("Warning: {warning}");
     }
     if config.cluster_id == LOCAL_CLUSTER && config.join.is_none() {
-        // `stevedore local` takes its key from its data folder only.
+        // `stevedore local` reads its key only from its data directory.
         store_keys(&config)?;
         println!("Start `stevedore local` with the same --data-dir and --warehouse.");
         return Ok(());

@@ -1,4 +1,4 @@
-//! `stevedore seal`: the keys that a cluster's secrets are sealed with, and their change.
+//! `stevedore seal`: shows and rotates the keys that encrypt a cluster's secrets.
 
 use std::time::{Duration, Instant};
 
@@ -11,9 +11,9 @@ use stevedore_types::{Error, Result};
 use super::server::AddressArgs;
 use crate::client::Client;
 
-/// Between two looks at how far the leader is.
+/// How often to check the leader's progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// While nobody answers.
+/// How long to keep retrying while no server responds.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
@@ -24,12 +24,12 @@ pub(super) struct SealArgs {
 
 #[derive(Debug, Subcommand)]
 enum SealCommand {
-    /// Show which keys the coordinators have, and what is sealed with each.
+    /// Show which keys each coordinator has and what each key encrypts.
     Status {
         #[command(flatten)]
         server: AddressArgs,
     },
-    /// Seal all secrets with the newest key of the coordinators, and wait until no older one is needed.
+    /// Re-encrypt all secrets with the coordinators' newest key, and wait until no older key is needed.
     Rotate {
         #[command(flatten)]
         server: AddressArgs,
@@ -60,7 +60,7 @@ async fn rotate(server: &AddressArgs) -> Result<()> {
     let mut heard = Instant::now();
     loop {
         let status = match status(&client).await {
-            // The leader may just have gone; whoever follows goes on.
+            // The leader may have just failed. Its successor continues the rotation.
             Err(error) if error.is_retryable() && heard.elapsed() < TIMEOUT => {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
@@ -89,7 +89,7 @@ fn joined<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     Vec::from_iter(words).join(", ")
 }
 
-/// What older keys are still needed for; empty: nothing.
+/// Describes what still needs an older key. Returns an empty string if nothing does.
 fn left(status: &v1::SealingStatusResponse) -> Result<String> {
     let needed = || older(status).filter(|key| key.needed);
     if let Some(key) = needed().find(|key| !key.lost.is_empty()) {
@@ -115,7 +115,7 @@ fn time(ms: i64) -> String {
     time.format("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
-/// What is left for the operator once no secret needs an older key.
+/// Returns the operator's remaining steps once no secret needs an older key.
 fn done(status: &v1::SealingStatusResponse, key_file: &str) -> String {
     let ids = joined(older(status).map(|key| key.key_id.as_str()));
     let mut text = match key_file {

@@ -1,4 +1,4 @@
-//! The sealing keys of a coordinator: as they are told, or from a command that asks whoever keeps them.
+//! A coordinator's sealing keys, either configured directly or printed by a command, such as a key service client.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -9,21 +9,22 @@ use stevedore_types::{Error, Result};
 use tokio::process::Command;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Of what a command has to say of its failure, characters.
+/// Maximum number of characters reported from the command's standard error.
 const MAX_REPORTED: usize = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct SealingKeyArgs {
-    /// The key that seals secrets: base64 of 32 bytes, the same on all coordinators. Several open them, the newest first.
+    /// The key that encrypts secrets: 32 bytes in base64, the same on all coordinators. During a rotation, list several keys,
+    /// newest first.
     #[arg(long, env = "STEVEDORE_SEALING_KEY", hide_env_values = true)]
     sealing_key: Option<String>,
-    /// A shell command that prints the key, or several, for instance by asking a key service.
+    /// A shell command that prints the sealing key or keys, for example by calling a key management service.
     #[arg(long, env = "STEVEDORE_SEALING_KEY_COMMAND", conflicts_with = "sealing_key")]
     sealing_key_command: Option<String>,
 }
 
 impl SealingKeyArgs {
-    /// The text of the keys, from these arguments or else from the configuration file's.
+    /// Returns the keys as a string. These arguments take precedence over those from the configuration file.
     pub(super) async fn load(self, of_file: Self) -> Result<Option<String>> {
         let is_told = self.sealing_key.is_some() || self.sealing_key_command.is_some();
         match if is_told { self } else { of_file } {
@@ -38,19 +39,19 @@ impl SealingKeyArgs {
         }
     }
 
-    /// As a configuration file has them.
+    /// Wraps the values from a configuration file.
     pub(super) fn of_file(sealing_key: Option<String>, sealing_key_command: Option<String>) -> Self {
         Self { sealing_key, sealing_key_command }
     }
 }
 
-/// The keys that a command prints.
+/// Runs a command and returns the keys that it prints.
 async fn printed(command: &str, patience: Duration) -> Result<String> {
     let run = Command::new("sh").args(["-c", command]).stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(patience, run)
         .await
         .map_err(|_| Error::unavailable(format!("timed out after {} seconds", patience.as_secs())))??;
-    // What it prints may be half a key, and stays here.
+    // Standard output may contain part of a key, so it is never reported.
     let told: String = String::from_utf8_lossy(&output.stderr).trim().chars().take(MAX_REPORTED).collect();
     let told = if told.is_empty() { "no error output".to_owned() } else { told };
     if !output.status.success() {

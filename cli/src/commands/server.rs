@@ -1,4 +1,4 @@
-//! Where statements go: to a server, or to an instance in this process.
+//! Connection options: whether statements go to a server or to an embedded instance.
 
 use std::path::{Path, PathBuf};
 
@@ -11,16 +11,16 @@ use crate::client::Client;
 use crate::instance::{Instance, InstanceConfig, no_metrics};
 use crate::profile::{DEFAULT_PROFILE, Profile, Profiles};
 
-/// A server.
+/// Options for connecting to a server.
 #[derive(Debug, Args)]
 pub(super) struct AddressArgs {
-    /// The server [env: STEVEDORE_ADDR] [default: grpc://127.0.0.1:8900]
+    /// The server address [env: STEVEDORE_ADDR] [default: grpc://127.0.0.1:8900]
     #[arg(long)]
     addr: Option<String>,
-    /// The CA of the server's certificate, a PEM file [env: STEVEDORE_TLS_CA] [default: those that this machine trusts]
+    /// A PEM file with the server's CA [env: STEVEDORE_TLS_CA] [default: the system trust store]
     #[arg(long)]
     tls_ca: Option<PathBuf>,
-    /// Where 'stevedore login' has signed in under this name [env: STEVEDORE_PROFILE]
+    /// Use a profile saved by 'stevedore login' [env: STEVEDORE_PROFILE]
     #[arg(long)]
     profile: Option<String>,
     #[command(flatten)]
@@ -28,7 +28,6 @@ pub(super) struct AddressArgs {
 }
 
 impl AddressArgs {
-    /// A client of the server.
     pub(super) async fn connect(&self) -> Result<Client> {
         connect(self.addr.as_deref(), self.tls_ca.as_deref(), self.profile.as_deref(), &self.account).await
     }
@@ -36,46 +35,46 @@ impl AddressArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ServerArgs {
-    /// The server [env: STEVEDORE_ADDR] [default: grpc://127.0.0.1:8900]
-    // Not an `env` of clap: a variable that is always set would contradict --data-dir, which is a flag and wins.
+    /// The server address [env: STEVEDORE_ADDR] [default: grpc://127.0.0.1:8900]
+    // Not a clap `env`: a variable that is always set would conflict with --data-dir, which as a flag must take precedence.
     #[arg(long, conflicts_with = "data_dir")]
     addr: Option<String>,
-    /// The CA of the server's certificate, a PEM file [env: STEVEDORE_TLS_CA] [default: those that this machine trusts]
+    /// A PEM file with the server's CA [env: STEVEDORE_TLS_CA] [default: the system trust store]
     #[arg(long, conflicts_with = "data_dir")]
     tls_ca: Option<PathBuf>,
-    /// Where 'stevedore login' has signed in under this name [env: STEVEDORE_PROFILE]
+    /// Use a profile saved by 'stevedore login' [env: STEVEDORE_PROFILE]
     #[arg(long, conflicts_with = "data_dir")]
     profile: Option<String>,
-    /// Run on this data folder in this process, without a server.
+    /// Run in-process on this data directory instead of connecting to a server.
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// With --data-dir: a local folder that fs:// stages may name. Repeat it for more.
+    /// With --data-dir: a local directory that fs:// URLs may access. May be repeated.
     #[arg(long = "allow-fs", value_delimiter = ',', requires = "data_dir")]
     allow_fs: Vec<PathBuf>,
-    /// With --data-dir: where table data lies.
+    /// With --data-dir: the location of table data.
     #[arg(long, requires = "data_dir")]
     warehouse: Option<String>,
-    /// With --data-dir: let URLs name loopback and private network addresses.
+    /// With --data-dir: allow URLs with loopback and private network addresses.
     #[arg(long, requires = "data_dir")]
     allow_private_network: bool,
     #[command(flatten)]
     account: AccountArgs,
 }
 
-/// Says the server where no flag does.
+/// The fallback for `--addr`.
 const ADDR_VARIABLE: &str = "STEVEDORE_ADDR";
-/// Says its CA.
+/// The fallback for `--tls-ca`.
 const CA_VARIABLE: &str = "STEVEDORE_TLS_CA";
-/// Says the profile.
+/// The fallback for `--profile`.
 const PROFILE_VARIABLE: &str = "STEVEDORE_PROFILE";
-/// With TLS where a CA is named.
+/// Has no scheme, so TLS is used if a CA is specified.
 const DEFAULT_ADDR: &str = "127.0.0.1:8900";
 
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Where a server is, and who has signed its certificate.
+/// A server's address and the CA of its certificate.
 #[derive(Debug, Clone)]
 pub(super) struct ServerAddress {
     pub(super) address: String,
@@ -83,7 +82,7 @@ pub(super) struct ServerAddress {
 }
 
 impl ServerAddress {
-    /// What the flags say, else the variables.
+    /// Takes each value from its flag, or else from its environment variable.
     pub(super) fn said(addr: Option<&str>, ca: Option<&Path>) -> Self {
         let address = addr.map(str::to_owned).or_else(|| variable(ADDR_VARIABLE));
         Self {
@@ -98,7 +97,8 @@ impl ServerAddress {
     }
 }
 
-/// The profile that is named; else the usual one, unless a server is named: its token is for nobody else.
+/// Returns the specified profile. Otherwise returns the default profile, unless an address is specified: its token must not be
+/// sent to another server.
 fn chosen_profile(named: Option<&str>, addr: Option<&str>) -> Result<Option<Profile>> {
     let named = named.map(str::to_owned).or_else(|| variable(PROFILE_VARIABLE));
     if named.is_none() && (addr.is_some() || variable(ADDR_VARIABLE).is_some()) {
@@ -115,7 +115,7 @@ fn chosen_profile(named: Option<&str>, addr: Option<&str>) -> Result<Option<Prof
     }
 }
 
-/// A client that has signed in as a profile says.
+/// Connects and signs in with the profile's token.
 pub(super) async fn connect_as(profile: &Profile, place: &ServerAddress) -> Result<Client> {
     place.connect().await?.sign_in_with_token(&profile.token).await.map_err(|error| match error.kind() {
         ErrorKind::Unauthenticated => error.hint("sign in again: stevedore login"),
@@ -123,7 +123,7 @@ pub(super) async fn connect_as(profile: &Profile, place: &ServerAddress) -> Resu
     })
 }
 
-/// A client of the server that the flags say, else a profile, else the variables.
+/// Connects to the server given by the flags, then a profile, then the environment variables.
 async fn connect(
     addr: Option<&str>,
     ca: Option<&Path>,
@@ -144,8 +144,8 @@ async fn connect(
 }
 
 impl ServerArgs {
-    /// Runs with a client of the server, or of an instance that ends afterwards. In that one `folders` may be
-    /// named by stages too.
+    /// Calls `run` with a client of the server, or of an embedded instance that is stopped afterwards. An embedded instance may
+    /// also read `folders`.
     pub(super) async fn run(
         &self,
         folders: Vec<PathBuf>,

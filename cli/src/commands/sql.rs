@@ -1,4 +1,4 @@
-//! `stevedore sql`: statements to a server, or to an instance in this process.
+//! `stevedore sql`: runs statements on a server or an embedded instance.
 
 use std::io::{IsTerminal, Read, Write};
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::shell::{self, Escaping, Format, Options, OutputFile};
 pub(super) struct SqlArgs {
     #[command(flatten)]
     server: ServerArgs,
-    /// Statements to run; without -e and -f a shell begins (or standard input is run, where it is no terminal).
+    /// Statements to run, separated by ';'. Without -e or -f, opens the shell, or reads standard input if it is not a terminal.
     #[arg(
         short = 'e',
         visible_short_alias = 'c',
@@ -23,16 +23,16 @@ pub(super) struct SqlArgs {
         conflicts_with = "file"
     )]
     execute: Option<String>,
-    /// A file of statements to run.
+    /// Run the statements in this file.
     #[arg(short = 'f', long = "file")]
     file: Option<PathBuf>,
-    /// How rows are printed.
+    /// The output format.
     #[arg(long, value_enum, default_value = "table")]
     format: Format,
-    /// A file for the rows, which is there when all statements have succeeded.
+    /// Write the results to this file. It appears only after all statements succeed.
     #[arg(short = 'o', long)]
     output: Option<PathBuf>,
-    /// How CSV and TSV write NULL [default: nothing in CSV, where the empty text is "", and \N in TSV]
+    /// The string for NULL in CSV and TSV [default: \N in TSV; an empty field in CSV, where the empty string is ""]
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
 }
@@ -42,7 +42,7 @@ pub(super) async fn run(args: SqlArgs) -> Result<()> {
 }
 
 impl SqlArgs {
-    /// The statements to run; `None` where a shell begins.
+    /// Returns the statements to run, or `None` to open the shell.
     fn script(&self) -> Result<Option<String>> {
         match (&self.execute, &self.file) {
             (Some(text), _) => Ok(Some(text.clone())),

@@ -1,4 +1,4 @@
-//! `stevedore status`: the cluster in one screen, as the coordinator that is asked finds it.
+//! `stevedore status`: a one-screen summary of the cluster, as the connected coordinator sees it.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -15,9 +15,9 @@ use stevedore_types::clock::{Clock, SystemClock, UnixMillis};
 use super::server::ServerArgs;
 use crate::client::Client;
 
-/// Jobs that are shown, the newest first.
+/// Maximum number of jobs shown, newest first.
 const MAX_JOBS: usize = 15;
-/// Entries that a coordinator may lack without being called behind: they are on their way.
+/// A coordinator that lags by up to this many log entries is not reported, because they may be in flight.
 const ON_THE_WAY: u64 = 1_000;
 
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ async fn show(client: Client) -> Result<()> {
     let status = client.admin().cluster_status(v1::ClusterStatusRequest::default()).await;
     let status = status.map_err(|status| error_of_status(&status))?.into_inner();
     let request = v1::ListJobsRequest { only_live: true, page_size: 1_000, ..Default::default() };
-    // Without a leader there is no list of jobs, and the rest is what counts.
+    // Jobs cannot be listed without a leader, but the rest of the status is still useful.
     let jobs = client.jobs().list_jobs(request).await.map(|jobs| jobs.into_inner().jobs);
     let text = screen(&status, &jobs.unwrap_or_default(), SystemClock.now_ms());
     client.close().await;
@@ -113,7 +113,7 @@ fn newest(status: &ClusterStatusResponse) -> u64 {
     applied.max().unwrap_or_default().max(status.commit_index)
 }
 
-/// What somebody should look at.
+/// Returns the problems that need attention.
 fn troubles(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
     let mut troubles = Vec::new();
     if status.leader_id == 0 {
@@ -123,7 +123,7 @@ fn troubles(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
     let newest = newest(status);
     for member in &status.coordinators {
         let id = member.node_id;
-        // A member of an older version may have no name.
+        // A member that runs an older version may have no name.
         let who =
             if member.name.is_empty() { id.to_string() } else { format!("'{}' (id {id})", member.name) };
         let behind = newest.saturating_sub(member.applied_index);

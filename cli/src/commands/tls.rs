@@ -1,4 +1,4 @@
-//! The certificates of a server, by flag, variable or file.
+//! A server's TLS options, from flags, environment variables or the configuration file.
 
 use std::path::PathBuf;
 
@@ -10,35 +10,35 @@ use crate::config::TlsFile;
 
 #[derive(Debug, Args)]
 pub(super) struct TlsArgs {
-    /// The certificate that this process shows, and those between it and its CA (PEM). All its ports then take TLS.
+    /// This process's certificate chain (PEM). Enables TLS on all ports.
     #[arg(long, env = "STEVEDORE_TLS_CERT")]
     tls_cert: Option<PathBuf>,
     /// The certificate's private key (PEM).
     #[arg(long, env = "STEVEDORE_TLS_KEY")]
     tls_key: Option<PathBuf>,
-    /// Take connections without TLS as well, until all clients use it.
+    /// Also accept plaintext connections, for example until all clients use TLS.
     #[arg(long, env = "STEVEDORE_TLS_OPTIONAL")]
     tls_optional: bool,
 }
 
-/// Those of a process that belongs to a cluster.
+/// TLS options of a cluster member.
 #[derive(Debug, Args)]
 pub(super) struct ClusterTlsArgs {
     #[command(flatten)]
     own: TlsArgs,
-    /// The CAs of the other processes' certificates (PEM).
+    /// The CAs that sign the certificates of the other cluster processes (PEM).
     #[arg(long, env = "STEVEDORE_TLS_CA")]
     tls_ca: Option<PathBuf>,
-    /// Another certificate for clients and HTTP (PEM).
+    /// A separate certificate for the client and HTTP ports (PEM).
     #[arg(long, env = "STEVEDORE_TLS_CLIENT_CERT")]
     tls_client_cert: Option<PathBuf>,
-    /// Its private key (PEM).
+    /// The private key for --tls-client-cert (PEM).
     #[arg(long, env = "STEVEDORE_TLS_CLIENT_KEY")]
     tls_client_key: Option<PathBuf>,
 }
 
 impl TlsArgs {
-    /// What secures the ports for clients, if anything does.
+    /// Returns the TLS configuration of the client ports, or `None` without a certificate.
     pub(super) fn load(self) -> Result<Option<ServerTls>> {
         let certificates = load("tls", self.tls_cert, self.tls_key, None)?;
         if certificates.is_none() && self.tls_optional {
@@ -49,7 +49,8 @@ impl TlsArgs {
 }
 
 impl ClusterTlsArgs {
-    /// What secures the ports for clients, and what the others of the cluster, if anything does.
+    /// Returns the TLS configuration of the client ports and of connections within the cluster, each `None` without a
+    /// certificate.
     pub(super) fn load(self, file: TlsFile, role: Role) -> Result<(Option<ServerTls>, Option<ClusterTls>)> {
         let own = self.own;
         let is_optional = own.tls_optional || file.optional.unwrap_or(false);
@@ -78,7 +79,7 @@ impl ClusterTlsArgs {
     }
 }
 
-/// A certificate with its key. The files are looked at as long as the process runs.
+/// Loads a certificate and its key, and watches the files for changes while the process runs.
 fn load(
     option: &str,
     certificate: Option<PathBuf>,
@@ -104,7 +105,7 @@ fn optional_without_certificate() -> Error {
     Error::invalid("TLS is set to optional, but there is no certificate").hint("set tls_cert and tls_key")
 }
 
-/// The scheme of the addresses of a client port.
+/// The URL scheme of the client port.
 pub(super) fn scheme(tls: Option<&ServerTls>) -> &'static str {
     if tls.is_some() { "grpc+tls" } else { "grpc" }
 }

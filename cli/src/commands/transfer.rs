@@ -1,4 +1,4 @@
-//! `stevedore put` and `stevedore get`: files between this machine and stages.
+//! `stevedore put` and `stevedore get`: transfer files between this machine and stages.
 
 use clap::Args;
 use stevedore_types::Result;
@@ -11,11 +11,11 @@ use crate::sql_text::literal;
 
 #[derive(Debug, Args)]
 pub(super) struct PutArgs {
-    /// A local file, or a glob in quotes ('orders/*.csv').
+    /// A local file, or a quoted glob ('orders/*.csv').
     local: String,
-    /// The stage and the folder in it: @stage/path/, or @~/ for your own.
+    /// The destination: @stage/path/, or @~/ for your own stage.
     stage: String,
-    /// Compress the files with gzip on their way, unless they are compressed.
+    /// Compress files with gzip during the upload, unless they are already compressed.
     #[arg(long)]
     auto_compress: bool,
     #[command(flatten)]
@@ -24,11 +24,11 @@ pub(super) struct PutArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
-    /// A file, a folder (@stage/path/) or the beginning of paths.
+    /// A file, directory (@stage/path/) or path prefix in a stage.
     stage: String,
-    /// The local folder.
+    /// The local directory to download to.
     local: String,
-    /// A regular expression for the rest of the path.
+    /// Download only files where the rest of the path matches this regular expression.
     #[arg(long)]
     pattern: Option<String>,
     #[command(flatten)]
@@ -37,14 +37,14 @@ pub(super) struct GetArgs {
 
 #[derive(Debug, Args)]
 struct TransferArgs {
-    /// Files at a time.
+    /// The number of concurrent transfers [default: 4]
     #[arg(long)]
     parallel: Option<u32>,
     #[command(flatten)]
     server: ServerArgs,
 }
 
-/// A local path as PUT and GET have it; relative ones are below the current folder.
+/// Converts a local path to the URL that PUT and GET expect. Relative paths start at the current directory.
 fn local_url(text: &str) -> Result<String> {
     if text.contains("://") {
         return Ok(text.to_owned());

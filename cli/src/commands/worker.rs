@@ -1,4 +1,4 @@
-//! `stevedore worker`: one worker of a cluster.
+//! `stevedore worker`: runs one worker of a cluster.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -20,49 +20,49 @@ use crate::instance::{WORKER_SHARE, default_memory};
 
 #[derive(Debug, Args)]
 pub(super) struct WorkerArgs {
-    /// The configuration file (TOML).
+    /// Path to the configuration file (TOML).
     #[arg(long, env = "STEVEDORE_CONFIG")]
     config: Option<PathBuf>,
-    /// Its name, unique in the cluster.
+    /// This worker's name, unique in the cluster.
     #[arg(long, env = "STEVEDORE_WORKER_ID")]
     id: Option<String>,
-    /// Cluster address of a coordinator (http://host:8901). Repeat it for all of them.
+    /// The cluster address of a coordinator, such as http://host:8901. Repeat for each coordinator.
     #[arg(long = "coordinator", env = "STEVEDORE_COORDINATORS", value_delimiter = ',')]
     coordinators: Vec<String>,
-    /// Where its Flight service listens.
+    /// Listen address of the Flight port [default: 127.0.0.1:8903]
     #[arg(long, env = "STEVEDORE_FLIGHT_LISTEN")]
     flight_listen: Option<String>,
-    /// Under which URL coordinators reach it.
+    /// The URL at which coordinators reach the Flight port.
     #[arg(long, env = "STEVEDORE_FLIGHT_ADVERTISE")]
     flight_advertise: Option<String>,
-    /// Bytes of memory for slices and queries (60 % of the container's limit; without one 512 MiB).
+    /// Memory for loads and queries, in bytes [default: 60% of the container limit, otherwise 512 MiB]
     #[arg(long, env = "STEVEDORE_MEMORY_BUDGET")]
     memory_budget: Option<u64>,
-    /// Threads that compute.
+    /// The number of compute threads [default: the available cores]
     #[arg(long, env = "STEVEDORE_CORES")]
     cores: Option<usize>,
     #[command(flatten)]
     limits: LimitArgs,
-    /// Slices at a time.
+    /// The number of slices to run concurrently [default: --cores]
     #[arg(long, env = "STEVEDORE_SLOTS")]
     slots: Option<usize>,
-    /// A folder of its own, for spills.
+    /// A directory for spill files, used by this worker only.
     #[arg(long, env = "STEVEDORE_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// Its group: it gets the work of statements that name it as their warehouse, and no other.
+    /// The worker group. The worker runs only statements whose warehouse is this group [default: default]
     #[arg(long, env = "STEVEDORE_WORKER_GROUP")]
     group: Option<String>,
-    /// HTTP port: /health, /ready, /metrics.
+    /// Listen address of the HTTP port (/health, /ready and /metrics) [default: disabled]
     #[arg(long, env = "STEVEDORE_HTTP")]
     http: Option<String>,
     #[command(flatten)]
     tls: ClusterTlsArgs,
-    /// Asked to stop, finish what runs for so long, and give the rest back (20).
+    /// On shutdown, wait this many seconds for running work, then hand the rest back [default: 20]
     #[arg(long, env = "STEVEDORE_STOP_GRACE_SECONDS")]
     stop_grace_seconds: Option<u32>,
 }
 
-/// Supervisors that are not told otherwise kill after 30 seconds or later.
+/// By default, supervisors wait at least 30 seconds before they kill a process.
 const STOP_GRACE: Duration = Duration::from_secs(20);
 
 fn assemble(args: WorkerArgs) -> Result<(WorkerConfig, Option<SocketAddr>, Option<ServerTls>)> {
@@ -94,7 +94,7 @@ fn assemble(args: WorkerArgs) -> Result<(WorkerConfig, Option<SocketAddr>, Optio
 
 pub(super) async fn run(args: WorkerArgs) -> Result<()> {
     let (config, http, tls) = assemble(args)?;
-    // Its threads count from their start.
+    // Set up metrics first, because the worker's threads record them as soon as they start.
     let metrics = metrics()?;
     let worker = Worker::bind(config).await?;
     let (shutdown, ended) = (CancellationToken::new(), CancellationToken::new());

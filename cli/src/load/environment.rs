@@ -1,4 +1,4 @@
-//! Keys of object stores from the variables that their own tools read, passed on for one load.
+//! Reads object store credentials from their standard environment variables and passes them on for one load.
 
 use std::fmt::Write as _;
 
@@ -10,14 +10,14 @@ use stevedore_types::{Error, Result};
 
 use crate::sql_text::literal;
 
-/// How a URL is reached: what follows it in CREATE STAGE. It holds secrets, so it has no `Debug`.
+/// The CONNECTION clause that follows the URL in CREATE STAGE. It contains secrets, so it does not implement `Debug`.
 #[derive(Default)]
 pub(super) struct Connection {
     sql: String,
     secrets: Vec<String>,
 }
 
-/// Options of a connection and the variables that may say them, the first that is set; secrets are marked.
+/// Each entry is a connection option, whether it is secret, and its variables. The first variable that is set wins.
 type Variables = &'static [(&'static str, bool, &'static [&'static str])];
 
 const S3: Variables = &[
@@ -34,22 +34,22 @@ const AZBLOB: Variables = &[
 const HUB: Variables = &[("TOKEN", true, &["HF_TOKEN"]), ("ENDPOINT_URL", false, &["HF_ENDPOINT"])];
 
 impl Connection {
-    /// A connection that the server knows.
+    /// A connection that already exists on the server.
     pub(super) fn named(name: &str) -> Self {
         Self { sql: format!(" CONNECTION = (CONNECTION_NAME = {})", literal(name)), secrets: Vec::new() }
     }
 
-    /// What this process' environment says for a URL.
+    /// Builds the connection for a URL from this process's environment.
     ///
     /// # Errors
-    /// What reading the file of GOOGLE_APPLICATION_CREDENTIALS says.
+    /// Fails if the GOOGLE_APPLICATION_CREDENTIALS file cannot be read.
     pub(super) fn of_environment(url: &str) -> Result<Self> {
         Self::of_variables(url, &|name| std::env::var(name).ok())
     }
 
     fn of_variables(url: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
-        // The server says what is wrong with a URL.
+        // The server reports invalid URLs.
         let Ok(storage_type) = StorageType::of_uri(url) else { return Ok(Self::default()) };
         let variables = match storage_type {
             StorageType::S3 => S3,
@@ -76,7 +76,7 @@ impl Connection {
             options
                 .extend(names.iter().find_map(|name| variable(name)).map(|value| (*option, *secret, value)));
         }
-        // A name without its key, or a key without its name, is half of something else.
+        // An id without its key, or a key without its id, is part of some other configuration, so it is ignored.
         let has = |name: &str| options.iter().any(|(option, ..)| *option == name);
         let pairs = [("ACCESS_KEY_ID", "SECRET_ACCESS_KEY"), ("ACCOUNT_NAME", "ACCOUNT_KEY")];
         for (name, key) in pairs {
@@ -100,12 +100,12 @@ impl Connection {
         Self { sql, secrets: secrets.collect() }
     }
 
-    /// What follows the URL in CREATE STAGE; maybe empty.
+    /// The clause for CREATE STAGE, which may be empty.
     pub(super) fn in_sql(&self) -> &str {
         &self.sql
     }
 
-    /// The error without secrets, should one have found its way into it.
+    /// Masks any secret that ended up in the error.
     pub(super) fn masked(&self, error: Error) -> Error {
         let text = |text: &str| {
             self.secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))

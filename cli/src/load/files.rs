@@ -1,4 +1,4 @@
-//! The files of a load, as its statements name them.
+//! The files of a load, as SQL statements refer to them.
 
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind};
@@ -7,42 +7,40 @@ use super::unplaced;
 use crate::source::format_of;
 use crate::sql_text::literal;
 
-/// Bytes of names that a statement has room for.
+/// Maximum total size of the file names in one statement, in bytes.
 pub(super) const MAX_NAMES: usize = 900 << 10;
-/// The longest pattern that a statement takes, bytes, with room for what it becomes in SQL.
+/// Maximum length of a pattern in bytes, with a margin for SQL escaping.
 pub(super) const MAX_PATTERN: usize = 4_000;
 
-/// Files below a location.
+/// A set of files under a location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Files {
-    /// What the user named, for messages.
+    /// The user's arguments, for messages.
     pub(super) shown: String,
-    /// `@stage/` and the literal beginning of the paths in it.
+    /// `@stage/` followed by the literal path prefix.
     pub(super) location: String,
-    /// Which of the files there.
     pub(super) choice: Choice,
 }
 
-/// Which files of a location are meant.
+/// Selects files in a location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Choice {
-    /// Whatever is there.
     All,
-    /// Those whose rest of the path matches a regular expression.
+    /// Files where the rest of the path matches a regular expression.
     Pattern(String),
-    /// These, by their paths below the location.
+    /// An explicit list of paths, relative to the location.
     Named(Vec<String>),
 }
 
 impl Files {
-    /// The format that the names say, if they agree.
+    /// The format that the file extensions indicate, if they agree.
     pub(super) fn format(&self) -> Option<FormatKind> {
         let Choice::Named(names) = &self.choice else { return format_of(&self.shown) };
         let first = format_of(names.first()?)?;
         names.iter().all(|name| format_of(name) == Some(first)).then_some(first)
     }
 
-    /// What follows FROM in a COPY INTO.
+    /// The text that follows FROM in a COPY INTO.
     pub(super) fn in_copy(&self) -> String {
         let location = literal(&self.location);
         match &self.choice {
@@ -55,7 +53,7 @@ impl Files {
         }
     }
 
-    /// The same files in groups, each of which [`Files::in_function`] selects completely.
+    /// Splits the files into groups that are small enough for [`Files::in_function`] to select completely.
     pub(super) fn groups(&self) -> Vec<Self> {
         let Choice::Named(names) = &self.choice else { return vec![self.clone()] };
         let mut groups: Vec<Vec<String>> = Vec::new();
@@ -77,7 +75,7 @@ impl Files {
         groups.into_iter().map(files).collect()
     }
 
-    /// The error of a table function on the files, as the user should see it.
+    /// Converts the error of a table function on these files into one for the user.
     pub(super) fn query_error(&self, error: Error) -> Error {
         if error.kind() == ErrorKind::NotFound { self.not_found() } else { unplaced(error) }
     }
@@ -87,14 +85,14 @@ impl Files {
             .hint("the path is resolved on the server")
     }
 
-    /// The arguments of a table function that looks at the files. Of many that are named it gets some, from
-    /// the first to the last, since such a function knows a pattern only.
+    /// The arguments of a table function that reads the files. Such functions accept only a pattern, so a long list of names is
+    /// sampled evenly.
     pub(super) fn in_function(&self) -> String {
         let (beginning, pattern) = match &self.choice {
             Choice::All => ("", None),
             Choice::Pattern(pattern) => ("", Some(pattern.clone())),
             Choice::Named(names) => {
-                // A store lists quickly what begins alike.
+                // Object stores list a common prefix quickly.
                 let (beginning, pattern) = pattern_of(names);
                 (beginning, Some(pattern))
             }
@@ -105,8 +103,8 @@ impl Files {
     }
 }
 
-/// What all names begin with, and a pattern for the rest of some of them, evenly spread, or of all where there is
-/// room.
+/// Returns the common prefix of the names and a pattern for their remainders. If the pattern would be too long, it covers an
+/// evenly spaced sample.
 fn pattern_of(names: &[String]) -> (&str, String) {
     let first = names.first().map_or("", String::as_str);
     let mut beginning = first;

@@ -1,8 +1,8 @@
-//! The format of the files of a load, as SQL.
+//! The file format of a load, as SQL.
 //!
-//! Comes in: what the user wrote for it, or what a look at files found. Goes out: the options of a FILE_FORMAT.
-//! Fields that a record or file lacks are NULL unless the user says otherwise, as the created table has them.
-//! Options are only told apart here; what they mean is checked where the statement is.
+//! Takes the user's options or the result of format detection, and returns the options of a FILE_FORMAT. Missing fields are
+//! NULL unless the user specifies otherwise, which suits the nullable columns of a created table. This module only splits the
+//! options; the server validates them with the statement.
 
 use stevedore_types::file_format::{FormatKind, Records};
 use stevedore_types::{Error, Result};
@@ -12,15 +12,15 @@ use super::Header;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FormatOptions {
     pub(super) kind: FormatKind,
-    /// The others: names in upper case, values as written.
+    /// The options other than TYPE, with names in upper case and values as written.
     options: Vec<(String, String)>,
 }
 
 impl FormatOptions {
-    /// Takes a text apart; `kind` is the format where it does not say one. `None`: nothing says the format.
+    /// Parses a list of options. `kind` applies if the list has no TYPE. Returns `None` if neither gives a type.
     ///
     /// # Errors
-    /// Invalid input for text that is no list of options, and for a TYPE that is none.
+    /// Invalid input for a malformed list or an unknown TYPE.
     pub(super) fn parse(text: &str, kind: Option<FormatKind>) -> Result<Option<Self>> {
         let text = text.trim();
         let inner = text.strip_prefix('(').and_then(|text| text.strip_suffix(')')).unwrap_or(text).trim();
@@ -51,17 +51,17 @@ impl FormatOptions {
         self.options.iter().find(|(name, _)| name == option).map(|(_, value)| value.as_str())
     }
 
-    /// FIELD_DELIMITER as SQL, also where it is the default.
+    /// FIELD_DELIMITER as SQL, or its default.
     pub(super) fn delimiter(&self) -> &str {
         self.get("FIELD_DELIMITER").unwrap_or(if self.kind == FormatKind::Tsv { "'\\t'" } else { "','" })
     }
 
-    /// SKIP_HEADER as SQL, also where it is the default.
+    /// SKIP_HEADER as SQL, or its default.
     pub(super) fn skipped_lines(&self) -> &str {
         self.get("SKIP_HEADER").unwrap_or("0")
     }
 
-    /// The same format with an option set, unless it is already.
+    /// Sets an option unless it is already set.
     pub(super) fn or(mut self, option: &str, value: &str) -> Self {
         if !self.says(option) {
             self.options.push((option.to_owned(), value.to_owned()));
@@ -80,7 +80,7 @@ impl FormatOptions {
         options.any(|(name, value)| name == "PARSE_HEADER" && value.eq_ignore_ascii_case("true"))
     }
 
-    /// The same format with what the user has said of the header.
+    /// Applies the user's `--header` choice.
     pub(super) fn with_header(self, header: Header) -> Self {
         let value = match header {
             Header::Auto => return self,
@@ -90,10 +90,10 @@ impl FormatOptions {
         self.without("PARSE_HEADER").or("PARSE_HEADER", value)
     }
 
-    /// One format for files of which each has shown some options; `None` where they contradict each other.
+    /// Merges the options detected in two files. Returns `None` if they conflict.
     pub(super) fn merged(mut self, other: Self) -> Option<Self> {
         if self.kind != other.kind {
-            // JSON reads lines too.
+            // The JSON type also reads NDJSON.
             let both = self.kind.is_json() && other.kind.is_json();
             return both.then_some(Self { kind: FormatKind::Json, ..self });
         }
@@ -107,13 +107,13 @@ impl FormatOptions {
         Some(self)
     }
 
-    /// The options in SQL as they were given.
+    /// The options as SQL, exactly as they were given.
     pub(super) fn shown(&self) -> String {
         let options = self.options.iter().map(|(name, value)| format!(" {name} = {value}"));
         format!("TYPE = {}{}", self.kind, options.collect::<String>())
     }
 
-    /// The options in SQL, with what a load does about fields that are missing.
+    /// The options as SQL, plus the load's default for missing fields.
     pub(super) fn in_sql(&self) -> String {
         let missing = match self.kind.traits().records {
             _ if self.says("MISSING_FIELD_AS") => "",
@@ -125,7 +125,7 @@ impl FormatOptions {
     }
 }
 
-/// The options of a text: the name in upper case, the value as written. `None`: it is no list of options.
+/// Splits a list of options into upper-case names and values as written. Returns `None` if it is malformed.
 fn options(text: &str) -> Option<Vec<(String, &str)>> {
     let mut found = Vec::new();
     let mut rest = text.trim_start();
@@ -143,7 +143,7 @@ fn options(text: &str) -> Option<Vec<(String, &str)>> {
     Some(found)
 }
 
-/// Where a value ends: a string, a list in brackets, or a word.
+/// Returns the end offset of a value, which is a string, a parenthesized list or a word.
 fn value_end(value: &str) -> Option<usize> {
     match value.chars().next()? {
         '\'' => string_end(value),

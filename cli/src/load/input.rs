@@ -1,7 +1,7 @@
 //! Standard input as a file.
 //!
-//! It is written to a temporary file first, as its content has to be known before it is sent: so that what the
-//! table has is not loaded again.
+//! The input is buffered in a temporary file, because its content must be known before the upload to skip data that the table
+//! has already loaded.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -13,23 +13,23 @@ use tokio::sync::oneshot;
 use super::upload::Sending;
 use crate::local_files::LocalFile;
 
-/// What standard input is called where the user does not say.
+/// The default for `--name`.
 const NAME: &str = "stdin";
 
-/// What came in, until it is dropped.
+/// The buffered input. Dropping it deletes the temporary file.
 pub(super) struct Input {
     _file: TempPath,
     sending: Sending,
 }
 
 impl Input {
-    /// Reads all of it.
+    /// Reads standard input to its end.
     ///
     /// # Errors
-    /// What reading it or writing the temporary file says; bad data if nothing came.
+    /// I/O errors; bad data if the input is empty.
     pub(super) async fn read(name: Option<&str>) -> Result<Self> {
         let (done, read) = oneshot::channel();
-        // No thread of the runtime: nothing wakes one that waits for input, and it would hold up the process' end.
+        // Not a runtime thread: a blocked read cannot be interrupted and would delay the process's exit.
         std::thread::spawn(move || {
             let copied = || {
                 let mut file = Builder::new().prefix("stevedore-load-").tempfile()?;

@@ -1,4 +1,4 @@
-//! Ctrl-C during a load: the first asks, the second leaves.
+//! Ctrl-C during a load: the first requests cancellation, and the second exits.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,10 +8,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::shell::{EXIT_INTERRUPTED, print_message};
 
-/// Listens for Ctrl-C as long as it lives.
+/// Listens for Ctrl-C until it is dropped.
 pub(super) struct Interrupt {
     asked: CancellationToken,
-    /// The load's job, once the server was asked to run it.
+    /// The load's job, once it has been submitted.
     job: Arc<OnceLock<String>>,
     _listener: AbortOnDropHandle<()>,
 }
@@ -24,9 +24,9 @@ impl Interrupt {
         Self { asked, job, _listener: AbortOnDropHandle::new(listener) }
     }
 
-    /// Says which job a second Ctrl-C leaves behind.
+    /// Records the job to report if a second Ctrl-C exits.
     pub(super) fn begins(&self, job_id: &str) {
-        // A load that is submitted again keeps the name that was told first.
+        // If the load is submitted again, the first id is kept.
         let _ = self.job.set(job_id.to_owned());
     }
 

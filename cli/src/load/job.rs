@@ -1,7 +1,7 @@
-//! The job of a load: submitted once, followed to its end, cancelled where the user asks.
+//! The job of a load: submits it once, waits for it to end, and cancels it on request.
 //!
-//! The server drives a job from its record alone, so a lost connection is no reason to call a load failed: the
-//! job is asked for again, and only what the server says of its end counts.
+//! The server drives a job from its record alone, so a lost connection does not mean that the load failed. The client
+//! reconnects, and only the outcome that the server reports counts.
 
 use std::time::{Duration, Instant};
 
@@ -14,23 +14,22 @@ use super::interrupt::Interrupt;
 use crate::client::Client;
 use crate::shell;
 
-/// How long a server that does not answer is waited for.
+/// How long to wait for an unreachable server.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two tries to reach it.
+/// Delay between reconnection attempts.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// What the server was asked to do.
 pub(super) struct Request<'a> {
-    /// The COPY INTO.
+    /// The COPY INTO statement.
     pub(super) sql: &'a str,
-    /// Under which a second request finds the job of the first.
+    /// The idempotency key, which lets a retry find the job of the first request.
     pub(super) key: &'a str,
 }
 
-/// Has a job run, and answers its id.
+/// Submits a job and returns its id.
 ///
 /// # Errors
-/// What is wrong with the statement: then there is no job. Outcome unknown, if no server answers.
+/// The statement's error, in which case no job exists. Outcome unknown, if no server responds.
 pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<String> {
     let started = Instant::now();
     loop {
@@ -42,7 +41,7 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<Str
         match client.jobs().submit_job(message).await.map_err(|status| error_of_status(&status)) {
             Ok(answer) => return Ok(answer.into_inner().job_id),
             Err(error) if !is_lost(&error) => return Err(error),
-            // With the same key it is the same job, whatever became of the first try.
+            // A retry with the same key refers to the same job, whatever happened to the first request.
             Err(_) if started.elapsed() < TIMEOUT => sleep(RETRY).await,
             Err(error) => {
                 return Err(Error::new(
@@ -55,15 +54,12 @@ pub(super) async fn submit(client: &Client, request: &Request<'_>) -> Result<Str
     }
 }
 
-/// Whether the server did not say what became of a request.
+/// Whether the server failed to report the outcome of a request.
 fn is_lost(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::OutcomeUnknown | ErrorKind::Cancelled)
 }
 
-/// The job that has an idempotency key.
-///
-/// # Errors
-/// What the server says.
+/// Looks up a job by its idempotency key.
 pub(super) async fn of_key(client: &Client, key: &str) -> Result<Option<v1::Job>> {
     let request = v1::GetJobRequest { job_id: String::new(), idempotency_key: key.to_owned() };
     match client.jobs().get_job(request).await.map_err(|status| error_of_status(&status)) {
@@ -73,11 +69,11 @@ pub(super) async fn of_key(client: &Client, key: &str) -> Result<Option<v1::Job>
     }
 }
 
-/// Follows a job to its end, with a bar where `progress` says so. At Ctrl-C the server is asked to cancel it; how
-/// it ended is the server's word all the same.
+/// Waits for a job to end, with a progress bar if `progress` is set. Ctrl-C asks the server to cancel the job, but the outcome
+/// still comes from the server.
 ///
 /// # Errors
-/// Outcome unknown, if no server answers.
+/// Outcome unknown, if no server responds.
 pub(super) async fn end(
     client: &Client,
     job_id: &str,
@@ -104,7 +100,7 @@ pub(super) async fn end(
     ended.await
 }
 
-/// The job once it has ended.
+/// Waits for the job to end and returns its final state.
 async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
     let mut heard = Instant::now();
     loop {
@@ -136,7 +132,7 @@ async fn ended(client: &Client, job_id: &str) -> Result<v1::Job> {
     }
 }
 
-/// Whether nothing more becomes of the rows.
+/// Whether the outcome for the rows is final.
 fn has_ended(phase: JobPhase) -> bool {
     matches!(phase, JobPhase::Committed | JobPhase::Purging | JobPhase::Aborted | JobPhase::Cancelled)
 }
@@ -146,7 +142,7 @@ pub(super) fn is_committed(job: &v1::Job) -> bool {
     matches!(job.phase(), JobPhase::Committed | JobPhase::Purging)
 }
 
-/// Why a job that ended without committing did so.
+/// The error of a job that ended without committing.
 pub(super) fn failure(job: &v1::Job) -> Error {
     if job.phase() == JobPhase::Cancelled {
         return Error::cancelled(format!("the load was cancelled, nothing was loaded (job {})", job.job_id));

@@ -1,6 +1,6 @@
-//! JSON fields that first appear beyond the sample that a new table was created from.
+//! Handles JSON fields that first appear beyond the sample that a new table was created from.
 //!
-//! Such a field fails the COPY, as a value of another type does, so the table is created again from all records.
+//! Such a field fails the COPY, just like a value of a different type, and the table is then recreated from all records.
 
 use stevedore_types::{ErrorKind, Result};
 
@@ -9,12 +9,12 @@ use super::format::FormatOptions;
 const NAME: &str = "ERROR_ON_UNKNOWN_FIELD";
 const OPTION: &str = " ERROR_ON_UNKNOWN_FIELD = TRUE";
 
-/// What to append to the options of a format; `is_sampled` if the table is created from a sample.
+/// Returns the text to append to the format options. `is_sampled` means that the table is created from a sample.
 pub(super) fn option(format: &FormatOptions, is_sampled: bool) -> &'static str {
     if is_sampled && format.kind.is_json() && !format.shown().contains(NAME) { OPTION } else { "" }
 }
 
-/// The COPY without the option, if a cluster with members of an older version refused it.
+/// Returns the COPY without the option, if a cluster with older members rejected it.
 pub(super) fn for_older_cluster(copy: &str, ended: &Result<()>) -> Option<String> {
     let error = ended.as_ref().err()?;
     let is_refused = match error.kind() {

@@ -12,15 +12,15 @@ use super::{rows_of, unplaced};
 use crate::client::Client;
 use crate::sql_text::literal;
 
-/// The newest files of a table's history that are searched on a server without LedgerService.
+/// How many of the newest files in a table's history are searched on a server without LedgerService.
 const HISTORY: usize = 100_000;
 
 /// Looks files up in the ledger of one table.
 pub(super) struct LoadedFiles<'a> {
     client: &'a Client,
-    /// `None`: the table does not exist.
+    /// `None` if the table does not exist.
     table: Option<&'a str>,
-    /// The uploads in the table's history, once the server has turned out to lack LedgerService.
+    /// The uploads in the table's history. Set only if the server lacks LedgerService.
     history: Option<BTreeSet<String>>,
 }
 
@@ -29,7 +29,6 @@ impl<'a> LoadedFiles<'a> {
         Self { client, table, history: None }
     }
 
-    /// The status of each file.
     pub(super) async fn statuses(&mut self, files: &[v1::LocalFile]) -> Result<Vec<LocalFileStatus>> {
         let Some(table) = self.table else { return Ok(vec![LocalFileStatus::New; files.len()]) };
         if self.history.is_none() {

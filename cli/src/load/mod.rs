@@ -1,10 +1,11 @@
-//! `stevedore load`: files into a table in one command, by SQL alone.
+//! `stevedore load`: loads files into a table with one command, using only SQL.
 //!
-//! Comes in: what the user named, the table, a client. Goes out: a table made to fit the files where there
-//! is none, a COPY INTO with its progress and report. A stage with a name of its own stands for the files
-//! meanwhile; it is dropped in the end, after a failure too, and so is a table that was made for a load that
-//! failed. Must never: look into files itself (the server may run elsewhere), leave a table half loaded (COPY
-//! INTO is one transaction). Fails as the statements do, without places in texts that nobody wrote.
+//! Takes the user's arguments, a table name and a client. Creates a table that fits the files if there is none, runs a COPY
+//! INTO, and prints its progress and report. A uniquely named temporary stage points to the files and is dropped at the end,
+//! even after a failure. A table that was created for a failed load is dropped too.
+//!
+//! Never parses the files itself, because the server may run elsewhere. Never leaves a table half loaded, because COPY INTO is
+//! one transaction. Errors are those of the statements, without positions, since the user did not write the SQL.
 
 mod detect;
 mod environment;
@@ -42,43 +43,40 @@ use crate::sql_text;
 /// Whether the first record of CSV and TSV files names the columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Header {
-    /// Found out from the files.
+    /// Detected from the files.
     #[default]
     Auto,
-    /// It does.
     Yes,
-    /// It does not.
     No,
 }
 
 /// What to load.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Load {
-    /// Local paths and globs, or URLs of one place; `-` alone is standard input.
+    /// Local paths and globs, or URLs in one location. `-` alone is standard input.
     pub sources: Vec<String>,
-    /// What standard input is called.
+    /// The file name for standard input.
     pub name: Option<String>,
-    /// The table, perhaps with its database.
+    /// The table, optionally qualified with its database.
     pub table: String,
-    /// The database, where the table does not say it.
+    /// The database, if `table` is unqualified.
     pub database: Option<String>,
-    /// The format; `None`: by extension.
+    /// The format, or `None` to detect it.
     pub format: Option<FormatKind>,
-    /// Options of the format, as CREATE FILE FORMAT takes them.
+    /// Format options, as in CREATE FILE FORMAT.
     pub format_options: Option<String>,
-    /// Header of CSV and TSV.
     pub header: Header,
-    /// Whether a table that does not exist is created.
+    /// Whether to create the table if it does not exist.
     pub create: bool,
-    /// What PARTITION BY of a created table says between its brackets.
+    /// The text between the parentheses of PARTITION BY for a new table.
     pub partition_by: Option<String>,
-    /// ON_ERROR.
+    /// The ON_ERROR mode.
     pub on_error: Option<String>,
-    /// The connection that a URL is reached by.
+    /// The name of the connection to use for a URL.
     pub connection: Option<String>,
-    /// Two loads with one key are one.
+    /// Loads with the same key run only once.
     pub idempotency_key: Option<String>,
-    /// Nothing is loaded, only told.
+    /// Report what would be loaded, without loading it.
     pub dry_run: bool,
 }
 
@@ -88,7 +86,7 @@ impl Load {
         self.on_error.as_ref().is_some_and(|mode| !mode.eq_ignore_ascii_case("abort"))
     }
 
-    /// What the user named, for messages.
+    /// The user's arguments, for messages.
     fn shown(&self) -> String {
         match self.sources.as_slice() {
             [first, _, _, rest @ ..] if !rest.is_empty() => {
@@ -99,7 +97,7 @@ impl Load {
     }
 }
 
-/// `[database.]table` as a name in SQL: as written where it has quotes, else in lower case.
+/// Converts `[database.]table` to a SQL name: unchanged if it has quotes, otherwise in lower case.
 fn table_name(table: &str, database: Option<&str>) -> Result<String> {
     let lower = |text: &str| sql_text::name(&text.to_lowercase());
     let name = match table.contains('"') {
@@ -115,7 +113,7 @@ fn table_name(table: &str, database: Option<&str>) -> Result<String> {
     Ok(format!("{database}.{name}"))
 }
 
-/// An error of a statement that the user did not write: without the place in it.
+/// Removes the position from the error of a statement that the user did not write.
 fn unplaced(error: Error) -> Error {
     let plain = Error::new(error.kind(), error.message_with_context()).retryable(error.is_retryable());
     match error.hint_text() {
@@ -124,19 +122,19 @@ fn unplaced(error: Error) -> Error {
     }
 }
 
-/// The local folders that the files are in, as far as they exist.
+/// Returns the existing local directories that contain the files.
 ///
 /// # Errors
-/// Invalid input for a path or glob that is none.
+/// Invalid input for a malformed path or glob.
 pub fn local_folders(sources: &[String], current: &Path) -> Result<Vec<PathBuf>> {
     sources::folders(sources, current)
 }
 
-/// Loads, and prints the report of the load; notes go to standard error.
+/// Runs the load and prints its report. Notes go to standard error.
 ///
 /// # Errors
-/// What is wrong with the request, the files or their rows: then nothing was loaded. Outcome unknown, if the server
-/// is lost.
+/// Outcome unknown, if the connection to the server is lost. After an error in the request, the files or their rows, nothing
+/// was loaded.
 pub async fn run(
     client: &Client,
     load: &Load,

@@ -1,11 +1,11 @@
-//! What a load does, decided from the files and their format: the table that fits them, the COPY.
+//! Plans a load from the files and their format: the table to create and the COPY to run.
 //!
-//! Comes in: what the user said, the files as statements name them, the table as it is. Goes out: the columns
-//! of the table to create, where there is none, and the text of COPY INTO. Changes nothing but [`Scratch`].
+//! Takes the user's options, the files and the table's current columns. Returns the columns of the new table, if one is needed,
+//! and the COPY INTO statement. Changes nothing except [`Scratch`].
 //!
-//! The server looks at the files (`infer_schema`). Types come from the first records of each file, so the COPY has
-//! LOSSLESS: a later value that a type would change fails it, and the types are taken from all records
-//! then ([`Depth::Whole`]).
+//! The server reads the files with `infer_schema`. Types are inferred from the first records of each file, so the COPY uses
+//! LOSSLESS. If a cast would alter a later value, the COPY fails and the types are inferred from all records
+//! ([`Depth::Whole`]).
 
 use std::collections::HashMap;
 
@@ -17,40 +17,37 @@ use super::scratch::Scratch;
 use super::{Load, rows_of};
 use crate::sql_text;
 
-/// More records and files than there are.
+/// A limit on records and files that is never reached.
 const ALL: u64 = 1 << 40;
 
-/// How much of text files the types of a new table come from.
+/// How much of each text file is read to infer the types of a new table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Depth {
     /// The first records.
     Sample,
-    /// All of them.
+    /// All records.
     Whole,
 }
 
-/// What is to be done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// The columns of the table that has to be created, as CREATE TABLE has them; `None`: it exists.
+    /// The column list for CREATE TABLE, or `None` if the table exists.
     pub(super) new_columns: Option<String>,
-    /// Whether the types of these are those of a sample.
+    /// Whether the types in `new_columns` were inferred from a sample.
     pub(super) is_sampled: bool,
-    /// The whole COPY INTO.
+    /// The complete COPY INTO statement.
     pub(super) copy: String,
 }
 
-/// A column as infer_schema tells it.
+/// A column as `infer_schema` reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Column {
     name: String,
     ty: String,
 }
 
-/// Decides how `files` are loaded into `table`, a name in SQL; `known` are its columns, `None` if it does not exist.
-///
-/// # Errors
-/// What is wrong with the request or the files.
+/// Plans the load of `files` into `table`, which is a SQL name. `known` holds the table's columns, or `None` if it does not
+/// exist.
 pub(super) async fn plan(
     scratch: &Scratch<'_>,
     load: &Load,
@@ -68,7 +65,7 @@ pub(super) async fn plan(
         Some(mode) => format!(" ON_ERROR = {}", sql_text::literal(mode)),
         None => String::new(),
     };
-    // A new table has the very types of files that say them.
+    // For self-describing files, a new table has exactly their types, so LOSSLESS is not needed.
     let lossless = if kind.is_text() || known.is_some() { " LOSSLESS = TRUE" } else { "" };
     let late_fields = super::late_fields::option(format, new_columns.is_some() && depth == Depth::Sample);
     let copy = format!(
@@ -83,14 +80,13 @@ pub(super) async fn plan(
     })
 }
 
-/// A load of some files.
 struct Work<'a> {
     scratch: &'a Scratch<'a>,
     files: &'a Files,
 }
 
 impl Work<'_> {
-    /// The columns of the files in a format.
+    /// Infers the columns of the files in the given format.
     async fn columns(&self, format: &FormatOptions, depth: Depth) -> Result<Vec<Column>> {
         let mut arguments = self.files.in_function();
         if depth == Depth::Whole {
@@ -111,7 +107,7 @@ impl Work<'_> {
     }
 }
 
-/// The columns in CREATE TABLE.
+/// Builds the column list for CREATE TABLE.
 fn new_columns(columns: &[Column], shown: &str) -> Result<String> {
     if columns.is_empty() {
         return Err(
@@ -133,7 +129,7 @@ fn new_columns(columns: &[Column], shown: &str) -> Result<String> {
     Ok(list.join(", "))
 }
 
-/// Two columns whose names differ in case only.
+/// Finds two columns whose names differ only in case.
 fn alike(columns: &[Column]) -> Option<(&str, &str)> {
     let mut names: HashMap<String, &str> = HashMap::new();
     columns.iter().find_map(|column| {

@@ -1,7 +1,7 @@
-//! What a load says in the end: a row for each file, and a line that sums up.
+//! The final report of a load: one row per file and a summary line.
 //!
-//! Nothing here makes a load fail: its rows are in the table. A pipe that is closed at its other end is nobody
-//! who wants to know more; whatever else comes in the way of printing is a note.
+//! Nothing here can fail the load, because its rows are already committed. A closed pipe is ignored, and any other printing
+//! error becomes a note.
 
 use std::fmt::Write as _;
 use std::io::{ErrorKind as IoKind, Write};
@@ -19,7 +19,7 @@ use super::print_message;
 use crate::client::Client;
 use crate::shell::{self, Format, Options};
 
-/// Files asked for at a time.
+/// Number of files requested per page.
 const PAGE: u32 = 1_000;
 
 /// A load that has committed.
@@ -27,16 +27,16 @@ pub(super) struct Report<'a> {
     pub(super) job: &'a v1::Job,
     /// The table, as the user wrote it.
     pub(super) table: &'a str,
-    /// Files that were not sent, since the table has them.
+    /// Number of files that were not uploaded because the table had already loaded them.
     pub(super) known: u64,
-    /// What a file is called to the user, by its name in the job.
+    /// Maps a file's name in the job to the name that the user knows.
     pub(super) shown: &'a (dyn Fn(&str) -> String + Sync),
-    /// Whether errors were tolerated, which are not told then.
+    /// Whether errors were tolerated (`abort_N`), in which case the rows of the report omit them.
     pub(super) tolerated: bool,
     pub(super) took: Duration,
 }
 
-/// Swallows what nobody reads any more.
+/// A writer that discards output once the pipe is closed.
 struct UntilClosed<'a> {
     out: &'a mut (dyn Write + Send),
     closed: bool,
@@ -72,7 +72,7 @@ impl Write for UntilClosed<'_> {
     }
 }
 
-/// Prints through `print`, and never fails.
+/// Calls `print`, and reports any error as a note instead of failing.
 pub(super) async fn print_all(
     out: &mut (dyn Write + Send),
     print: impl AsyncFnOnce(&mut (dyn Write + Send)) -> Result<()>,
@@ -84,10 +84,10 @@ pub(super) async fn print_all(
 }
 
 impl Report<'_> {
-    /// Prints the rows and the line.
+    /// Prints the file rows and the summary line.
     ///
     /// # Errors
-    /// Those of the writer, and of a server that does not answer.
+    /// Fails if writing fails or the server is unreachable.
     pub(super) async fn print(
         &self,
         client: &Client,
@@ -107,7 +107,8 @@ impl Report<'_> {
         Ok(())
     }
 
-    /// The first files that were loaded or failed, by name; all of them if there were errors, so that these can be counted.
+    /// Returns the first files that were loaded or failed, sorted by name. If there were errors, returns all of them so that
+    /// the errors can be counted.
     async fn files(&self, client: &Client, most: usize) -> Result<Vec<v1::JobFile>> {
         let mut files: Vec<v1::JobFile> = Vec::new();
         // Nothing was new, so there was no job.
@@ -136,7 +137,7 @@ impl Report<'_> {
         Ok(files)
     }
 
-    /// What was loaded and what was not, in a line.
+    /// The summary line: what was loaded and what was skipped.
     fn line(&self, timing: bool) -> String {
         let skipped: u64 = self.job.skipped.values().sum();
         let progress = self.job.progress.unwrap_or_default();

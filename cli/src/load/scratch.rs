@@ -1,7 +1,7 @@
-//! Objects that a load makes for itself: stages and file formats with names of their own.
+//! Temporary objects of a load: stages and file formats with unique names.
 //!
-//! Each is noted before it is made, so that none stays behind where a load is broken off in the middle. What a killed
-//! one has left goes with a later load, a day after: the names say when they were given.
+//! Each object is recorded before it is created, so that an interrupted load can still drop it. Objects left by a killed load
+//! are dropped by a later load after a day; their names contain their creation time.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -15,15 +15,15 @@ use super::{rows_of, unplaced};
 use crate::client::Client;
 use crate::sql_text::literal;
 
-/// What their names begin with.
+/// The prefix of their names.
 const PREFIX: &str = "load_";
-/// No load is at its beginning for so long.
+/// No load needs its temporary objects for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The objects of one load.
+/// The temporary objects of one load.
 pub(super) struct Scratch<'a> {
     client: &'a Client,
-    /// Kinds and names, in the order in which they were made.
+    /// Kinds and names, in creation order.
     made: Mutex<Vec<(&'static str, String)>>,
 }
 
@@ -32,19 +32,13 @@ impl<'a> Scratch<'a> {
         Self { client, made: Mutex::new(Vec::new()) }
     }
 
-    /// Makes a stage, and answers its name. `definition` is what follows the name in CREATE STAGE.
-    ///
-    /// # Errors
-    /// What is wrong with the definition.
+    /// Creates a stage and returns its name. `definition` is the text after the name in CREATE STAGE.
     pub(super) async fn stage(&self, definition: &str) -> Result<String> {
         self.make("STAGE", definition).await
     }
 
-    /// Runs the query that `sql` makes of a `file_format` argument. A server before 0.3.0 takes only a name there, so the
-    /// format is created for it.
-    ///
-    /// # Errors
-    /// What is wrong with the options, and those of the query.
+    /// Runs the query that `sql` builds from a `file_format` argument. Servers before 0.3.0 accept only a name there, so a
+    /// temporary format is created for them.
     pub(super) async fn query_with_format(
         &self,
         options: &str,
@@ -68,10 +62,10 @@ impl<'a> Scratch<'a> {
         Ok(name)
     }
 
-    /// Drops what was made, and what others have left long ago.
+    /// Drops this load's objects and those abandoned by other loads.
     ///
     /// # Errors
-    /// The first failure, once all were tried.
+    /// The first failure, after trying to drop all objects.
     pub(super) async fn clear(&self) -> Result<()> {
         let made = std::mem::take(&mut *self.made.lock().unwrap_or_else(PoisonError::into_inner));
         if made.is_empty() {
@@ -105,7 +99,7 @@ impl<'a> Scratch<'a> {
     }
 }
 
-/// Whether a load has made this long ago.
+/// Whether this is the name of a load's temporary object that is older than `ABANDONED_AFTER`.
 fn is_abandoned(name: &str, now: SystemTime) -> bool {
     let id = name.strip_prefix(PREFIX).and_then(|id| Uuid::parse_str(id).ok());
     let Some(made) = id.and_then(|id| id.get_timestamp()) else { return false };

@@ -1,8 +1,7 @@
-//! What the arguments of a load name together: files of this machine, a place that the server reads, or
-//! standard input.
+//! Resolves the arguments of a load to local files, a location that the server reads, or standard input.
 //!
-//! Comes in: the arguments as the shell gave them, expanded globs among them. Goes out: one [`StageFiles`], since a
-//! load is one COPY INTO from one location. Must never take a name that exists for a glob, nor drop an argument.
+//! Takes the arguments from the shell, which may have expanded globs. Returns one [`StageFiles`], because a load is one COPY
+//! INTO from one location. Never treats an existing path as a glob, and never drops an argument.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +11,7 @@ use super::files::{Choice, MAX_NAMES, MAX_PATTERN};
 use crate::local_files::{LocalFile, find_data};
 use crate::source::{FileSource, GLOB};
 
-/// Files of this machine that are compared with what the server sees.
+/// Number of local files that are compared with the server's view of them.
 const COMPARED: usize = 8;
 
 /// Where the files are.
@@ -22,37 +21,37 @@ pub(super) enum Sources {
     Input,
     /// On this machine.
     Local(LocalSources),
-    /// Where only the server can look: a URL, or a local path that does not exist here.
+    /// Visible only to the server: a URL, or a local path that does not exist on this machine.
     Server(StageFiles),
 }
 
-/// Files below a URL that a stage can have.
+/// Files under a URL that is valid for a stage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StageFiles {
     pub(super) url: String,
-    /// The literal beginning of the paths below the URL; maybe empty.
+    /// The literal path prefix under the URL, which may be empty.
     pub(super) path: String,
     pub(super) choice: Choice,
-    /// The path below the URL as the user wrote it, where it was taken for a glob and may be a name.
+    /// The path under the URL as the user wrote it. Set if it was parsed as a glob but may be a literal name.
     pub(super) spelled: Option<String>,
 }
 
-/// Arguments that name files of this machine.
+/// Arguments that refer to local files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LocalSources {
     sources: Vec<FileSource>,
     /// The same files, for a server on this machine.
     pub(super) target: StageFiles,
-    /// Some of them.
+    /// A sample of the files.
     pub(super) sample: Vec<LocalFile>,
 }
 
 impl Sources {
-    /// Looks at the arguments, and at the local files that they name.
+    /// Parses the arguments and looks up the local files that they match.
     ///
     /// # Errors
-    /// Invalid input for a mixture, for globs that do not end, for more names than a statement holds; not found
-    /// for one of several local files.
+    /// Invalid input for mixed kinds of sources or an unclosed glob; resource exhausted for more names than fit in a statement;
+    /// not found if one of several local arguments matches nothing.
     pub(super) fn parse(arguments: &[String], current: &Path) -> Result<Self> {
         let (urls, local): (Vec<&String>, Vec<&String>) =
             arguments.iter().partition(|argument| argument.contains("://"));
@@ -89,7 +88,7 @@ impl LocalSources {
                 _ => source.local.as_ref().is_some_and(|folder| folder.is_dir()),
             };
             let sample = if is_here { find_data(source, COMPARED)? } else { Vec::new() };
-            // What is not here may be on the server's machine.
+            // A path that does not exist here may exist on the server's machine.
             return Ok(match sample.is_empty() {
                 true => Sources::Server(target),
                 false => Sources::Local(Self { sources, target, sample }),
@@ -119,10 +118,7 @@ impl LocalSources {
         Ok(Sources::Local(Self { sources, target, sample }))
     }
 
-    /// All of the files, by path.
-    ///
-    /// # Errors
-    /// What looking for them says.
+    /// Lists all the files, sorted by path.
     pub(super) fn files(&self) -> Result<Vec<LocalFile>> {
         let mut files = Vec::new();
         for source in &self.sources {
@@ -134,7 +130,7 @@ impl LocalSources {
     }
 }
 
-/// The local folders that the arguments lead to, as far as they exist.
+/// Returns the existing local directories that the arguments refer to.
 pub(super) fn folders(arguments: &[String], current: &Path) -> Result<Vec<PathBuf>> {
     let mut folders = Vec::new();
     for argument in arguments.iter().filter(|argument| *argument != "-") {
@@ -173,7 +169,7 @@ fn named(names: Vec<String>, way: &str) -> Result<Choice> {
     Ok(Choice::Named(names))
 }
 
-/// The deepest folder that all paths are below, with its slash, and what follows it in each.
+/// Returns the deepest directory that contains all paths, with a trailing slash, and the paths relative to it.
 fn below_one_folder(paths: &[String]) -> (String, Vec<String>) {
     let first = paths.first().map_or("", String::as_str);
     let alike = paths.iter().fold(first.len(), |most, path| {
@@ -184,7 +180,7 @@ fn below_one_folder(paths: &[String]) -> (String, Vec<String>) {
     (folder.to_owned(), paths.iter().map(|path| path[folder.len()..].to_owned()).collect())
 }
 
-/// Several URLs as one place.
+/// Combines several URLs into one location.
 fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> {
     if let ([source], [argument]) = (sources, arguments) {
         return Ok(target_of(source, argument));
@@ -218,7 +214,7 @@ fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> 
     let each = names.iter().zip(sources).zip(arguments).map(|((name, source), argument)| {
         let rest = source.pattern.as_deref().unwrap_or(".*");
         let glob = format!("{}(?:{rest})", regex::escape(name));
-        // What looks like a glob may be a name.
+        // An argument that looks like a glob may be a literal name.
         match argument.strip_prefix(url.as_str()).filter(|spelled| spelled.contains(GLOB)) {
             Some(spelled) => format!("{glob}|{}", regex::escape(spelled)),
             None => glob,
@@ -266,7 +262,7 @@ mod tests {
         let names = ["a.csv", "b [1].csv", "sub/c.csv"].map(str::to_owned);
         assert_eq!(local.target.choice, Choice::Named(names.to_vec()));
         assert_eq!((local.files().unwrap().len(), local.sample.len()), (3, 3));
-        // What is spelled out is meant.
+        // Hidden files are loaded if they are named explicitly.
         let Sources::Local(local) = parse(&["_e.csv", "j/a.csv"], folder.path()).unwrap() else { panic!() };
         assert_eq!(local.files().unwrap().len(), 2);
         let error = parse(&["j/a.csv", "j/x.csv"], folder.path()).unwrap_err().to_string();

@@ -1,12 +1,12 @@
-//! Local files that the server may not read: sent to the user's own stage, loaded from there, removed.
+//! Uploads local files that the server cannot read to the user's stage, and removes them after the load.
 //!
-//! The ledger knows a file by its path. The path that a file gets here is made of the place where it lies on this
-//! machine and of its content, so the same file is loaded once, from wherever it is sent again, and one that has
-//! changed is another file. What the table has loaded already is not sent. A file appears in the stage whole or not
-//! at all; what a broken-off load has left there goes with the next load, a day later.
+//! The ledger identifies a file by its path. The upload path is derived from the file's local path and its content, so the same
+//! file is loaded only once, wherever it is uploaded from, and a modified file counts as a new one. Files that the table has
+//! already loaded are not uploaded. A file appears in the stage completely or not at all. Files left by an aborted load are
+//! removed by a later load after a day.
 //!
-//! Two loads may share a file in the stage, and one remove it while the other needs it. Then the server says so,
-//! nothing is loaded, and the file has to be sent again.
+//! Two loads may share a file in the stage, and one may remove it while the other still needs it. The server then reports an
+//! error, nothing is loaded, and the file must be uploaded again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
@@ -28,52 +28,52 @@ use crate::local_files::LocalFile;
 use crate::sql_text::literal;
 use crate::transfer::{self, Progress, Upload};
 
-/// Files on their way at a time.
+/// Number of concurrent uploads.
 const PARALLEL: usize = 4;
-/// How often a file is tried that changes while it is sent.
+/// Maximum number of attempts for a file that changes during its upload.
 const ATTEMPTS: u32 = 3;
-/// Files that are looked up in the ledger at a time.
+/// Number of files per ledger lookup.
 const CHECK_BATCH_SIZE: usize = 200;
-/// Names of removed files that a pattern holds.
+/// Maximum number of file names in one REMOVE pattern.
 const REMOVE_BATCH_SIZE: usize = 50;
-/// Bytes of a name in a statement beside the file's own.
+/// Bytes that a file takes in a statement in addition to its own name.
 const OTHER_BYTES: usize = 60;
 
-/// A file that is to be sent.
+/// A file to upload.
 #[derive(Debug, Clone)]
 pub(super) struct Sending {
     pub(super) file: LocalFile,
-    /// What the user calls it.
+    /// The name that the user knows.
     pub(super) shown: String,
-    /// What it is called to the ledger, whatever it holds: its path on this machine.
+    /// The file's identity in the ledger, apart from its content: its local path.
     pub(super) known_as: String,
 }
 
-/// The files of a load in the stage.
+/// A load's files in the stage.
 pub(super) struct Uploads<'a> {
     client: &'a Client,
-    /// Those that this load has brought there, below [`FOLDER`].
+    /// The files that this load uploaded, relative to [`FOLDER`].
     brought: Mutex<BTreeSet<String>>,
 }
 
 /// Files that are ready to be loaded.
 #[derive(Debug, Default)]
 pub(super) struct Ready {
-    /// What the user calls each file, by its name below [`FOLDER`].
+    /// Maps each file's name under [`FOLDER`] to the name that the user knows.
     pub(super) names: BTreeMap<String, String>,
     /// Files that the table has loaded before.
     pub(super) known: u64,
-    /// Those of them that were loaded with errors.
+    /// The `known` files that were loaded with errors.
     partial: FileTally,
     /// Files that the server has read in place before, and that have changed since. They are skipped.
     pub(super) skipped_changed: FileTally,
-    /// Files of which the table has loaded an upload with other content. They are loaded as new files.
+    /// Files that the table has loaded before as an upload with different content. They are loaded as new files.
     reloaded: Vec<String>,
-    /// The files of `names`, as they were looked up.
+    /// The files in `names`, as they were looked up in the ledger.
     sent: Vec<v1::LocalFile>,
 }
 
-/// The name of an upload below [`FOLDER`].
+/// The name of an upload, relative to [`FOLDER`].
 fn upload_name(sending: &Sending, sha256: &[u8]) -> String {
     upload_path(&sending.known_as, sha256).split_off(FOLDER.len())
 }
@@ -104,10 +104,7 @@ impl<'a> Uploads<'a> {
         Self { client, brought: Mutex::new(BTreeSet::new()) }
     }
 
-    /// Sends what `table` has not loaded yet; `None`: there is no table.
-    ///
-    /// # Errors
-    /// What a file or the server says.
+    /// Uploads the files that `table` has not loaded yet. `table` is `None` if it does not exist.
     pub(super) async fn send(&self, files: &[Sending], table: Option<&str>, bar: &Progress) -> Result<Ready> {
         let bytes = |file: &Sending| OTHER_BYTES + file.known_as.rsplit('/').next().map_or(0, str::len);
         if files.iter().map(bytes).sum::<usize>() > MAX_NAMES {
@@ -139,7 +136,7 @@ impl<'a> Uploads<'a> {
         Ok(ready)
     }
 
-    /// Looks the files up once more, since the server may have begun to read them in place while they were sent.
+    /// Checks the ledger again, because the server may have started to read the files in place during the upload.
     ///
     /// # Errors
     /// A conflict if it has.
@@ -159,7 +156,7 @@ impl<'a> Uploads<'a> {
         Ok(())
     }
 
-    /// Returns the name of the upload, and what the user calls the file.
+    /// Returns the name of the upload and the name that the user knows.
     async fn send_one(
         &self,
         sending: &Sending,
@@ -175,12 +172,12 @@ impl<'a> Uploads<'a> {
                 bar.add(*size);
                 return Ok((name, sending.shown.clone()));
             }
-            // Noted first: it may be there although nobody heard of it.
+            // Record it first: the upload may succeed even if its response is lost.
             self.brought.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
             let upload = Upload { local: path.clone(), size: *size, to, gzip: false, sha256: Some(sha256) };
             match transfer::retried(|| transfer::upload_file(self.client, &upload, bar)).await {
                 Ok(_) => return Ok((name, sending.shown.clone())),
-                // It has changed since its checksum was taken.
+                // The file changed after its checksum was computed.
                 Err(error) if error.kind() == ErrorKind::Conflict && attempt < ATTEMPTS => attempt += 1,
                 Err(error) => return Err(sending.about(error)),
             }
@@ -188,21 +185,18 @@ impl<'a> Uploads<'a> {
         }
     }
 
-    /// Whether another load has brought this very file there.
+    /// Whether another load has already uploaded this exact file.
     async fn is_there(&self, to: &v1::StagePath, local: &Path) -> Result<bool> {
         let request = v1::DescribeStageFileRequest { file: Some(to.clone()), with_sha256: false };
         match self.client.stages().describe_stage_file(request).await.map_err(|s| error_of_status(&s)) {
-            // Its name says its content.
+            // The name contains the content hash, so comparing sizes is enough.
             Ok(there) => Ok(there.get_ref().size == tokio::fs::metadata(local).await?.len()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Removes what this load has brought, and what others have left long ago.
-    ///
-    /// # Errors
-    /// What the server says.
+    /// Removes this load's uploads and those abandoned by other loads.
     pub(super) async fn clear(&self) -> Result<()> {
         let brought = std::mem::take(&mut *self.brought.lock().unwrap_or_else(PoisonError::into_inner));
         if brought.is_empty() {
@@ -235,7 +229,7 @@ impl<'a> Uploads<'a> {
 }
 
 impl Ready {
-    /// Records what the ledger says of a file. Returns whether it is to be loaded.
+    /// Records a file's status in the ledger. Returns whether the file should be loaded.
     fn note(&mut self, file: &Sending, status: LocalFileStatus) -> bool {
         match status {
             LocalFileStatus::Unspecified | LocalFileStatus::New => {}
@@ -255,7 +249,7 @@ impl Ready {
         self.names.is_empty() && (self.known > 0 || self.skipped_changed.count() > 0)
     }
 
-    /// What the user should know of the files.
+    /// Notes for the user about reloaded and skipped files.
     pub(super) fn notes(&self) -> Vec<String> {
         let reloaded = |name| {
             format!(
@@ -270,18 +264,18 @@ impl Ready {
         self.reloaded.iter().map(reloaded).chain(skipped.into_iter().flatten()).collect()
     }
 
-    /// The files as statements name them; `shown` is what the user named.
+    /// The uploaded files, for use in statements. `shown` holds the user's arguments.
     pub(super) fn files(&self, shown: String) -> Files {
         let names = self.names.keys().cloned().collect();
         Files { shown, location: format!("@~/{FOLDER}"), choice: Choice::Named(names) }
     }
 
-    /// A text with files as the user calls them.
+    /// Replaces upload paths in `text` with the names that the user knows.
     pub(super) fn shown(&self, text: &str) -> String {
         let mut text = text.to_owned();
         while let Some(at) = text.find(FOLDER) {
             let rest = &text[at + FOLDER.len()..];
-            // No name begins like another, since each has its own place and content in front.
+            // No name is a prefix of another, because each starts with the hashes of its path and content.
             let below = self
                 .names
                 .range::<str, _>((Unbounded, Included(rest)))

@@ -1,8 +1,8 @@
-//! One load from its arguments to its report.
+//! Runs one load, from its arguments to its report.
 //!
-//! In this order: the files are found, and sent where the server may not read them; a plan is made from them; the
-//! table is created; the job runs. What is undone, and when, is decided here: a table that was created for the load
-//! goes only if the server says that the job ended without committing, and nothing else has come into the table.
+//! The steps are: find the files, upload them if the server cannot read them, plan the load, create the table, and run the job.
+//! This module also decides what to undo. A table that was created for the load is dropped only if the server reports that the
+//! job ended without committing and nothing else has written to the table.
 
 use std::io::Write;
 use std::path::Path;
@@ -39,16 +39,16 @@ use crate::source::format_of;
 use crate::sql_text::literal;
 use crate::transfer::Progress;
 
-/// How often files are sent again that another load has removed.
+/// Maximum number of attempts when another load keeps removing the uploaded files.
 const ATTEMPTS: u32 = 10;
-/// Before the second try; more before later ones.
+/// Delay before the second attempt. It grows with each further attempt.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A load on its way.
+/// A load in progress.
 pub(super) struct Work<'a> {
     pub(super) client: &'a Client,
     pub(super) load: &'a Load,
-    /// The table, as a name in SQL.
+    /// The table, as a SQL name.
     pub(super) table: &'a str,
     pub(super) options: &'a Options,
     pub(super) scratch: &'a Scratch<'a>,
@@ -57,15 +57,15 @@ pub(super) struct Work<'a> {
     pub(super) started: Instant,
     /// Whether the table was created for this load.
     pub(super) created: AtomicBool,
-    /// Whether local files are sent, although a coordinator sees them: its workers do not.
+    /// Whether to upload local files that the coordinator can see, because its workers cannot.
     pub(super) sends: AtomicBool,
 }
 
-/// What a try has come to.
+/// The outcome of an attempt.
 enum Tried {
     Done,
-    /// Nothing was loaded: another load has removed files that both have sent, or the workers do not see those that
-    /// the coordinator does.
+    /// Nothing was loaded: another load removed files that both had uploaded, or the workers cannot see the files that the
+    /// coordinator sees.
     Gone(Error),
 }
 
@@ -109,7 +109,7 @@ impl Work<'_> {
         }
     }
 
-    /// Does what can be broken off without a trace but in [`Scratch`] and [`Uploads`].
+    /// Runs `work` unless Ctrl-C interrupts it. `work` may have side effects only in [`Scratch`] and [`Uploads`].
     async fn unless_interrupted<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             result = work => result,
@@ -138,7 +138,7 @@ impl Work<'_> {
         }
         let ended = self.load_files(&files, known.as_deref(), &ready, out).await;
         let Err(error) = ended else { return Ok(Tried::Done) };
-        // A key is for one job, whatever became of it.
+        // An idempotency key covers exactly one job, whatever its outcome, so there is no retry.
         if self.load.idempotency_key.is_some() {
             return Err(shown_error(error, &ready));
         }
@@ -154,7 +154,7 @@ impl Work<'_> {
         if may_be_gone && !ready.names.is_empty() { Ok(Tried::Gone(error)) } else { Err(error) }
     }
 
-    /// The files as statements name them.
+    /// Makes the files available to the server, and returns them for use in statements.
     async fn files(&self, sources: &Sources, input: Option<&Input>, exists: bool) -> Result<(Files, Ready)> {
         let shown = self.load.shown();
         match (sources, input) {
@@ -165,7 +165,7 @@ impl Work<'_> {
                 };
                 let stage = match self.stage(target, &connection).await {
                     Ok(stage) => stage,
-                    // It is not on this machine, and elsewhere nobody may look.
+                    // The path does not exist on this machine, and the server is not allowed to read it.
                     Err(error) if error.kind() == ErrorKind::PermissionDenied && !shown.contains("://") => {
                         return Err(nothing_found(&files_of(target, None, "", shown)).hint(
                             "the path was looked up on this machine; the server is not allowed to read that \
@@ -199,7 +199,7 @@ impl Work<'_> {
         self.scratch.stage(&format!("URL = {}{}", literal(&target.url), connection.in_sql())).await
     }
 
-    /// The path of what was taken for a glob, if a file has exactly this name.
+    /// Returns the argument's path if it was parsed as a glob but a file has exactly that name.
     async fn spelled(&self, target: &StageFiles, stage: &str) -> Option<String> {
         let path = target.spelled.clone()?;
         let file = Some(v1::StagePath { stage: stage.to_owned(), path: path.clone() });
@@ -207,7 +207,8 @@ impl Work<'_> {
         self.client.stages().describe_stage_file(request).await.is_ok().then_some(path)
     }
 
-    /// A stage in which the server sees the very files that are here; `None` if it may not, or sees others.
+    /// Returns a stage through which the server sees these same local files. Returns `None` if it has no access or sees
+    /// different files.
     async fn common_stage(&self, local: &LocalSources) -> Option<String> {
         let stage = self.stage(&local.target, &Connection::default()).await.ok()?;
         let folder = local.target.url.strip_prefix("fs://")?;
@@ -235,7 +236,7 @@ impl Work<'_> {
         Ok((ready.files(shown), ready))
     }
 
-    /// Files of several formats are no one load: said before they are sent.
+    /// Rejects files of mixed formats before they are uploaded.
     fn check_formats(&self, files: &[Sending]) -> Result<()> {
         let says_type = |options: &String| options.to_ascii_uppercase().contains("TYPE");
         if self.load.format.is_some() || self.load.format_options.as_ref().is_some_and(says_type) {
@@ -252,7 +253,8 @@ impl Work<'_> {
         }
     }
 
-    /// Plans, creates the table, runs the job. An error says that nothing was loaded, or that this is unknown.
+    /// Plans the load, creates the table and runs the job. An error means that nothing was loaded or that the outcome is
+    /// unknown.
     async fn load_files(
         &self,
         files: &Files,
@@ -260,7 +262,7 @@ impl Work<'_> {
         ready: &Ready,
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
-        // A load whose bad rows are tolerated, or whose job has a name, has one try: its types must hold for all rows.
+        // A load that tolerates bad rows or has an idempotency key runs only once, so its types must fit all rows.
         let has_one_try = self.load.tolerates_errors() || self.load.idempotency_key.is_some();
         let depth =
             if known.is_none() && has_one_try && !self.load.dry_run { Depth::Whole } else { Depth::Sample };
@@ -275,7 +277,7 @@ impl Work<'_> {
                     print_message(&format!("created table {} ({columns})", self.load.table));
                     self.created.store(true, Ordering::Relaxed);
                 }
-                // Another load was quicker.
+                // Another load created the table first.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                     let known = known_columns(self.client, self.table).await?;
                     format = self.format(files, known.as_deref()).await?;
@@ -302,7 +304,7 @@ impl Work<'_> {
         }
     }
 
-    /// Tries again with types that hold for every record, where these are others than those of the sample.
+    /// Retries with types inferred from all records, if they differ from those of the sample.
     async fn load_by_all_records(
         &self,
         files: (&Files, &FormatOptions),
@@ -365,7 +367,7 @@ impl Work<'_> {
         let sql = format!("{mark}{}", plan.copy);
         let job_id = match job::submit(self.client, &job::Request { sql: &sql, key }).await {
             Ok(job_id) => job_id,
-            // Another load with this key was quicker.
+            // Another load with this key submitted its job first.
             Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
                 Some(job) => job.job_id,
                 None => return Err(unplaced(error)),
@@ -373,7 +375,7 @@ impl Work<'_> {
             Err(error) => return Err(unplaced(error)),
         };
         self.interrupt.begins(&job_id);
-        // The job has what it needs of them, keys included; a second try needs them again.
+        // The job has copied what it needs from the temporary objects, including credentials. Only a retry needs them again.
         if !plan.is_sampled {
             self.clear_scratch().await;
         }
@@ -386,7 +388,7 @@ impl Work<'_> {
         }
     }
 
-    /// Waits for the job's end, and tells it.
+    /// Waits for the job to end and prints its report.
     async fn finish(&self, job_id: &str, ready: &Ready, out: &mut (dyn Write + Send)) -> Result<()> {
         let job = job::end(self.client, job_id, self.interrupt, self.options.progress).await?;
         if !job::is_committed(&job) {
@@ -402,7 +404,7 @@ impl Work<'_> {
 
     async fn report(&self, job: &v1::Job, ready: &Ready, out: &mut (dyn Write + Send)) {
         let mut job = job.clone();
-        // What a file that was sent holds is part of its name, so the ledger's «changed» is the time of its sending.
+        // An upload's name includes its content hash, so "changed" in the ledger means only that it was uploaded again.
         if !ready.names.is_empty()
             && let Some(changed) = job.skipped.remove("changed")
         {
@@ -431,7 +433,7 @@ impl Work<'_> {
         }
     }
 
-    /// After a job that has not committed: the next load shall look at the files anew.
+    /// Drops the created table after a job that did not commit, so that the next load infers its columns again.
     async fn drop_created(&self, error: Error) -> Error {
         let is_untouched = async {
             let live = v1::ListJobsRequest { only_live: true, ..Default::default() };
@@ -446,7 +448,7 @@ impl Work<'_> {
         };
         match is_untouched.await {
             Ok(true) => {}
-            // Another load has found the table meanwhile, and uses it.
+            // Another load has started to use the table.
             Ok(false) => return error,
             Err(_) => return error.context(format!("table {} was created and has not been dropped", self.load.table)),
         }
@@ -456,7 +458,7 @@ impl Work<'_> {
         }
     }
 
-    /// The job of the user's idempotency key, if there is one.
+    /// Returns the job with the user's idempotency key, if there is one.
     async fn known_job(&self) -> Result<Option<v1::Job>> {
         let Some(key) = &self.load.idempotency_key else { return Ok(None) };
         let Some(job) = job::of_key(self.client, key).await? else { return Ok(None) };
@@ -470,7 +472,8 @@ impl Work<'_> {
         .hint("use a unique key for each load"))
     }
 
-    /// What tells a request from others under the same key: names of stages differ each time.
+    /// A SQL comment that distinguishes different requests with the same key. The statement cannot, because stage names differ
+    /// on every run.
     fn mark(&self) -> String {
         let load = Load { dry_run: false, ..self.load.clone() };
         let digest = hex::encode(&Sha256::digest(format!("{load:?}"))[..8]);
@@ -486,7 +489,7 @@ impl Work<'_> {
         out: &mut (dyn Write + Send),
     ) -> Result<()> {
         let sql = match &plan.new_columns {
-            // There is no table that EXPLAIN could look at.
+            // EXPLAIN needs a table, and there is none yet.
             Some(columns) => {
                 writeln!(out, "{};", self.create_table(columns))?;
                 format!("SELECT name, size FROM list_stage({}) ORDER BY name", files.in_function())
@@ -519,7 +522,7 @@ fn files_of(target: &StageFiles, spelled: Option<String>, stage: &str, shown: St
     }
 }
 
-/// Whether a server that was to read local files has failed since it does not see them.
+/// Whether a load that reads local files in place failed because the server cannot see them.
 fn is_unseen(error: &Error, local: &LocalSources) -> bool {
     let folder = local.target.url.trim_start_matches("fs://");
     let text = error.message_with_context();
@@ -530,13 +533,13 @@ fn is_unseen(error: &Error, local: &LocalSources) -> bool {
     }
 }
 
-/// The files with the names that the user and the ledger have for them.
+/// Lists the files with their display names and their ledger identities.
 fn sending_of(local: &LocalSources) -> Result<Vec<Sending>> {
     let current = std::env::current_dir().unwrap_or_default();
     let name = |path: &Path| path.to_string_lossy().into_owned();
     let sending = |file: LocalFile| {
         let shown = name(file.path.strip_prefix(&current).unwrap_or(&file.path));
-        // One file has one name, whichever links lead to its folder.
+        // A file has one identity, whichever symbolic links lead to its directory.
         let folder = file.path.parent().and_then(|folder| folder.canonicalize().ok());
         let whole = folder.zip(file.path.file_name()).map(|(folder, own)| folder.join(own));
         Sending { known_as: name(whole.as_deref().unwrap_or(&file.path)), file, shown }
@@ -544,7 +547,7 @@ fn sending_of(local: &LocalSources) -> Result<Vec<Sending>> {
     Ok(local.files()?.into_iter().map(sending).collect())
 }
 
-/// Nothing was found: says what the name was taken for.
+/// Builds a not-found error that explains how the argument was interpreted.
 fn nothing_found(files: &Files) -> Error {
     let shown = &files.shown;
     match &files.choice {
@@ -558,7 +561,7 @@ fn nothing_found(files: &Files) -> Error {
     }
 }
 
-/// An error that calls files as the user does.
+/// Replaces upload paths in an error with the names that the user knows.
 fn shown_error(error: Error, ready: &Ready) -> Error {
     if ready.names.is_empty() {
         return error;
@@ -571,7 +574,7 @@ fn shown_error(error: Error, ready: &Ready) -> Error {
     }
 }
 
-/// The batch with its texts changed.
+/// Applies `shown` to every string in the batch.
 fn renamed(batch: &RecordBatch, shown: &dyn Fn(&str) -> String) -> Result<RecordBatch> {
     let columns = batch.columns().iter().map(|column| match column.data_type() {
         DataType::Utf8 => {

@@ -1,18 +1,18 @@
-//! The made-up drives: what happened in each frame, always the same.
+//! Deterministic synthetic test drives and the events in each frame.
 
 pub(super) const FRAMES_PER_SESSION: u64 = 1_000;
 /// Microseconds between two frames.
 const FRAME_MICROS: i64 = 100_000;
 /// 2024-08-16 06:00:00 UTC.
 const FIRST_START: i64 = 1_723_788_000_000_000;
-/// Between the starts of two sessions.
+/// Microseconds between the starts of two sessions.
 const SESSION_EVERY: i64 = 17 * 60 * 1_000_000;
 
 const ROUTES: [&str; 5] = ["Harbour Loop", "Old Town", "Ring Road North", "Airport Express", "Hill Climb"];
 const WEATHERS: [&str; 4] = ["clear", "rain", "fog", "snow"];
 const LABELS: [&str; 5] = ["car", "truck", "cyclist", "pedestrian", "traffic_light"];
 
-/// SplitMix64: a small generator that needs nothing but its seed.
+/// SplitMix64, a small random number generator whose only state is its seed.
 #[derive(Debug, Clone)]
 pub(super) struct Numbers(u64);
 
@@ -75,7 +75,7 @@ pub(super) struct Frame {
     pub(super) frame_index: i32,
     pub(super) captured_micros: i64,
     pub(super) event_type: &'static str,
-    /// Ten-thousandths; absent where the model gave none.
+    /// In ten-thousandths. `None` if the model gave no score.
     pub(super) risk: Option<u32>,
 }
 
@@ -155,7 +155,7 @@ pub(super) fn payload(index: u64) -> Payload {
     }
 }
 
-/// The place of a frame among others that look like it.
+/// A vector that places a frame near similar frames.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Embedding {
     pub(super) frame_id: String,
@@ -169,7 +169,7 @@ pub(super) struct Embedding {
 pub(super) fn embedding(index: u64) -> Embedding {
     let mut numbers = Numbers::new(4, index);
     let seen = frame(index * 4);
-    // Never all zero: distances need a direction.
+    // Never all zeros, because cosine distance needs a direction.
     let embedding = [(); 4].map(|()| (1 + numbers.below(1_000)) as f32 / 1_000.0);
     Embedding {
         frame_id: seen.frame_id,
@@ -180,7 +180,7 @@ pub(super) fn embedding(index: u64) -> Embedding {
     }
 }
 
-/// `2024-08-16 06:00:00.100000`, with the separator and the end that a format wants.
+/// Formats a time like `2024-08-16 06:00:00.100000`, with the given date separator and suffix.
 pub(super) fn time_text(micros: i64, separator: char, end: &str) -> String {
     let (days, of_day) = (micros.div_euclid(86_400_000_000), micros.rem_euclid(86_400_000_000));
     let (year, month, day) = civil(days);
@@ -193,7 +193,7 @@ pub(super) fn time_text(micros: i64, separator: char, end: &str) -> String {
     )
 }
 
-/// The Gregorian date of a day since 1970-01-01 (after Howard Hinnant's account of the calendar).
+/// Converts days since 1970-01-01 to a Gregorian date, using Howard Hinnant's algorithm.
 fn civil(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);

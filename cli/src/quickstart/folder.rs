@@ -1,6 +1,7 @@
-//! The tour's folder: made, recognised by its marker, and emptied for the next tour.
+//! The tour's directory: creates it, recognizes it by its marker file, and empties it for the next tour.
 //!
-//! Only a folder with the marker is ever touched, and only the two subfolders that a tour makes are removed.
+//! Never modifies a directory that has other contents but no marker, and removes only the two subdirectories that a tour
+//! creates.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -13,20 +14,19 @@ const MARKER_TEXT: &str = "Created by 'stevedore quickstart'. Running it again e
 const FILES: &str = "files";
 const INSTANCE: &str = "instance";
 
-/// A folder that is the tour's alone, as long as this is held.
+/// A directory that the tour owns exclusively until this is dropped.
 #[derive(Debug)]
 pub(super) struct TourFolder {
     root: PathBuf,
-    /// Locked, so that two tours do not empty each other's folder.
+    /// Locked, so that one tour cannot empty the directory of another.
     _marker: File,
 }
 
 impl TourFolder {
-    /// Makes the folder, or empties it if a tour made it.
+    /// Creates the directory, or empties it if an earlier tour created it.
     ///
     /// # Errors
-    /// Invalid input where the folder is somebody else's; conflict where another tour runs in it; those of
-    /// the file system.
+    /// Invalid input if the directory has other contents; conflict if another tour is running in it; I/O errors.
     pub(super) fn prepare(data_dir: &Path) -> Result<Self> {
         let named = || format!("directory '{}'", data_dir.display());
         fs::create_dir_all(data_dir).context(named)?;
@@ -49,7 +49,7 @@ impl TourFolder {
                 return Err(Error::conflict(format!("another quickstart is running in '{}'", root.display()))
                     .hint("wait for it to finish, or specify another directory with --data-dir"));
             }
-            // A file system without locks still gets its tour.
+            // The tour still runs on a file system without locks.
             Err(TryLockError::Error(_)) => {}
         }
         for name in [FILES, INSTANCE] {
@@ -68,17 +68,17 @@ impl TourFolder {
         Ok(Self { root, _marker: marker })
     }
 
-    /// The folder, absolute.
+    /// The absolute path of the directory.
     pub(super) fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Where the files to load lie.
+    /// The directory of the sample files.
     pub(super) fn files(&self) -> PathBuf {
         self.root.join(FILES)
     }
 
-    /// Where the instance lives.
+    /// The instance's data directory.
     pub(super) fn instance(&self) -> PathBuf {
         self.root.join(INSTANCE)
     }
@@ -86,7 +86,7 @@ impl TourFolder {
     /// The newest metadata file of a table.
     ///
     /// # Errors
-    /// Not found; those of the file system.
+    /// Not found; I/O errors.
     pub(super) fn newest_metadata(&self, database: &str, table: &str) -> Result<PathBuf> {
         let tables = self.instance().join("warehouse").join(database);
         let mut newest: Option<(String, PathBuf)> = None;
@@ -102,7 +102,7 @@ impl TourFolder {
             for file in listing(&folder.path().join("metadata"))? {
                 let file = file?;
                 let name = file.file_name().to_string_lossy().into_owned();
-                // 00003-<uuid>.metadata.json: the names grow with the versions.
+                // 00003-<uuid>.metadata.json: the names sort by version.
                 if name.ends_with(".metadata.json") && newest.as_ref().is_none_or(|(best, _)| *best < name) {
                     newest = Some((name, file.path()));
                 }

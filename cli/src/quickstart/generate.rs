@@ -1,6 +1,6 @@
-//! The files of the tour, and what must be found in them.
+//! Generates the tour's files and the results expected from them.
 //!
-//! Blocking: it writes files. A file's rows are made batch by batch, so memory stays small.
+//! These functions block on file I/O. Rows are generated in batches to keep memory use low.
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
@@ -23,22 +23,22 @@ use stevedore_types::{Error, Result};
 use super::events::{self, FRAMES_PER_SESSION, Frame, time_text};
 
 const BATCH: u64 = 8_192;
-/// The days that the names of the files tell: those of the two parts, and that of the file that comes later.
+/// The dates in the file names: one for each of the two parts, and one for the file that arrives later.
 const DAYS: [&str; 2] = ["2024_08_16", "2024_08_17"];
 const LATE_DAY: &str = "2024_08_18";
 const CSV_HEADER: &str = "frame_id,session_id,frame_index,captured_at,event_type,risk_score";
-/// The line of the bad row in the file that has one; the header is line 1.
+/// The line of the bad row in the broken file. The header is line 1.
 pub(super) const BAD_LINE: u64 = 5;
 pub(super) const BAD_FILE_ROWS: u64 = 10;
 
-/// How many rows there are of each.
+/// The number of rows of each kind.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sizes {
     pub(super) sessions: u64,
     pub(super) frames: u64,
     pub(super) payloads: u64,
     pub(super) embeddings: u64,
-    /// Rows of the file that comes later.
+    /// Rows in the file that arrives later.
     pub(super) late_frames: u64,
 }
 
@@ -54,7 +54,7 @@ impl Default for Sizes {
     }
 }
 
-/// What queries over the generated rows must answer.
+/// The results that queries over the generated rows must return.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Expected {
     pub(super) sessions: u64,
@@ -68,7 +68,7 @@ pub(super) struct Expected {
     pub(super) risk_sum: u64,
     /// Payloads above 100 km/h whose first detection is a pedestrian.
     pub(super) fast_pedestrians: u64,
-    /// Near misses and hard brakes in the file that comes later.
+    /// Near misses and hard brakes in the file that arrives later.
     pub(super) late_risky: u64,
 }
 
@@ -80,10 +80,10 @@ pub(super) struct Generated {
     pub(super) expected: Expected,
 }
 
-/// Writes all files below `folder`: Parquet in two files each, the frame events as CSV and NDJSON too.
+/// Writes all files under `folder`: two Parquet files per data set, plus the frame events as CSV and NDJSON.
 ///
 /// # Errors
-/// Those of the file system, naming the file.
+/// I/O errors, with the file's path.
 pub(super) fn generate(folder: &Path, sizes: Sizes) -> Result<Generated> {
     let mut generated = Generated { files: 0, bytes: 0, expected: expected(sizes) };
     let mut write = |name: String, fill: &dyn Fn(&Path) -> Result<()>| {
@@ -116,15 +116,15 @@ pub(super) fn generate(folder: &Path, sizes: Sizes) -> Result<Generated> {
     Ok(generated)
 }
 
-/// The file of frame events that comes later, below the folder.
+/// The relative path of the frame events file that arrives later.
 pub(super) fn late_file_name() -> String {
     format!("frame-events/frame_events_{LATE_DAY}.parquet")
 }
 
-/// Writes one more file of frame events, those after the last.
+/// Writes one more file with the next frame events.
 ///
 /// # Errors
-/// Those of the file system, naming the file.
+/// I/O errors, with the file's path.
 pub(super) fn late_file(folder: &Path, expected: &Expected) -> Result<()> {
     let range = expected.frames..expected.frames + expected.late_frames;
     write_file(&folder.join(late_file_name()), &|path| parquet(path, range.clone(), frame_batch))?;
@@ -160,7 +160,7 @@ fn expected(sizes: Sizes) -> Expected {
     }
 }
 
-/// Answers the file's size.
+/// Returns the file's size.
 fn write_file(path: &Path, fill: &dyn Fn(&Path) -> Result<()>) -> Result<u64> {
     let named = || format!("writing '{}'", path.display());
     if let Some(parent) = path.parent() {
@@ -193,7 +193,7 @@ fn times(values: impl Iterator<Item = i64>) -> ArrayRef {
     Arc::new(TimestampMicrosecondArray::from_iter_values(values))
 }
 
-/// Times as text and distances as numbers with a fraction: the load casts them.
+/// Stores times as strings and distances as floats, so that the load has to cast them.
 fn session_batch(rows: Range<u64>) -> Result<RecordBatch> {
     let rows: Vec<_> = rows.map(events::session).collect();
     let setup = |index: usize| if index.is_multiple_of(4) { "stereo" } else { "surround" };

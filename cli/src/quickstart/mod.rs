@@ -1,8 +1,7 @@
-//! The tour: generates files, loads them, explains.
+//! The quickstart tour: generates files, loads them and explains each step.
 //!
-//! Owns: a folder that carries its marker, the files in it, the statements of the tour and what must come
-//! out of them. Everything runs through the same instance and the same client as in a server. A result that
-//! is not the one foretold ends the tour with an error, so that the tour is a smoke test as well.
+//! Owns a marked directory, the files in it, and the tour's statements and expected results. It uses the same instance and
+//! client code as a server. An unexpected result ends the tour with an error, so the tour is also a smoke test.
 
 mod events;
 mod folder;
@@ -24,10 +23,10 @@ use tour::Tour;
 use crate::client::Client;
 use crate::instance::{Instance, InstanceConfig, no_metrics};
 
-/// Takes the tour in a folder. What an earlier tour left there is removed first.
+/// Runs the tour in a directory, after removing what an earlier tour left there.
 ///
 /// # Errors
-/// The folder is not the tour's; a statement failed; a result is not the one foretold.
+/// Fails if the directory does not belong to the tour, a statement fails, or a result is unexpected.
 pub async fn run(data_dir: PathBuf) -> Result<()> {
     let started = Instant::now();
     let folder = blocking(move || TourFolder::prepare(&data_dir)).await?;

@@ -1,4 +1,4 @@
-//! What the tour says at its end: where the tables lie, how other programs reach them, what to try.
+//! The tour's closing text: where the tables are, how other programs can read them, and what to try next.
 
 use std::path::Path;
 
@@ -6,29 +6,29 @@ use stevedore_types::Result;
 
 use super::folder::TourFolder;
 
-/// Bytes for people.
+/// Formats a size in megabytes.
 pub(super) fn size(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / 1e6)
 }
 
-/// A path as a word of a shell.
+/// Quotes a path for a shell, if necessary.
 fn shell_word(path: &Path) -> String {
     let text = path.display().to_string();
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '/' | '.' | '_' | '-');
     if text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// The last page.
+/// Returns the closing text.
 ///
 /// # Errors
-/// A table's metadata file is not where it should be.
+/// Fails if the table's metadata file is missing.
 pub(super) fn farewell(folder: &TourFolder) -> Result<String> {
     let metadata = folder.newest_metadata("default", "frame_events")?;
     let quoted = metadata.display().to_string().replace('\\', "\\\\").replace('"', "\\\"");
     let sql_quoted = metadata.display().to_string().replace('\'', "''");
     let instance = shell_word(&folder.instance());
     let files = shell_word(&folder.files());
-    // The program as it was started: after `cargo run`, it is not on the PATH.
+    // Use the path that the program was started with, because after `cargo run` it is not on the PATH.
     let program = shell_word(std::env::args_os().next().unwrap_or_else(|| "stevedore".into()).as_ref());
     Ok(format!(
         r#"── Where the tables are, and what to do next

@@ -1,4 +1,4 @@
-//! The texts of the tour's statements, as a user would write them.
+//! The tour's SQL statements, written as a user would write them.
 
 use crate::sql_text;
 
@@ -125,7 +125,7 @@ WHERE payload:vehicle.speed_kmh::DOUBLE > 100
 GROUP BY first_seen
 ORDER BY frames DESC";
 
-/// Frames that look like one of them.
+/// Finds the frames most similar to the given one.
 pub(super) fn similar_frames(frame_id: &str) -> String {
     format!(
         "SELECT e.frame_id, f.event_type, cosine_distance(e.embedding, x.embedding) AS distance\nFROM frame_embeddings \
@@ -165,7 +165,7 @@ pub(super) const RESUME_TASK: &str = "ALTER TASK collect_risky_frames RESUME";
 
 pub(super) const EXECUTE_TASK: &str = "EXECUTE TASK collect_risky_frames";
 
-/// Runs that have ended, whatever came of them.
+/// Counts finished runs, whatever their outcome.
 pub(super) const ENDED_RUNS: &str =
     "SELECT count(*) FROM task_history('collect_risky_frames') WHERE completed_time IS NOT NULL";
 
@@ -191,7 +191,7 @@ FROM @drive_data/frame-events-ndjson/
 FILE_FORMAT = (TYPE = NDJSON)
 PATTERN = '.*[.]ndjson'";
 
-/// The three tables hold the same events, whatever they came from.
+/// The three tables hold the same events, whichever format they were loaded from.
 pub(super) const COMPARE: &str = "\
 SELECT 'CSV' AS loaded_from, count(*) AS num_rows, round(sum(risk_score), 4) AS risk, count(risk_score) AS scored
 FROM frame_events_csv

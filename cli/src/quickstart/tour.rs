@@ -1,4 +1,4 @@
-//! The tour itself: each statement printed, run, shown and checked.
+//! The steps of the tour. Each statement is printed and run, and its result is shown and checked.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -14,9 +14,9 @@ use super::statements as sql;
 use crate::client::Client;
 use crate::shell::{self, Options};
 
-/// Rows of a result that are printed.
+/// Maximum number of result rows printed.
 const SHOWN_ROWS: usize = 8;
-/// How long the run of a task may take.
+/// Timeout for a task run.
 const RUN_WITHIN: Duration = Duration::from_secs(60);
 
 /// A tour over a fresh instance.
@@ -29,7 +29,7 @@ pub(super) struct Tour<'a> {
     steps: u32,
 }
 
-/// The rows of a statement, as texts.
+/// The rows of a statement, as strings.
 struct ResultTable {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -69,7 +69,7 @@ impl ResultTable {
     }
 }
 
-/// Fails unless what came is what was foretold.
+/// Fails unless `found` equals `expected`.
 fn check<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> Result<()> {
     if found == expected {
         return Ok(());
@@ -88,10 +88,10 @@ impl<'a> Tour<'a> {
         Self { client, folder, expected, out, options, steps: 0 }
     }
 
-    /// All of it, in order.
+    /// Runs all steps in order.
     ///
     /// # Errors
-    /// The statement that failed, or what was not as foretold.
+    /// Fails at the first failed statement or unexpected result.
     pub(super) async fn run(mut self) -> Result<()> {
         self.stage().await?;
         self.load().await?;
@@ -199,7 +199,7 @@ impl<'a> Tour<'a> {
         check("nearest frames", nearest.rows.len(), 3)?;
         let nearest = nearest.column("frame_id")?.first().copied().unwrap_or_default().to_owned();
         let similar = self.statement(&sql::similar_frames(&nearest)).await?;
-        // Nothing is nearer to a frame than itself.
+        // A frame is its own nearest neighbor.
         check("the most similar frame", similar.column("frame_id")?.first().copied(), Some(nearest.as_str()))
     }
 
@@ -240,7 +240,7 @@ impl<'a> Tour<'a> {
         check("rows left in the stream", risky.sum("left_in_the_stream")?, 0)
     }
 
-    /// Until the task has run once.
+    /// Waits until the task has run once.
     async fn wait_for_a_run(&self) -> Result<()> {
         let started = Instant::now();
         loop {

@@ -1,4 +1,4 @@
-//! What a line of the shell can be apart from SQL: the short commands that people know from other shells.
+//! Shell commands other than SQL, modeled on the meta-commands of other database shells.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use stevedore_sql::script::{Completeness, completeness};
 use super::Format;
 use crate::sql_text;
 
-/// What `help` says.
+/// The output of `help`.
 pub(super) const HELP: &str = "\
 Statements end with ';' and may span lines. Use the arrow keys for history and Tab to complete.
   \\d [table]       list tables, or describe one     \\x        expanded display (one statement: \\G)
@@ -24,34 +24,33 @@ To get started:
   COPY INTO t FROM @stage/path/ FILE_FORMAT = (TYPE = PARQUET);
 ";
 
-/// A line that is no SQL.
+/// A line that is not SQL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Command {
-    /// Tell what there is.
     Help,
-    /// Leave the shell.
+    /// Exit the shell.
     Leave,
-    /// Run the statement that answers it.
+    /// Run the equivalent statement.
     Sql(String),
-    /// Print the statement that creates a table, or those of all tables.
+    /// Print the CREATE TABLE statement of one table, or of all tables.
     Definitions(Option<String>),
-    /// One field a line, or not; `None`: the other way round, as for those that follow.
+    /// Turn expanded display (one field per line) on or off. Here and in the next two variants, `None` toggles.
     Expanded(Option<bool>),
-    /// Whether statements say how long they took.
+    /// Whether to show elapsed time.
     Timing(Option<bool>),
     /// Whether results go to a pager.
     Pager(Option<bool>),
-    /// How many rows are shown; `None`: all.
+    /// The number of rows to show, or `None` for all.
     Rows(Option<usize>),
-    /// How rows are printed.
+    /// Set the output format.
     Format(Format),
     /// Run the statements of a file.
     File(PathBuf),
-    /// Only say this.
+    /// Print this message and do nothing else.
     Refused(String),
 }
 
-/// The command that a line is, if it is one.
+/// Parses a line as a command. Returns `None` if it is SQL.
 pub(super) fn command(line: &str) -> Option<Command> {
     let line = line.trim().trim_end_matches(';').trim_end();
     let (word, argument) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
@@ -88,7 +87,7 @@ pub(super) fn command(line: &str) -> Option<Command> {
     })
 }
 
-/// The statements of a text that ends with `\G` or `\gx`, which show their rows one field a line.
+/// If the input ends with `\G` or `\gx`, which request expanded display, returns the statements before it.
 pub(super) fn expanded(text: &str) -> Option<&str> {
     let text = text.trim_end();
     let sql = text.strip_suffix("\\G").or_else(|| text.strip_suffix("\\gx"))?;
@@ -99,7 +98,7 @@ fn refused(text: &str) -> Command {
     Command::Refused(text.to_owned())
 }
 
-/// `pattern` has `*` for any characters, and may begin with a database and a dot.
+/// In `pattern`, `*` matches any characters. The pattern may start with a database name and a dot.
 fn show_tables(pattern: Option<&str>) -> String {
     let Some(pattern) = pattern else { return "SHOW TABLES".to_owned() };
     let (database, pattern) = match pattern.split_once('.') {

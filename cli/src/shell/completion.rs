@@ -1,8 +1,8 @@
-//! Completes what is being typed: keywords, and names that the server knows.
+//! Tab completion of keywords and of object names from the server.
 //!
-//! What may stand at a place says `stevedore_sql`. Names are asked for when they are wanted, with the SHOW and DESC
-//! of the same session, and kept until the next statement. In a transaction nothing is asked: a statement that
-//! fails there would end it.
+//! `stevedore_sql` determines what can appear at the cursor. Names are fetched on demand with SHOW and DESC in the same
+//! session, and cached until the next statement. Nothing is fetched inside a transaction, because a failed statement would
+//! abort it.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
@@ -21,13 +21,13 @@ use tokio::runtime::Handle;
 use crate::client::Client;
 use crate::sql_text;
 
-/// How long somebody waits for names.
+/// Timeout for fetching names.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The helper of the line editor.
 pub(super) struct Completion {
     catalog: Catalog,
-    /// The lines before the one that is edited.
+    /// The statement's lines before the one being edited.
     before: String,
 }
 
@@ -40,7 +40,7 @@ impl Completion {
         }
     }
 
-    /// A statement begins.
+    /// Resets the state for a new statement.
     pub(super) fn begin(&mut self, in_transaction: bool) {
         self.before.clear();
         self.catalog.is_silent = in_transaction;
@@ -49,13 +49,13 @@ impl Completion {
         }
     }
 
-    /// A line follows this text.
+    /// Records the text that the next line continues.
     pub(super) fn continue_after(&mut self, text: &str) {
         text.clone_into(&mut self.before);
     }
 }
 
-/// The SQL that the arguments of a command stand in.
+/// Returns the SQL prefix that is equivalent to a shell command, and the offset of the command's argument.
 fn spelled_out(line: &str) -> Option<(&'static str, usize)> {
     let (command, _) = line.split_once(' ')?;
     let sql = match command {
@@ -91,7 +91,7 @@ impl Completer for Completion {
     }
 }
 
-/// What goes on with the word that is typed: names first, and keywords in the case that they were begun in.
+/// Returns the completions of the typed word: names first, then keywords in the case that the user typed.
 fn candidates(typed: &str, names: &[String], keywords: &[&str]) -> Vec<Pair> {
     let begins =
         |known: &str| known.get(..typed.len()).is_some_and(|begun| begun.eq_ignore_ascii_case(typed));
@@ -112,10 +112,10 @@ fn candidates(typed: &str, names: &[String], keywords: &[&str]) -> Vec<Pair> {
 struct Catalog {
     client: Client,
     runtime: Handle,
-    /// The answers to statements.
+    /// Cached results, by statement.
     known: RefCell<HashMap<String, Vec<String>>>,
     functions: OnceCell<Vec<String>>,
-    /// Whether the server must not be asked.
+    /// Whether queries to the server are suspended.
     is_silent: bool,
 }
 
@@ -136,7 +136,7 @@ impl Catalog {
                 let mut columns: Vec<String> = tables.iter().flat_map(|table| self.columns(table)).collect();
                 columns.sort_unstable();
                 columns.dedup();
-                // There are hundreds: only those that somebody has begun to write.
+                // There are hundreds of functions, so offer them only once the user has typed a prefix.
                 if *functions && !typed.is_empty() {
                     columns.extend(self.functions().iter().map(|name| format!("{name}(")));
                 }
@@ -179,7 +179,7 @@ impl Catalog {
         self.functions.get_or_init(|| stevedore_worker::query::function_names().unwrap_or_default())
     }
 
-    /// A column of the answer to a statement, as names are written. Without an answer there is nothing to complete.
+    /// Returns one column of a statement's result as SQL names. Returns nothing if the statement fails or times out.
     fn ask(&self, sql: &str, column: &str) -> Vec<String> {
         if let Some(known) = self.known.borrow().get(sql) {
             return known.clone();
@@ -205,7 +205,7 @@ async fn read(client: &Client, sql: &str, column: &str) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// A name as it is written in a statement: in quotes only where it needs them.
+/// Formats a name for SQL, with quotes only if it needs them.
 fn spelled(name: &str) -> String {
     let is_plain = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');

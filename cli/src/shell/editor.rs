@@ -1,8 +1,7 @@
 //! Reads statements from the terminal.
 //!
-//! Lines are edited on a thread of their own, because reading a terminal blocks. A statement may span lines;
-//! the prompt of each says what the lines before it have left open. The history is kept in the user's state
-//! folder, with secrets masked.
+//! The line editor runs on its own thread, because reading a terminal blocks. A statement may span lines, and each continuation
+//! prompt shows any open quote or bracket. The history is stored in the user's state directory, with secrets masked.
 
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -22,7 +21,7 @@ use super::completion::Completion;
 const PROMPT: &str = "stevedore> ";
 const HISTORY_ENTRIES: usize = 2_000;
 
-/// What came from the terminal.
+/// Input from the terminal.
 #[derive(Debug)]
 pub(super) enum Input {
     /// Statements, or a command.
@@ -35,21 +34,21 @@ pub(super) enum Input {
     Failed(String),
 }
 
-/// A question for the next input.
+/// A request for the next input.
 struct Request {
-    /// Whether the session is in a transaction, where completion asks the server nothing.
+    /// Whether the session is in a transaction, where completion must not query the server.
     in_transaction: bool,
     answer: oneshot::Sender<Input>,
 }
 
-/// The thread of the editor: one input for each request, until nobody asks any more.
+/// A handle to the editor thread, which reads one input per request until the handle is dropped.
 pub(super) struct Reader(mpsc::Sender<Request>);
 
 impl Reader {
     /// Starts the thread.
     ///
     /// # Errors
-    /// Internal, if there can be none.
+    /// Internal, if it cannot be spawned.
     pub(super) fn start(completion: Completion) -> Result<Self> {
         let (requests, inbox) = mpsc::channel();
         std::thread::Builder::new()
@@ -59,7 +58,6 @@ impl Reader {
         Ok(Self(requests))
     }
 
-    /// The next input.
     pub(super) async fn next(&self, in_transaction: bool) -> Input {
         let (answer, answered) = oneshot::channel();
         if self.0.send(Request { in_transaction, answer }).is_err() {
@@ -75,7 +73,7 @@ fn is_ready(text: &str) -> bool {
         || completeness(text) != Completeness::Incomplete
 }
 
-/// The prompt of a line that goes on with a statement: as wide as the first, and it shows what is open.
+/// The prompt for a continuation line. It is as wide as the first prompt and shows any open quote or bracket.
 fn continuation(text: &str) -> String {
     let mark = open_mark(text).unwrap_or('-');
     format!("{mark:>width$}> ", width = PROMPT.len() - 2)
@@ -102,7 +100,7 @@ fn edit(requests: &mpsc::Receiver<Request>, completion: Completion) {
     };
     editor.set_helper(Some(completion));
     let _ = rustyline::config::Configurer::set_max_history_size(&mut editor, HISTORY_ENTRIES);
-    // A history that cannot be read or written is done without.
+    // Errors in reading or writing the history are ignored.
     let history =
         history_file().filter(|file| file.parent().is_some_and(|dir| std::fs::create_dir_all(dir).is_ok()));
     if let Some(file) = &history {
@@ -125,7 +123,7 @@ fn edit(requests: &mpsc::Receiver<Request>, completion: Completion) {
     }
 }
 
-/// Reads lines until they can be run.
+/// Reads lines until they form a complete input.
 fn read(editor: &mut Editor<Completion, DefaultHistory>) -> Input {
     let mut text = String::new();
     loop {

@@ -14,7 +14,7 @@ use crate::client::Client;
 /// The exit code of a process that Ctrl-C ended.
 pub(crate) const EXIT_INTERRUPTED: i32 = 130;
 
-/// What a script is doing, as far as Ctrl-C needs to know.
+/// The state of a script that the Ctrl-C handler needs.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ScriptState(Arc<Mutex<State>>);
 
@@ -25,7 +25,7 @@ struct State {
 }
 
 impl ScriptState {
-    /// Notes the job that runs from now on, if any. Fails after Ctrl-C, so that no further statement starts.
+    /// Records the job that is about to run, if any. Fails after Ctrl-C, so that no further statement starts.
     pub(super) fn runs(&self, job_id: Option<&str>) -> Result<()> {
         let mut state = self.0.lock();
         state.job_id = job_id.map(str::to_owned);
@@ -46,7 +46,7 @@ impl ScriptState {
                 print_message(&format!("interrupted: cancelling job {job_id}; press Ctrl-C again to exit immediately"));
                 let mut jobs = client.jobs();
                 tokio::select! {
-                    // If the server takes the request, the script ends the process with the job's outcome.
+                    // If the server accepts the request, the script ends the process with the job's outcome.
                     Err(_) = jobs.cancel_job(v1::CancelJobRequest { job_id }) => {}
                     _ = interrupts.recv() => {}
                 }

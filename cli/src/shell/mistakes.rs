@@ -1,12 +1,12 @@
-//! Where in a text a mistake is: the line with a caret under the place.
+//! Shows where an error is in the SQL: the line, with a caret under the position.
 
 use stevedore_types::Error;
 use stevedore_types::error::Position;
 
-/// Characters of a line that are shown around the place.
+/// Number of characters shown around the position.
 const SHOWN: usize = 100;
 
-/// The line that the error points at, with a caret under its column; nothing if it points nowhere.
+/// Returns the error's line with a caret under its column, or `None` if the error has no position.
 pub(super) fn excerpt(text: &str, error: &Error) -> Option<String> {
     let Position { line, column } = error.position()?;
     let chars: Vec<char> = text.lines().nth(line.checked_sub(1)? as usize)?.chars().collect();
@@ -21,7 +21,7 @@ pub(super) fn excerpt(text: &str, error: &Error) -> Option<String> {
     Some(format!("{margin}{before}{shown}{after}\n{:indent$}^\n", ""))
 }
 
-/// The error of a statement, for the text that it is a part of.
+/// Translates a statement's error to its position in the enclosing script.
 pub(super) fn in_script(error: Error, statement: Position, statements: usize) -> Error {
     let Some(position) = error.position() else {
         return if statements > 1 {

@@ -1,8 +1,7 @@
-//! The client's face: statements in, tables and progress out.
+//! The client's user interface: scripts, the interactive shell, and the display of results, progress and errors.
 //!
-//! Owns: how results, progress and mistakes look, scripts, the interactive prompt. Comes in: SQL text and a
-//! [`crate::client::Client`]. Goes out: text on the writer it is given; progress and the place of a mistake
-//! on standard error. It knows nothing of what statements mean.
+//! Takes SQL text and a [`crate::client::Client`]. Writes results to the given writer, and progress and error positions to
+//! standard error. It does not interpret statements.
 
 mod commands;
 mod completion;
@@ -34,17 +33,16 @@ pub(crate) use summary::{duration, footer};
 /// How statements are run and shown.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// How rows are printed.
     pub format: Format,
-    /// Whether a bar on standard error follows the running job.
+    /// Whether to show a progress bar on standard error.
     pub progress: bool,
     /// Whether tables end with their row count and time.
     pub timing: bool,
-    /// Rows of a table that are printed; the others are only counted. The other formats print all.
+    /// Maximum number of rows printed in table format; the rest are only counted. Other formats print all rows.
     pub max_rows: usize,
-    /// The text of NULL in CSV and TSV, if it is not that of the format.
+    /// Overrides the string for NULL in CSV and TSV.
     pub null: Option<String>,
-    /// The terminal that tables are fitted to, in a shell.
+    /// In the shell, the terminal that tables must fit.
     pub screen: Option<Screen>,
 }
 
@@ -61,7 +59,7 @@ impl Default for Options {
     }
 }
 
-/// A line on standard error. Where it cannot be written nobody reads it, and what was done stands.
+/// Prints a line to standard error. Write errors are ignored, because they must not fail completed work.
 pub(crate) fn print_message(text: &str) {
     let _ = writeln!(std::io::stderr(), "{}", stevedore_types::printable::printable(text, &['\n', '\t']));
 }

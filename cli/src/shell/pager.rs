@@ -1,18 +1,18 @@
-//! The program that results are read in, if the user asks for one.
+//! Sends results to a pager, if the user enables one.
 
 use std::io::{Error, ErrorKind, Write};
 use std::process::{Child, Command, Stdio};
 
 use stevedore_types::Result;
 
-/// The program where PAGER names none.
+/// The pager to use if PAGER is not set.
 const DEFAULT: &str = "less";
-/// How less behaves unless LESS says otherwise: lines are not wrapped, and what fits on the screen stays there.
+/// Options for less if LESS is not set: do not wrap lines, and exit if the output fits on one screen.
 const LESS: &str = "FS";
-/// The exit code of a shell that does not find a program.
+/// The shell's exit code for "command not found".
 const NOT_FOUND: i32 = 127;
 
-/// A pager, which begins with the first row and ends when the user leaves it.
+/// A pager process, which starts at the first write and ends when the user quits it.
 #[derive(Debug)]
 pub(super) struct Pager {
     command: String,
@@ -21,7 +21,7 @@ pub(super) struct Pager {
 }
 
 impl Pager {
-    /// The one that PAGER names.
+    /// Uses the command in PAGER.
     pub(super) fn new() -> Self {
         let command = std::env::var("PAGER").ok().filter(|command| !command.trim().is_empty());
         Self::running(&command.unwrap_or_else(|| DEFAULT.to_owned()))
@@ -51,10 +51,10 @@ impl Pager {
         result
     }
 
-    /// Waits until the user has left it. Says whether that was before the last row.
+    /// Waits for the user to quit the pager. Returns whether they quit before the last row.
     ///
     /// # Errors
-    /// Not found, for a program that does not exist.
+    /// Not found, if the program does not exist.
     pub(super) fn wait(mut self) -> Result<bool> {
         let code = self.leave();
         if code == Some(NOT_FOUND) {
@@ -69,7 +69,7 @@ impl Pager {
 
     fn leave(&mut self) -> Option<i32> {
         let mut child = self.child.take()?;
-        // It reads on until its input ends.
+        // The pager keeps reading until its input is closed.
         drop(child.stdin.take());
         child.wait().ok()?.code()
     }
@@ -87,7 +87,7 @@ impl Write for Pager {
 }
 
 impl Drop for Pager {
-    /// The terminal belongs to the pager until the user leaves it, whatever became of the statement.
+    /// The pager owns the terminal until the user quits it, whatever the statement's outcome.
     fn drop(&mut self) {
         self.leave();
     }

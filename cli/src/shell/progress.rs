@@ -1,7 +1,7 @@
-//! A bar on standard error that follows a job or a query; a clock where nobody knows how far that is.
+//! A progress bar on standard error for a job or query. If progress is unknown, it shows the elapsed time.
 //!
-//! It comes up only for jobs that take a moment, and is gone before their rows are printed. When a job
-//! cannot be followed there is no bar; the statement goes on.
+//! The bar appears only after a short delay and is cleared before the rows are printed. If a job cannot be watched, the
+//! statement continues without a bar.
 
 use std::time::{Duration, Instant};
 
@@ -14,15 +14,15 @@ use crate::client::{Client, Statement};
 
 /// A job that ends sooner shows no bar.
 const TIMEOUT: Duration = Duration::from_millis(300);
-/// How often is asked for a job that does not exist yet, and for a query.
+/// Poll interval for a job that does not exist yet, and for a query's progress.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// A line that is cut at the end of the terminal: one that went on below it could not be taken away.
+/// The message is truncated to the terminal's width, because a wrapped line could not be erased.
 const BAR: &str = "{spinner} [{bar:24}] {percent:>3}% {wide_msg}";
-/// The same without a share: the time so far.
+/// The template for unknown progress, which shows the elapsed time.
 const SPINNER: &str = "{spinner} {elapsed_precise} {wide_msg}";
 
-/// Taken away on drop, so that it never stands beside the result.
+/// Cleared on drop, so that it never appears next to the result.
 struct Bar(ProgressBar);
 
 impl Bar {
@@ -45,7 +45,7 @@ impl Drop for Bar {
     }
 }
 
-/// Shows a job until it ends or this future is dropped.
+/// Shows a job's progress until it ends or this future is dropped.
 pub(crate) async fn follow(client: &Client, job_id: &str) {
     let started = Instant::now();
     tokio::time::sleep(TIMEOUT).await;
@@ -62,12 +62,12 @@ pub(crate) async fn follow(client: &Client, job_id: &str) {
     }
 }
 
-/// Shows a statement that is no job, until this future is dropped.
+/// Shows the progress of a statement that is not a job, until this future is dropped.
 pub(super) async fn follow_query(client: &Client, statement: &Statement, started: Instant) {
     tokio::time::sleep_until((started + TIMEOUT).into()).await;
     let bar = Bar::since(started);
     while let Ok(progress) = client.query_progress(statement).await {
-        // What it does once all is read takes a time that nobody knows.
+        // Once all input is read, the remaining time is unknown.
         let fraction = progress.fraction.filter(|done| *done < 1.0);
         bar.show(fraction, fraction.and_then(|done| time_left(done, started.elapsed())).unwrap_or_default());
         tokio::time::sleep(RETRY).await;
@@ -76,7 +76,7 @@ pub(super) async fn follow_query(client: &Client, statement: &Statement, started
     std::future::pending().await
 }
 
-/// Does some work while a bar is shown.
+/// Runs `work` while `shown` displays its progress.
 pub(super) async fn beside<T>(work: impl Future<Output = T>, shown: impl Future<Output = ()>) -> T {
     tokio::pin!(work);
     tokio::select! {
@@ -85,7 +85,7 @@ pub(super) async fn beside<T>(work: impl Future<Output = T>, shown: impl Future<
     }
 }
 
-/// How long the rest of the input takes at the rate so far, as `system.jobs` has it.
+/// Estimates the time to read the remaining input at the rate so far, as `system.jobs` does.
 fn time_left(done: f64, elapsed: Duration) -> Option<String> {
     let left = seconds_left(done, elapsed).filter(|seconds| *seconds > 0)?;
     Some(format!("{} left", HumanDuration(Duration::from_secs(left))))
@@ -96,10 +96,10 @@ fn style(template: &str) -> ProgressStyle {
     style.progress_chars("=> ")
 }
 
-/// How much of its input a job has read, where that is known.
+/// The fraction of its input that a job has read, if known.
 fn fraction(job: &Job) -> Option<f64> {
     let progress = job.progress?;
-    // Older servers tell the bytes alone.
+    // Older servers report only bytes.
     let of_bytes =
         (progress.bytes_total > 0).then(|| progress.bytes_done as f64 / progress.bytes_total as f64);
     match job.phase() {
@@ -108,7 +108,7 @@ fn fraction(job: &Job) -> Option<f64> {
     }
 }
 
-/// What a job has done so far, in a line.
+/// A one-line summary of a job's progress.
 fn description(job: &Job, elapsed: Duration) -> String {
     let progress = job.progress.unwrap_or_default();
     let mut parts = Vec::new();
@@ -119,7 +119,7 @@ fn description(job: &Job, elapsed: Duration) -> String {
         JobPhase::Claiming => parts.push("finding files".to_owned()),
         JobPhase::Committing => parts.push("committing".to_owned()),
         JobPhase::Purging => parts.push("removing loaded files".to_owned()),
-        // Before the counts, since a narrow terminal cuts the end.
+        // This comes before the counts, because a narrow terminal truncates the end.
         JobPhase::Running if job.waits_for.is_empty() => {
             parts.extend(fraction(job).and_then(|done| time_left(done, elapsed)));
         }

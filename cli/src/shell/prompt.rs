@@ -1,7 +1,7 @@
 //! The interactive shell.
 //!
-//! Comes in: lines of the terminal. Goes out: results that fit it, and what went wrong with a statement. Ctrl-C
-//! cancels what runs and keeps the shell.
+//! Reads lines from the terminal, and prints errors and results that fit its width. Ctrl-C cancels the running statement
+//! without exiting the shell.
 
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -22,13 +22,13 @@ use super::{Options, mistakes, print_message, run};
 use crate::client::{Client, Statement};
 use crate::{sql_text, transfer};
 
-/// Rows that are shown, unless `\rows` says otherwise.
+/// The default row limit, which `\rows` changes.
 const ROWS: usize = 40;
 
-/// Reads statements from the terminal and runs them, until the user leaves.
+/// Reads statements from the terminal and runs them until the user exits.
 ///
 /// # Errors
-/// The terminal cannot be read. What is wrong with statements is printed.
+/// Fails if the terminal cannot be read. Statement errors are printed instead.
 pub async fn prompt(client: &Client, options: &Options) -> Result<()> {
     let reader = Reader::start(Completion::new(client.clone(), tokio::runtime::Handle::current()))?;
     let mut shell = Shell {
@@ -61,11 +61,11 @@ pub async fn prompt(client: &Client, options: &Options) -> Result<()> {
     }
 }
 
-/// What the user has set, and where the session is.
+/// The user's settings and the state of the session.
 struct Shell<'a> {
     client: &'a Client,
     options: Options,
-    /// Rows that are shown; `None`: all.
+    /// Maximum number of rows shown, or `None` for all.
     rows: Option<usize>,
     expanded: bool,
     pager: bool,
@@ -120,7 +120,7 @@ impl Shell<'_> {
         }
     }
 
-    /// Prints the statements that create a table, or all tables of the database.
+    /// Prints the CREATE TABLE statement of one table, or of all tables in the database.
     async fn print_definitions(&self, table: Option<String>) -> Result<()> {
         let first_column = async |sql: &str, column: usize| -> Result<Vec<String>> {
             let mut texts = Vec::new();
@@ -141,7 +141,7 @@ impl Shell<'_> {
         Ok(())
     }
 
-    /// How the next result is shown: the terminal may have changed its size.
+    /// The options for the next result. They are recomputed because the terminal may have been resized.
     fn options(&self) -> Options {
         let width = match std::io::stdout().is_terminal() && !self.pager {
             true => Some(usize::from(Term::stdout().size().1)),
@@ -151,7 +151,7 @@ impl Shell<'_> {
         Options { screen: Some(Screen { width, rows, expanded: self.expanded }), ..self.options.clone() }
     }
 
-    /// Runs what was entered, and says what went wrong.
+    /// Runs the entered statements and prints any error.
     async fn run_text(&mut self, text: &str) -> Result<()> {
         let statements = match split_script_with_positions(text) {
             Ok(statements) => statements,
@@ -191,11 +191,11 @@ impl Shell<'_> {
         }
         let mut pager = Pager::new();
         let ran = self.run_accepted(&statement, started, &options, &mut pager).await;
-        // Who leaves the pager before the last row has seen enough.
+        // Quitting the pager before the last row is not an error.
         if pager.wait()? { Ok(()) } else { ran }
     }
 
-    /// Ctrl-C drops a query, which ends it, and cancels a job, whose own answer then comes.
+    /// On Ctrl-C, a query is dropped, which ends it. A job is cancelled, and its statement then returns the outcome.
     async fn run_accepted(
         &self,
         statement: &Statement,
@@ -213,7 +213,7 @@ impl Shell<'_> {
         let Some(job_id) = statement.job_id.clone() else { return Err(cancelled()) };
         let answer = async {
             match self.client.jobs().cancel_job(v1::CancelJobRequest { job_id: job_id.clone() }).await {
-                // Too late, or cancelled: the statement itself says which.
+                // The statement's result shows whether the cancellation came in time.
                 Ok(_) => running.await,
                 Err(status) => {
                     let error = stevedore_status::error_of_status(&status);
@@ -234,7 +234,7 @@ fn cancelled() -> Error {
     Error::cancelled("the statement was cancelled")
 }
 
-/// Says what went wrong, and where in the text.
+/// Prints an error and its position in `text`.
 fn failed(text: &str, error: &Error) {
     if let Some(excerpt) = mistakes::excerpt(text, error) {
         print_message(excerpt.trim_end_matches('\n'));

@@ -1,4 +1,4 @@
-//! Statements and scripts, run and printed.
+//! Runs statements and scripts, and prints their results.
 
 use std::io::Write;
 use std::time::Instant;
@@ -17,10 +17,7 @@ use super::{Format, Options, mistakes, output, print_message, progress};
 use crate::client::{Client, ResultRows, Statement};
 use crate::transfer;
 
-/// Runs an accepted statement up to its rows; a bar follows it as long as that takes.
-///
-/// # Errors
-/// What came in its way.
+/// Starts an accepted statement and shows a progress bar until its rows are available.
 pub async fn start(client: &Client, statement: &Statement, options: &Options) -> Result<ResultRows> {
     let running = client.run(statement);
     if !options.progress {
@@ -35,16 +32,12 @@ pub async fn start(client: &Client, statement: &Statement, options: &Options) ->
     progress::beside(running, shown).await
 }
 
-/// Whether rows go where no bar is in their way. A pipe may lead to the terminal again.
+/// Whether standard output is a file, where rows cannot collide with the bar. A pipe may lead back to the terminal.
 fn prints_to_file() -> bool {
     std::fs::metadata("/dev/stdout").is_ok_and(|output| output.is_file())
 }
 
-/// Runs a statement and prints what it gives. Where the output is a pipe that nobody reads any more, that is the end
-/// of the rows and no failure.
-///
-/// # Errors
-/// What is wrong with it, or came in its way.
+/// Runs a statement and prints its result. A closed output pipe ends the rows and is not an error.
 pub async fn run_statement(
     client: &Client,
     sql: &str,
@@ -63,7 +56,7 @@ async fn run_watched(
 ) -> Result<()> {
     out.is_closed = false;
     let ran = run_printed(client, sql, options, state, out).await;
-    // Nothing is printed before a statement has done what it does, so only rows are lost.
+    // Nothing is printed before a statement has taken effect, so a closed pipe loses only rows.
     if out.is_closed { Ok(()) } else { ran }
 }
 
@@ -93,7 +86,7 @@ async fn run_printed(
     run_accepted(client, &statement, started, options, out).await
 }
 
-/// Runs an accepted statement and prints what it gives.
+/// Runs an accepted statement and prints its result.
 pub(super) async fn run_accepted(
     client: &Client,
     statement: &Statement,
@@ -107,7 +100,7 @@ pub(super) async fn run_accepted(
     }
     let gives_rows = !rows.schema.fields().is_empty();
     let seen = if options.progress && statement.job_id.is_none() && prints_to_file() {
-        // Rows that are always there would never give the bar a turn.
+        // Without yielding, batches that are always ready would starve the bar.
         let batches = rows.batches.then(|batch| tokio::task::yield_now().map(|()| batch)).boxed();
         let printing = print_rows(ResultRows { batches, schema: rows.schema }, options, out);
         progress::beside(printing, progress::follow_query(client, statement, started)).await?
@@ -132,7 +125,7 @@ pub(super) async fn run_accepted(
     Ok(())
 }
 
-/// Prints rows as the options say.
+/// Prints rows in the chosen format.
 async fn print_rows(rows: ResultRows, options: &Options, out: &mut (dyn Write + Send)) -> Result<Seen> {
     match &options.screen {
         Some(screen) if options.format == Format::Table && !rows.schema.fields().is_empty() => {
@@ -163,16 +156,16 @@ pub(super) async fn run_transfer(
     Ok(())
 }
 
-/// What a job's record tells and its rows do not.
+/// Information from a job's record that is not in its result rows.
 #[derive(Debug, Default)]
 pub(crate) struct JobDetails {
-    /// Files that it left out, for the last line of the answer; empty: none.
+    /// The skipped files, for the result's last line. Empty if there are none.
     pub(crate) skipped: String,
     notes: Vec<String>,
 }
 
 impl JobDetails {
-    /// Each note on a line of standard error.
+    /// Prints each note to standard error.
     pub(crate) fn print_notes(&self) {
         for note in &self.notes {
             print_message(&format!("note: {note}"));
@@ -180,7 +173,7 @@ impl JobDetails {
     }
 }
 
-/// Asks for the record of a statement's job, if it was one. An answer that does not come is no reason to fail.
+/// Fetches the record of a statement's job, if it ran as one. Errors are ignored.
 pub(crate) async fn job_details(client: &Client, job_id: Option<&str>) -> JobDetails {
     let Some(job_id) = job_id else { return JobDetails::default() };
     let request = v1::GetJobRequest { job_id: job_id.to_owned(), idempotency_key: String::new() };
@@ -203,11 +196,10 @@ fn skipped_text(skipped: impl IntoIterator<Item = (String, u64)>) -> String {
     if parts.is_empty() { String::new() } else { format!(" skipped: {}", parts.join(", ")) }
 }
 
-/// Runs statements separated by `;`, up to the first that fails. The place of its mistake is shown on
-/// standard error.
+/// Runs statements separated by `;` and stops at the first failure. The error's position is shown on standard error.
 ///
 /// # Errors
-/// The first failure, with its line in the text.
+/// The first failure, with its line in the script.
 pub async fn run_script(
     client: &Client,
     text: &str,
@@ -217,7 +209,7 @@ pub async fn run_script(
     run_interruptible(client, text, options, &ScriptState::default(), out).await
 }
 
-/// As [`run_script`], and keeps `state` up to date.
+/// Like [`run_script`], but keeps `state` up to date.
 pub(crate) async fn run_interruptible(
     client: &Client,
     text: &str,
@@ -234,7 +226,7 @@ pub(crate) async fn run_interruptible(
     let mut out = Watched::new(out);
     for (place, sql) in statements {
         if let Err(error) = run_watched(client, &sql, options, state, &mut out).await {
-            // The failure counts, not whether somebody reads what came before it.
+            // Report the statement's error, even if the earlier output cannot be flushed.
             let _ = out.flush();
             return Err(shown(text, mistakes::in_script(error, place, count)));
         }

@@ -1,4 +1,4 @@
-//! What stands under the rows of a statement.
+//! The footer below a statement's rows.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use indicatif::HumanCount;
 
 use super::output::screen::Seen;
 
-/// Names of columns that are told; others are counted.
+/// Maximum number of column names listed. The rest are only counted.
 const NAMES: usize = 5;
 
-/// The last line of a table, or all that a statement without rows prints.
+/// The last line of a table, or the only output of a statement without rows.
 pub(crate) fn footer(rows: Option<u64>, elapsed: Duration, timing: bool) -> String {
     let time = duration(elapsed);
     match (rows, timing) {
@@ -22,7 +22,7 @@ pub(crate) fn footer(rows: Option<u64>, elapsed: Duration, timing: bool) -> Stri
     }
 }
 
-/// A time for people.
+/// Formats a duration for display.
 pub(crate) fn duration(elapsed: Duration) -> String {
     if elapsed < Duration::from_secs(10) {
         format!("{} ms", elapsed.as_millis())
@@ -31,7 +31,7 @@ pub(crate) fn duration(elapsed: Duration) -> String {
     }
 }
 
-/// The last line of a result of which the shell may have shown a part.
+/// The last line of a result that the shell may have shown only in part.
 pub(super) fn summary(seen: &Seen, elapsed: Duration, timing: bool) -> String {
     if seen.rows == seen.shown && !seen.more {
         return footer(Some(seen.rows), elapsed, timing);
@@ -42,7 +42,7 @@ pub(super) fn summary(seen: &Seen, elapsed: Duration, timing: bool) -> String {
     format!("({} of {count} rows shown{time}; use \\rows all to show all)", seen.shown)
 }
 
-/// What the width of the terminal has cost, if anything.
+/// Lists the columns that were hidden or truncated to fit the terminal, if any.
 pub(super) fn lost(seen: &Seen) -> Option<String> {
     let parts = [("not shown", &seen.left_out), ("truncated", &seen.cut)];
     let parts: Vec<String> = parts

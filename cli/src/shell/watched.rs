@@ -1,8 +1,8 @@
-//! Where results go, watched for whether somebody still reads them.
+//! Detects when the reader of the output has closed the pipe.
 
 use std::io::{ErrorKind, Write};
 
-/// A writer that notes what became of it.
+/// A writer that records whether it was written to and whether it was closed.
 pub(super) struct Watched<'a> {
     out: &'a mut (dyn Write + Send),
     /// Whether the other end of the pipe was closed.

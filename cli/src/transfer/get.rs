@@ -1,7 +1,7 @@
-//! GET: files of a stage into a local folder.
+//! GET: downloads files from a stage to a local directory.
 //!
-//! A file is fetched under a name of its own beside its place, which tells its version; once it is whole it is
-//! renamed. What an earlier try has fetched of the same version is kept, and the rest is asked for.
+//! Each file is downloaded next to its destination, under a temporary name that identifies its version, and renamed when it is
+//! complete. A partial download of the same version is resumed.
 
 use std::path::{Path, PathBuf};
 
@@ -58,7 +58,7 @@ fn local_folder(url: &str) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// The name of a file in a stage is somebody else's: it never leads out of the folder.
+/// File names in a stage are untrusted, so they must never lead outside the directory.
 fn local_path(folder: &Path, name: &str) -> Result<PathBuf> {
     let bad = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains(['\0', '\\']);
     if name.split('/').any(bad) {
@@ -73,7 +73,7 @@ async fn list(client: &Client, from: &v1::StagePath, pattern: Option<&str>) -> R
         pattern: pattern.unwrap_or_default().to_owned(),
         one_file,
     };
-    // A location that names a file exactly is that file, not whatever begins like it.
+    // A location that exactly matches a file selects only that file, not others with the same prefix.
     if pattern.is_none() && !from.path.is_empty() && !from.path.ends_with('/') {
         let one = client.stages().list_stage_files(ask(true)).await.map_err(|s| error_of_status(&s))?;
         let one: Vec<_> = one.into_inner().try_collect().await.map_err(|s| error_of_status(&s))?;
@@ -88,7 +88,7 @@ async fn list(client: &Client, from: &v1::StagePath, pattern: Option<&str>) -> R
     Ok(files)
 }
 
-/// Where a version of a file is fetched to before it is whole.
+/// The temporary path for downloading this version of a file.
 fn unfinished_path(local: &Path, file: &v1::StageFile) -> PathBuf {
     let mut hash = Sha256::new();
     for text in [&file.etag, &file.version] {
@@ -102,7 +102,7 @@ fn unfinished_path(local: &Path, file: &v1::StageFile) -> PathBuf {
     local.with_file_name(format!(".{name}.{version}.unfinished"))
 }
 
-/// Whether the local file is this very content already.
+/// Whether the local file already has the same content.
 async fn is_here(client: &Client, at: &v1::StagePath, file: &v1::StageFile, local: &Path) -> Result<bool> {
     match tokio::fs::metadata(local).await {
         Ok(here) if here.is_file() && here.len() == file.size => {}
@@ -170,7 +170,7 @@ async fn fetch(
                 Some(Part::End(end)) => break end,
                 None => {}
             },
-            // What has come stays, for the next try.
+            // Keep the bytes received so far for the next attempt.
             Ok(None) => {
                 out.flush().await.map_err(&failed)?;
                 return Err(Error::unavailable("the download is incomplete"));
@@ -188,7 +188,7 @@ async fn fetch(
     }
     out.sync_all().await.map_err(&failed)?;
     drop(out);
-    // The checksum was that of what came just now; what an earlier try has left may be damaged.
+    // The checksum covered only this attempt's bytes. Those from an earlier attempt may be corrupt.
     if offset > 0 && sha256_of(&unfinished, file.size).await? != sha256_there(client, &at).await? {
         tokio::fs::remove_file(&unfinished).await.map_err(&failed)?;
         return Err(Error::bad_data("the partial download from an earlier attempt is corrupt").retryable(true));

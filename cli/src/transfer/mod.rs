@@ -1,12 +1,12 @@
-//! PUT and GET: files between this machine and stages, many at a time.
+//! PUT and GET: concurrent file transfers between this machine and stages.
 //!
-//! Owns: which local files a statement names, what is left to do after an earlier try, how files are sent and
-//! fetched, and the rows that say so. Comes in: a parsed PUT or GET and a [`Client`]. Goes out: files in the
-//! stage or in the local folder, each whole or not there at all, with checksums compared at both ends, and a
-//! row for each. A file that is there already with the same content is not moved again, so a statement that
-//! broke off is simply repeated. Must never: read or write a local file that the statement does not name, keep
-//! more than a few pieces of a file in memory. A file that fails is tried again where that can help; the others
-//! go on, and then the statement fails with the first failure.
+//! Takes a parsed PUT or GET and a [`Client`]. Finds the files, transfers them, and returns one result row for each. Each file
+//! appears at its destination completely or not at all, and checksums are compared at both ends. A file that is already there
+//! with the same content is skipped, so an interrupted statement can simply be repeated.
+//!
+//! Never reads or writes a local file that the statement does not name, and never keeps more than a few chunks of a file in
+//! memory. A failed file is retried if the error is transient. The other files continue, and the statement then fails with the
+//! first error.
 
 mod get;
 mod put;
@@ -29,19 +29,19 @@ use tokio::io::AsyncReadExt;
 use crate::client::Client;
 use crate::local_files::about;
 
-/// Files at a time, where PARALLEL does not say.
+/// Number of concurrent transfers if PARALLEL is not set.
 const DEFAULT_PARALLEL: u32 = 4;
-/// Tries of a file whose transfer breaks off.
+/// Maximum number of attempts per file.
 const ATTEMPTS: u32 = 4;
-/// Bytes read and sent at a time.
+/// Size of the chunks that are read and sent.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// What became of a file.
+/// The outcome of a file's transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
-    /// It was moved.
+    /// The file was transferred.
     Success,
-    /// It was there already, with this content.
+    /// The destination already had the same content.
     Skipped,
 }
 
@@ -54,17 +54,17 @@ impl Outcome {
     }
 }
 
-/// A file that is where it should be.
+/// A file that is now at its destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct TransferredFile {
-    /// The local path, or for GET the path that it now has.
+    /// The local path: the source of a PUT or the destination of a GET.
     file: String,
     outcome: Outcome,
-    /// Bytes in the stage.
+    /// Size in the stage, in bytes.
     size: u64,
 }
 
-/// The statement, if it is PUT or GET. Whatever else is wrong with it is the server's to say.
+/// Returns the parsed statement if it is a PUT or GET. Syntax errors are left for the server to report.
 pub fn of_statement(sql: &str) -> Option<Statement> {
     let word = sql.trim_start().get(..3)?;
     if !word.eq_ignore_ascii_case("put") && !word.eq_ignore_ascii_case("get") {
@@ -75,10 +75,10 @@ pub fn of_statement(sql: &str) -> Option<Statement> {
         .filter(|statement| matches!(statement, Statement::Put(_) | Statement::Get(_)))
 }
 
-/// Runs PUT or GET; `progress` shows a bar on standard error meanwhile.
+/// Runs PUT or GET, with a progress bar on standard error if `progress` is set.
 ///
 /// # Errors
-/// The first failure, once every file was tried; files that were moved stay.
+/// The first failure, after all files were attempted. Files that were transferred remain.
 pub async fn run(client: &Client, statement: &Statement, progress: bool) -> Result<RecordBatch> {
     let bar = Progress::new(progress);
     let moved = match statement {
@@ -107,7 +107,7 @@ fn rows(moved: &[TransferredFile]) -> Result<RecordBatch> {
     )?)
 }
 
-/// The bar, hidden where nobody looks.
+/// The progress bar of a transfer, which may be hidden.
 pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
@@ -125,24 +125,24 @@ impl Progress {
         Self(bar)
     }
 
-    /// How much there is to move.
+    /// Sets the totals to transfer.
     pub(crate) fn expect(&self, files: usize, bytes: u64) {
         self.0.set_length(bytes);
         self.0.set_message(format!("{files} files, {}", HumanBytes(bytes)));
     }
 
-    /// Takes the bar away.
+    /// Clears the bar.
     pub(crate) fn finish(&self) {
         self.0.finish_and_clear();
     }
 
-    /// More was moved.
+    /// Advances the bar.
     pub(crate) fn add(&self, bytes: u64) {
         self.0.inc(bytes);
     }
 }
 
-/// Moves each of the files, some at a time. All are tried, whatever becomes of the others.
+/// Transfers the files concurrently. Every file is attempted, even if others fail.
 async fn each<T, F: Future<Output = Result<TransferredFile>>>(
     files: Vec<T>,
     parallel: Option<u32>,
@@ -158,7 +158,7 @@ async fn each<T, F: Future<Output = Result<TransferredFile>>>(
     })
 }
 
-/// Tries again what broke off for a reason that may pass.
+/// Retries an operation that fails with a transient error.
 pub(crate) async fn retried<T, F: Future<Output = Result<T>>>(once: impl Fn() -> F) -> Result<T> {
     let mut attempt = 1;
     loop {
@@ -172,7 +172,7 @@ pub(crate) async fn retried<T, F: Future<Output = Result<T>>>(once: impl Fn() ->
     }
 }
 
-/// The stage and the path in it that a location names.
+/// Converts a location to a stage and a path in it.
 fn stage_path(location: &LocationRef) -> Result<v1::StagePath> {
     match location {
         LocationRef::Stage { name, path } => Ok(v1::StagePath { stage: name.clone(), path: path.clone() }),

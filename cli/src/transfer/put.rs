@@ -1,4 +1,4 @@
-//! PUT: local files into a stage.
+//! PUT: uploads local files to a stage.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -22,21 +22,21 @@ use crate::client::Client;
 use crate::local_files::{LocalFile, about, find};
 use crate::source::FileSource;
 
-/// Pieces that wait for the network.
+/// Maximum number of chunks queued for the network.
 const WAITING_PIECES: usize = 4;
-/// Extensions of other files that compressing would not make smaller.
+/// Further extensions of files that would not benefit from compression.
 const COMPRESSED_WITHIN: &[&str] = &["lz4", "snappy", "parquet", "orc", "avro", "arrow"];
 
-/// A local file and where it goes.
+/// A local file and its destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Upload {
     pub(crate) local: PathBuf,
-    /// Bytes.
+    /// Size in bytes.
     pub(crate) size: u64,
     pub(crate) to: v1::StagePath,
-    /// Packed on the way.
+    /// Whether to compress the file during the upload.
     pub(crate) gzip: bool,
-    /// What its bytes must come to, if that matters.
+    /// The checksum that the uploaded bytes must have, if any.
     pub(crate) sha256: Option<Vec<u8>>,
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn run(client: &Client, put: &PutFiles, bar: &Progress) -> Resu
     .await
 }
 
-/// The files go into the folder that the location names, under their own names.
+/// Each file keeps its name and goes into the location's directory.
 fn upload_of(local: PathBuf, size: u64, to: &v1::StagePath, auto_compress: bool) -> Upload {
     let name = local.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let extension = Path::new(&name).extension().map(|e| e.to_string_lossy().to_ascii_lowercase());
@@ -73,7 +73,8 @@ fn upload_of(local: PathBuf, size: u64, to: &v1::StagePath, auto_compress: bool)
     Upload { local, size, to: v1::StagePath { stage: to.stage.clone(), path }, gzip, sha256: None }
 }
 
-/// The regular files that a path or glob names, by path. A folder with its slash is the files in it.
+/// Returns the regular files that match a path or glob, sorted by path. A directory with a trailing slash selects the files
+/// directly in it.
 fn local_files(url: &str) -> Result<Vec<LocalFile>> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let mut source = FileSource::parse(&format!("fs://{rest}"), Path::new("/"))?;
@@ -100,7 +101,7 @@ fn local_files(url: &str) -> Result<Vec<LocalFile>> {
     Ok(found)
 }
 
-/// Whether the stage holds this very content already.
+/// Whether the stage already has this file with the same content.
 async fn is_there(client: &Client, upload: &Upload) -> Result<bool> {
     let ask = |with_sha256| v1::DescribeStageFileRequest { file: Some(upload.to.clone()), with_sha256 };
     match client.stages().describe_stage_file(ask(false)).await.map_err(|s| error_of_status(&s)) {
@@ -122,10 +123,7 @@ async fn send(client: &Client, upload: &Upload, bar: &Progress) -> Result<Transf
     Ok(moved(Outcome::Success, upload_file(client, upload, bar).await?.size))
 }
 
-/// Sends a file; it takes the place of one that is there.
-///
-/// # Errors
-/// What the file or the server says.
+/// Uploads a file, replacing any existing one.
 pub(crate) async fn upload_file(client: &Client, upload: &Upload, bar: &Progress) -> Result<v1::StageFile> {
     let (parts, sent) = mpsc::channel(WAITING_PIECES);
     let message = |part| v1::UploadStageFileRequest { part: Some(part) };
@@ -161,7 +159,7 @@ pub(crate) async fn upload_file(client: &Client, upload: &Upload, bar: &Progress
             bar.add(read as u64);
         }
         let sha256 = hash.finalize().to_vec();
-        // Without its end the file does not appear.
+        // The file does not appear in the stage unless the end message is sent.
         if upload.sha256.as_ref().is_some_and(|expected| *expected != sha256) {
             return Err(
                 Error::conflict("the file changed during the upload").hint("load files only after they are completely written")
@@ -174,7 +172,7 @@ pub(crate) async fn upload_file(client: &Client, upload: &Upload, bar: &Progress
     let mut stages = client.stages();
     let uploaded = stages.upload_stage_file(ReceiverStream::new(sent));
     tokio::pin!(uploaded, read);
-    // The server's answer says more than the end of the stream to it.
+    // If the request stream closes early, the server's response has the more informative error.
     let answer = tokio::select! {
         answer = &mut uploaded => answer,
         read = &mut read => match read {

@@ -1,9 +1,9 @@
-//! Columns for keys of a JSON record that differ only in case. A table cannot have two such columns.
+//! Column names for JSON keys that differ only in case, which a table does not allow.
 
 use std::collections::HashSet;
 
-/// Gives names that differ only in case columns of their own, as in a CSV header: `id`, `Id_2`. The spelling that a
-/// column of `table` has keeps its name, else the first one does.
+/// Numbers names that differ only in case, as in a CSV header: `id`, `Id_2`. The spelling that matches a column of `table`
+/// keeps its name; if none does, the first one keeps it.
 pub fn number_case_variants<'a>(names: impl Iterator<Item = &'a mut String>, table: &[&str]) {
     let mut names: Vec<&mut String> = names.collect();
     let mut taken: HashSet<String> = names.iter().map(|name| name.to_lowercase()).collect();
@@ -29,7 +29,7 @@ pub fn number_case_variants<'a>(names: impl Iterator<Item = &'a mut String>, tab
     }
 }
 
-/// `Id` for `Id_2`: the key that [`number_case_variants`] may have given this name.
+/// Returns the key that [`number_case_variants`] may have renamed to `name`: `Id` for `Id_2`.
 pub fn unnumbered(name: &str) -> Option<&str> {
     let (key, number) = name.rsplit_once('_')?;
     (number.starts_with(|digit| matches!(digit, '1'..='9')) && number.parse::<u8>().ok()? >= 2).then_some(key)

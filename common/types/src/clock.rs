@@ -1,5 +1,5 @@
-//! Time as an argument: code that needs the wall clock takes a [`Clock`], so that tests and the
-//! simulation can drive it. `state::apply` never sees one; the leader stamps commands.
+//! An injectable clock. Code that needs wall-clock time takes a [`Clock`], so that tests and the simulation can control it. The
+//! state machine's `apply` never uses one, because the leader timestamps commands.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ pub type UnixMillis = i64;
 
 /// A source of wall-clock time.
 pub trait Clock: fmt::Debug + Send + Sync {
-    /// Now, in milliseconds since the Unix epoch.
+    /// The current time, in milliseconds since the Unix epoch.
     fn now_ms(&self) -> UnixMillis;
 }
 
@@ -24,12 +24,12 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that moves only when told to.
+/// A clock that advances only manually.
 #[derive(Debug, Clone, Default)]
 pub struct ManualClock(Arc<AtomicI64>);
 
 impl ManualClock {
-    /// A clock that stands at `now_ms`.
+    /// Creates a clock set to `now_ms`.
     pub fn at(now_ms: UnixMillis) -> Self {
         Self(Arc::new(AtomicI64::new(now_ms)))
     }

@@ -1,31 +1,31 @@
-//! One error type for everything that crosses a crate border: what kind, about what, where in the
-//! text, what to do, and whether trying again can help.
+//! The error type for everything that crosses a crate boundary. It carries a kind, a subject, a position in the statement, a
+//! hint, and whether a retry can help.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What went wrong, coarse enough to map onto gRPC codes and exit codes.
+/// The category of an error, coarse enough to map to gRPC codes and exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorKind {
-    /// The statement, option, URL or message is wrong; only changing it helps.
+    /// The statement, option, URL or message is invalid and must be changed.
     InvalidInput,
     /// A named object does not exist.
     NotFound,
-    /// A named object exists already.
+    /// A named object already exists.
     AlreadyExists,
-    /// The effect rests on something that has moved (a lost race, another job's claim).
+    /// The operation depends on something that has changed, as with a lost race or another job's claim.
     Conflict,
-    /// Nobody has signed in, or not as they must: no user, a wrong password, a token that has ended.
+    /// Authentication is missing or failed: no user, a wrong password or an expired token.
     Unauthenticated,
-    /// Not allowed: credentials, privileges, roots, egress policy.
+    /// Denied because of credentials, privileges, allowed roots or the egress policy.
     PermissionDenied,
-    /// Understood but not built, or not possible in the table format.
+    /// Recognized but not implemented, or not possible in the table format.
     Unsupported,
-    /// A file's content is bad: a row, a footer, a compressed stream.
+    /// A file has invalid content, such as a bad row, footer or compressed stream.
     BadData,
-    /// The object store answered with a failure.
+    /// The object store returned an error.
     Storage,
     /// A component cannot be reached or is not ready.
     Unavailable,
@@ -33,9 +33,9 @@ pub enum ErrorKind {
     ResourceExhausted,
     /// Cancelled by a client or by shutdown.
     Cancelled,
-    /// The effect may or may not have happened; ask the state before trying again.
+    /// The operation may or may not have taken effect. Check the state before retrying.
     OutcomeUnknown,
-    /// An invariant of ours does not hold.
+    /// An internal invariant was violated.
     Internal,
 }
 
@@ -83,12 +83,12 @@ impl ErrorKind {
     }
 }
 
-/// A place in the text of a statement, both 1-based, counted in characters.
+/// A position in the text of a statement, counted in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// Line, from 1.
+    /// 1-based.
     pub line: u32,
-    /// Column, from 1.
+    /// 1-based.
     pub column: u32,
 }
 
@@ -108,7 +108,7 @@ struct Inner {
     retryable: bool,
 }
 
-/// The error of this project. Texts are lower case, name the object, and hold no secret.
+/// Stevedore's error type. Messages start in lower case, name the object and contain no secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Error(Box<Inner>);
@@ -124,7 +124,7 @@ macro_rules! constructors {
 }
 
 impl Error {
-    /// An error that retrying as it stands does not help, except for the kinds that say otherwise.
+    /// Creates an error. Only [`ErrorKind::Unavailable`] is retryable by default.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         let retryable = matches!(kind, ErrorKind::Unavailable);
         Self(Box::new(Inner {
@@ -139,74 +139,62 @@ impl Error {
     }
 
     constructors! {
-        /// See [`ErrorKind::InvalidInput`].
         invalid => InvalidInput;
-        /// See [`ErrorKind::NotFound`].
         not_found => NotFound;
-        /// See [`ErrorKind::AlreadyExists`].
         already_exists => AlreadyExists;
-        /// See [`ErrorKind::Conflict`].
         conflict => Conflict;
-        /// See [`ErrorKind::Unauthenticated`].
         unauthenticated => Unauthenticated;
-        /// See [`ErrorKind::PermissionDenied`].
         denied => PermissionDenied;
-        /// See [`ErrorKind::BadData`].
         bad_data => BadData;
-        /// See [`ErrorKind::Storage`].
         storage => Storage;
-        /// See [`ErrorKind::Unavailable`]; retryable.
+        /// Retryable by default.
         unavailable => Unavailable;
-        /// See [`ErrorKind::ResourceExhausted`].
         exhausted => ResourceExhausted;
-        /// See [`ErrorKind::Cancelled`].
         cancelled => Cancelled;
-        /// See [`ErrorKind::OutcomeUnknown`].
         outcome_unknown => OutcomeUnknown;
-        /// See [`ErrorKind::Internal`].
         internal => Internal;
     }
 
-    /// «not supported yet: …» for what parses but is not built.
+    /// "not supported yet: …", for a feature that parses but is not implemented.
     pub fn not_supported_yet(what: impl fmt::Display) -> Self {
         Self::new(ErrorKind::Unsupported, format!("not supported yet: {what}"))
     }
 
-    /// «not supported: …» for what will not be built.
+    /// "not supported: …", for a feature that will not be implemented.
     pub fn not_supported(what: impl fmt::Display) -> Self {
         Self::new(ErrorKind::Unsupported, format!("not supported: {what}"))
     }
 
-    /// Says what was being done, outermost last: `loading file 'a.csv'`.
+    /// Adds what was being done, such as `loading file 'a.csv'`. Add the outermost context last.
     #[must_use]
     pub fn context(mut self, what: impl Into<String>) -> Self {
         self.0.context.push(what.into());
         self
     }
 
-    /// Says what the reader can do about it.
+    /// Sets a hint on how to fix the error.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
         self
     }
 
-    /// Points into the text of the statement. The first position set wins.
+    /// Sets the position in the statement, unless one is already set.
     #[must_use]
     pub fn at(mut self, line: u32, column: u32) -> Self {
         self.0.position.get_or_insert(Position { line, column });
         self
     }
 
-    /// Says which name of the statement this is about, for those who know its text but not the error's
-    /// place in it. The first one set wins.
+    /// Sets the name that the error is about, unless one is already set. Callers that have the statement's text can use it to
+    /// find the position.
     #[must_use]
     pub fn about(mut self, name: impl Into<String>) -> Self {
         self.0.subject.get_or_insert_with(|| name.into());
         self
     }
 
-    /// Marks that the same request may succeed later.
+    /// Sets whether the same request may succeed later.
     #[must_use]
     pub fn retryable(mut self, retryable: bool) -> Self {
         self.0.retryable = retryable;
@@ -217,12 +205,12 @@ impl Error {
         self.0.kind
     }
 
-    /// The bare message, without context, place and hint.
+    /// The bare message, without context, position or hint.
     pub fn message(&self) -> &str {
         &self.0.message
     }
 
-    /// The message with its context, without place and hint.
+    /// The message with its context, without position or hint.
     pub fn message_with_context(&self) -> String {
         let mut text = String::new();
         for context in self.0.context.iter().rev() {
@@ -238,7 +226,7 @@ impl Error {
         self.0.hint.as_deref()
     }
 
-    /// The place in the statement, if known.
+    /// The position in the statement, if known.
     pub fn position(&self) -> Option<Position> {
         self.0.position
     }
@@ -253,8 +241,7 @@ impl Error {
         self.0.retryable
     }
 
-    /// Whether nothing but somebody else's change in between was in the way: the same, made anew on what is there now,
-    /// may succeed.
+    /// Whether the only cause was a concurrent change, so that redoing the operation on the current state may succeed.
     pub fn is_lost_race(&self) -> bool {
         self.kind() == ErrorKind::Conflict && self.is_retryable()
     }

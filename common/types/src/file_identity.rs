@@ -1,4 +1,4 @@
-//! Which file, and which version of it: what the ledger keys on and what a read is pinned to.
+//! The identity and version of a file. The ledger is keyed on them, and reads are pinned to them.
 
 use std::fmt;
 
@@ -6,14 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::UnixMillis;
 
-/// The store that a path lives in, so that two endpoints with the same bucket name never collide:
-/// (kind, endpoint or account, bucket), with the revision for a hub and the stage id for an
-/// internal stage folded into the container.
+/// Identifies a store by kind, endpoint or account, and bucket, so that equal bucket names at two endpoints never collide. The
+/// container also includes the revision of a hub repository, or the id of an internal stage.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StoreIdentity {
     /// Storage type: `s3`, `fs`, `https`, `internal`, …
     pub kind: String,
-    /// Endpoint URL or account; empty where the kind has just one.
+    /// Endpoint URL or account. Empty if the kind has only one.
     pub endpoint: String,
     /// Bucket, container, host, or `stage-<id>`.
     pub container: String,
@@ -25,34 +24,33 @@ impl fmt::Display for StoreIdentity {
     }
 }
 
-/// One version of a file, as the listing showed it. Reads are pinned to it.
+/// One version of a file, as a listing reported it. Reads are pinned to it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FileVersion {
-    /// Bytes.
+    /// Size in bytes.
     pub size: u64,
-    /// The store's entity tag, where it has one (quotes removed).
+    /// The store's entity tag without quotes, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etag: Option<String>,
-    /// The store's version id, where it has one.
+    /// The store's version id, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Last modification.
     pub last_modified_ms: UnixMillis,
 }
 
 impl FileVersion {
-    /// Whether the store gave something that changes with the content, so that separate ranged
-    /// reads can be proven to be of one version. Without it a file is read in one go.
+    /// Whether the store returned a value that changes with the content, which proves that separate range reads see the same
+    /// version. Without one, a file is read in a single request.
     pub fn has_validator(&self) -> bool {
         self.etag.is_some() || self.version.is_some()
     }
 
-    /// Whether `other` is the same content as far as the store can tell.
+    /// Whether `other` has the same content, judging by the store's metadata.
     pub fn same_content(&self, other: &Self) -> bool {
         match (&self.version, &other.version, &self.etag, &other.etag) {
             (Some(a), Some(b), _, _) => a == b,
             (_, _, Some(a), Some(b)) => a == b && self.size == other.size,
-            // HTTP dates are whole seconds, listings often finer.
+            // HTTP dates have whole seconds, while listings are often more precise.
             _ => {
                 let seconds = |version: &Self| version.last_modified_ms.div_euclid(1000);
                 self.size == other.size && seconds(self) == seconds(other)
@@ -61,10 +59,10 @@ impl FileVersion {
     }
 }
 
-/// A file as a listing gives it.
+/// A file in a listing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileEntry {
-    /// The path within the store (from the bucket's or root's top), without a leading slash.
+    /// The path from the top of the bucket or root, without a leading slash.
     pub path: String,
     /// The version listed.
     pub version: FileVersion,

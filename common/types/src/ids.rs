@@ -1,7 +1,6 @@
-//! Identifiers as types of their own, so that a job can never be taken for a table.
+//! Identifiers as distinct types, so that one kind of id cannot be passed as another.
 //!
 //! ```compile_fail
-//! use crate::ids::{StageId, TableId};
 //! let table: TableId = StageId(1);
 //! ```
 
@@ -39,32 +38,32 @@ macro_rules! number_ids {
 }
 
 number_ids! {
-    /// A database, never reused.
+    /// Identifies a database. Never reused.
     DatabaseId(u64);
-    /// A table, never reused: a table dropped and created again has another id.
+    /// Identifies a table. Never reused: a table that is dropped and recreated gets a new id.
     TableId(u64);
     ConnectionId(u64);
-    /// A stage, never reused; it names the folder of an internal stage.
+    /// Identifies a stage, and names the directory of an internal stage. Never reused.
     StageId(u64);
     /// A named file format.
     FileFormatId(u64);
     /// A member of the Raft group.
     NodeId(u64);
-    /// The number of a try at a slice, from 1. Handed out by the replicated state only.
+    /// The number of an attempt at a slice, starting at 1. Only the replicated state assigns it.
     Attempt(u32);
-    /// The place of a file task within its job, from 0.
+    /// The 0-based index of a file task within its job.
     FileIndex(u32);
-    /// The place of a slice within its job, from 0.
+    /// The 0-based index of a slice within its job.
     SliceIndex(u32);
-    /// A scheduled task, never reused.
+    /// Identifies a scheduled task. Never reused.
     TaskId(u64);
-    /// A run of a scheduled task: its number, in the order in which runs began.
+    /// The number of a run of a scheduled task. Runs are numbered in the order in which they start.
     TaskRun(u64);
-    /// A stream, never reused: a stream dropped and created again has another id.
+    /// Identifies a stream. Never reused: a stream that is dropped and recreated gets a new id.
     StreamId(u64);
 }
 
-/// An id that is the same whenever it is made of the same: of another id, for something that belongs to it.
+/// Deterministically derives an id for `what`, which belongs to the object with the id `of`.
 pub fn derived_id(of: Uuid, what: &[u8]) -> Uuid {
     let digest = Sha256::new().chain_update(of).chain_update(what).finalize();
     let mut bytes = [0; 16];
@@ -72,14 +71,14 @@ pub fn derived_id(of: Uuid, what: &[u8]) -> Uuid {
     uuid::Builder::from_custom_bytes(bytes).into_uuid()
 }
 
-/// A job: one COPY, INSERT or CREATE TABLE AS from its submission to its end. A UUID (version 7)
-/// that the proposer makes, so that a retried proposal names the same job.
+/// Identifies a job: one COPY, INSERT or CREATE TABLE AS, from submission to completion. The proposer generates this UUID
+/// (version 7), so a retried proposal refers to the same job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct JobId(pub Uuid);
 
 impl JobId {
-    /// A new id, ordered by the time it was made.
+    /// Generates an id. Ids sort by creation time.
     pub fn generate() -> Self {
         Self(Uuid::now_v7())
     }
@@ -100,7 +99,7 @@ impl FromStr for JobId {
     }
 }
 
-/// A multi-statement transaction: a UUID (version 7) that the proposer makes.
+/// Identifies a multi-statement transaction. The proposer generates this UUID (version 7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct TransactionId(pub Uuid);
@@ -111,7 +110,7 @@ impl fmt::Display for TransactionId {
     }
 }
 
-/// A worker as it names itself in its configuration, unique in the cluster.
+/// A worker's configured name, unique in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WorkerId(pub String);
@@ -126,15 +125,13 @@ impl fmt::Display for WorkerId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SliceKey {
     pub job: JobId,
-    /// The slice within it.
     pub slice: SliceIndex,
 }
 
-/// One try at a slice. Reports from any attempt but the current one are refused.
+/// One attempt at a slice. Reports from any attempt but the current one are rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AttemptKey {
     pub slice: SliceKey,
-    /// The try.
     pub attempt: Attempt,
 }
 

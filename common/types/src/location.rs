@@ -1,11 +1,12 @@
-//! Locations: where files are, as URIs, and the only place where paths are joined.
+//! File locations as URIs. This is the only module that joins paths.
 //!
-//! Comes in: what a user wrote (`s3://bucket/dir/`, `fs:///data/`, `https://host/x{1,2}.csv`) and
-//! relative paths (`@stage/…`, FILES). Goes out: a [`Location`] whose path cannot leave the place it
-//! was joined to, the names users see, and the identity of the store for the ledger.
-//! Paths are literal text with `/` between segments: nothing is decoded or normalised, and what a
-//! later layer might decode into a way out (`..`, `%2e%2e`, backslashes, NUL) is refused here.
-//! Does no I/O. Fails with errors that quote the text and say which part is wrong.
+//! Takes URIs from the user (`s3://bucket/dir/`, `fs:///data/`, `https://host/x{1,2}.csv`) and relative paths (`@stage/…`,
+//! FILES). Returns a [`Location`] whose path cannot escape the base that it was joined to, the names that users see, and the
+//! store's identity for the ledger.
+//!
+//! Paths are literal strings with `/` between segments, and are never decoded or normalised. Anything that a later layer might
+//! decode into a path traversal (`..`, `%2e%2e`, backslashes, NUL) is rejected here. Does no I/O. Errors quote the input and
+//! state which part is invalid.
 
 pub mod aliases;
 mod glob;
@@ -29,16 +30,16 @@ use crate::storage_type::{Authority, StorageType};
 
 /// The longest path accepted, in bytes (S3's limit for a key).
 pub const MAX_PATH_BYTES: usize = 1024;
-/// The most names that the globs of one URL may expand to.
+/// Maximum number of names that the globs of one URL may expand to.
 pub const MAX_GLOB_NAMES: usize = 10_000;
 
-/// Where the repositories of `hf://` are, unless a connection says otherwise.
+/// The endpoint for `hf://` repositories, unless a connection overrides it.
 pub const HUB_ENDPOINT: &str = "https://huggingface.co";
 
-/// A folder, a raw prefix or a file in a store.
+/// A directory, a raw prefix or a file in a store.
 ///
-/// The path has no leading slash; a trailing slash makes it a folder, anything else is a raw prefix
-/// (which may happen to be the whole name of one file).
+/// The path has no leading slash. With a trailing slash it is a directory. Otherwise it is a raw prefix, which may also be the
+/// full name of a file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Location {
     storage_type: StorageType,
@@ -56,7 +57,7 @@ impl Location {
     /// Parses a URI as a user writes it.
     ///
     /// # Errors
-    /// Invalid input that quotes the URI; «not supported yet» for schemes that are known but not built.
+    /// Invalid input that quotes the URI; "not supported yet" for known schemes that are not implemented.
     pub fn parse(uri: &str) -> Result<Self> {
         let wrong = |what: &str| Error::invalid(format!("invalid location '{}': {what}", shown(uri)));
         let Some((scheme, rest)) = uri.split_once("://") else {
@@ -120,11 +121,11 @@ impl Location {
         Ok(Self { storage_type, authority, path: path.to_owned() })
     }
 
-    /// Parses the place of a warehouse or another root of ours: [`Location::parse`], and also
-    /// `file:///dir` and a plain absolute path. The answer is always a folder.
+    /// Parses the location of a warehouse or another root that Stevedore writes to. Accepts the same URIs as
+    /// [`Location::parse`], plus `file:///dir` and absolute paths. The result is always a directory.
     ///
     /// # Errors
-    /// As [`Location::parse`]; what cannot be written to, or what readers of tables do not know, is refused.
+    /// As [`Location::parse`]. Also rejects read-only stores and stores that Iceberg readers do not support.
     pub fn parse_root(text: &str) -> Result<Self> {
         let local = text.strip_prefix("file://").unwrap_or(text);
         let mut location =
@@ -144,12 +145,12 @@ impl Location {
         Ok(location)
     }
 
-    /// The root of a store in memory.
+    /// The root of an in-memory store.
     pub fn memory() -> Self {
         Self { storage_type: StorageType::Memory, authority: "test".into(), path: String::new() }
     }
 
-    /// This location as Iceberg metadata and its readers write it: local files are `file:///…`.
+    /// This location as it appears in Iceberg metadata, where local files are `file:///…`.
     pub fn iceberg_uri(&self) -> String {
         match self.storage_type {
             StorageType::Fs => format!("file:///{}", self.path),
@@ -157,7 +158,6 @@ impl Location {
         }
     }
 
-    /// The kind of the store.
     pub fn storage_type(&self) -> StorageType {
         self.storage_type
     }
@@ -172,15 +172,15 @@ impl Location {
         &self.path
     }
 
-    /// Whether this names a folder (the whole store, or a path with a trailing slash).
+    /// Whether this is a directory: the whole store, or a path with a trailing slash.
     pub fn is_folder(&self) -> bool {
         self.path.is_empty() || self.path.ends_with('/')
     }
 
-    /// Checks the rule for the URL of a stage: buckets and local paths name a folder.
+    /// Checks that this is valid as a stage URL: except for HTTP, it must be a directory.
     ///
     /// # Errors
-    /// Invalid input that says to add the slash.
+    /// Invalid input, with a hint to add the slash.
     pub fn require_folder(&self) -> Result<()> {
         if self.storage_type.is_http() || self.is_folder() {
             return Ok(());
@@ -188,18 +188,18 @@ impl Location {
         Err(Error::invalid(format!("the URL '{self}' must refer to a directory")).hint(format!("use '{self}/'")))
     }
 
-    /// The top of the store: `s3://bucket/`, `fs:///`, `https://host/`. Its paths are those of [`Location::path`].
+    /// The root of the store, such as `s3://bucket/`, `fs:///` or `https://host/`. [`Location::path`] is relative to it.
     #[must_use]
     pub fn store_root(&self) -> Self {
         Self { path: String::new(), ..self.clone() }
     }
 
-    /// What follows `@stage/` joined to the stage's location, as a raw prefix: `dir/ab` selects
-    /// everything that begins so, `dir/` a folder, the empty text the stage itself.
+    /// Appends the path after `@stage/` to the stage's location, as a raw prefix. `dir/ab` selects everything with that prefix,
+    /// `dir/` selects a directory, and the empty string selects the whole stage.
     ///
     /// # Errors
-    /// Invalid input for absolute paths, `..`, `.`, empty segments, NUL, control characters,
-    /// backslashes, and what would decode to one of these.
+    /// Invalid input for absolute paths, `..`, `.`, empty segments, NUL, control characters, backslashes, and anything that
+    /// would decode to one of these.
     pub fn join(&self, relative: &str) -> Result<Self> {
         if relative.is_empty() {
             return Ok(self.clone());
@@ -218,10 +218,10 @@ impl Location {
         Ok(Self { path, ..self.clone() })
     }
 
-    /// One file below this location (FILES): as [`Location::join`], and it must name something.
+    /// Like [`Location::join`], but the path must name one file, as in FILES.
     ///
     /// # Errors
-    /// As [`Location::join`]; also for an empty name and one with a trailing slash.
+    /// As [`Location::join`]; also for an empty name or a trailing slash.
     pub fn join_file(&self, relative: &str) -> Result<Self> {
         if relative.is_empty() || relative.ends_with('/') {
             return Err(Error::invalid(format!("'{}' is not a file name", shown(relative))));
@@ -229,10 +229,10 @@ impl Location {
         self.join(relative)
     }
 
-    /// The folder of an internal stage below the root of the cluster's own storage.
+    /// The directory of an internal stage under the root of the cluster's own storage.
     ///
     /// # Errors
-    /// Invalid input if `stage` (an id) is not one plain segment.
+    /// Fails if `stage` (an id) is not one plain segment.
     pub fn internal_stage(&self, stage: &str) -> Result<Self> {
         if stage.contains('/') {
             return Err(Error::internal(format!("'{}' is not a valid stage id", shown(stage))));
@@ -240,7 +240,7 @@ impl Location {
         self.join(&format!("stages/{stage}/"))
     }
 
-    /// The folder that names are relative to: the path up to its last slash (before any glob).
+    /// The directory that names are relative to: the path up to its last slash before any glob.
     pub fn folder_path(&self) -> &str {
         let plain = if self.storage_type.is_http() {
             let end = self.path.find(['{', '[', '?']).unwrap_or(self.path.len());
@@ -251,20 +251,19 @@ impl Location {
         &plain[..plain.rfind('/').map_or(0, |slash| slash + 1)]
     }
 
-    /// The name that users see for the file at `path` (from the top of the store): relative to this
-    /// location's folder, without the query of a URL. A path that lies elsewhere is shown whole.
+    /// The name that users see for the file at `path`, which starts at the root of the store. The name is relative to this
+    /// location's directory and has no URL query. A path outside the directory is returned in full.
     pub fn relative_name<'a>(&self, path: &'a str) -> &'a str {
         let name = path.strip_prefix(self.folder_path()).unwrap_or(path);
         if self.storage_type.is_http() { name.split('?').next().unwrap_or(name) } else { name }
     }
 
-    /// Whether the path holds globs that [`Location::expand`] would expand.
+    /// Whether the path contains globs that [`Location::expand`] would expand.
     pub fn has_globs(&self) -> bool {
         self.storage_type.is_http() && glob::is_pattern(&self.path)
     }
 
-    /// The explicit paths that an HTTP URL with `{a,b}` and `[1-3]` stands for, in order; the path
-    /// itself for everything else.
+    /// Expands `{a,b}` and `[1-3]` in an HTTP URL to explicit paths, in order. Any other location returns its own path.
     ///
     /// # Errors
     /// Invalid input for malformed globs; resource exhausted beyond [`MAX_GLOB_NAMES`] names.
@@ -286,15 +285,15 @@ impl Location {
         Ok(paths)
     }
 
-    /// The identity of the store for the ledger, from what the connection says of where it is: two endpoints
-    /// with the same bucket never collide, and neither do two revisions of a repository. Credentials do not
-    /// matter, and neither does the gateway to IPFS, where a name is what it holds.
+    /// The store's identity for the ledger, derived from the connection's parameters. Equal bucket names at two endpoints never
+    /// collide, nor do two revisions of a repository. Credentials are ignored, and so is the IPFS gateway, because IPFS is
+    /// content-addressed.
     pub fn identity(&self, params: &BTreeMap<String, String>) -> StoreIdentity {
         let value = |key: &str| params.get(key).map(String::as_str).filter(|value| !value.is_empty());
         let endpoint = value("endpoint_url").map(normal_endpoint);
         let (endpoint, container) = match self.storage_type {
             StorageType::S3 | StorageType::Cos => (endpoint.unwrap_or_default(), self.authority.clone()),
-            // The network within and the one without lead to the same buckets, and so does the endpoint of the bucket's own.
+            // The internal, public and bucket-specific endpoints all lead to the same buckets.
             StorageType::Oss => {
                 let endpoint = endpoint.unwrap_or_default().replacen("-internal.", ".", 1);
                 let endpoint = endpoint.replacen(&format!("://{}.", self.authority), "://", 1);
@@ -330,8 +329,8 @@ pub fn internal_identity(stage: impl fmt::Display) -> StoreIdentity {
     StoreIdentity { kind: "internal".into(), endpoint: String::new(), container: format!("stage-{stage}") }
 }
 
-/// An endpoint in one spelling: scheme and host in lower case, default port and trailing slash
-/// dropped, `https://` where no scheme is given, AWS's own endpoints as the empty text.
+/// Normalises an endpoint: lower-cases the scheme and host, drops the default port and trailing slash, and adds `https://` if
+/// there is no scheme. AWS's own endpoints become the empty string.
 pub fn normal_endpoint(endpoint: &str) -> String {
     let endpoint = endpoint.trim();
     let text = if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") };
@@ -346,14 +345,14 @@ pub fn normal_endpoint(endpoint: &str) -> String {
     url.as_str().trim_end_matches('/').to_owned()
 }
 
-/// Whether a request can name the file at a path that a listing gave. Stores hold others: `/a`, `a/../b`.
+/// Whether a path from a listing can be used in a request. Stores can also contain paths that cannot, such as `/a` or `a/../b`.
 pub fn can_be_named(storage_type: StorageType, path: &str) -> bool {
     check_store_path(storage_type, path).is_ok()
         && !(storage_type.traits().has_keys && path.contains(char::is_control))
 }
 
-/// Checks a path that a listing or a task gave, before it reaches a store: no way out, and where files lie in folders
-/// nothing empty.
+/// Checks a path from a listing or a task before it reaches a store. Rejects path traversal and, in stores with real
+/// directories, empty segments.
 ///
 /// # Errors
 /// Invalid input that quotes the path.
@@ -377,7 +376,7 @@ pub fn check_store_path(storage_type: StorageType, path: &str) -> Result<()> {
     Ok(())
 }
 
-/// The rule for paths that users write. A trailing slash is fine; everything else must be plain.
+/// Validates a path that a user wrote. A trailing slash is allowed, and every segment must be a plain name.
 fn check_path(storage_type: StorageType, path: &str) -> Result<()> {
     if path.len() > MAX_PATH_BYTES * if storage_type.is_http() { 4 } else { 1 } {
         return Err(Error::invalid(format!("it is longer than {MAX_PATH_BYTES} bytes")));
@@ -385,7 +384,7 @@ fn check_path(storage_type: StorageType, path: &str) -> Result<()> {
     if path.chars().any(char::is_control) {
         return Err(Error::invalid("control characters are not allowed"));
     }
-    // The query of a URL is opaque: it names no segment of the path.
+    // The query of a URL is opaque and not part of the path.
     let path = if storage_type.is_http() { path.split('?').next().unwrap_or(path) } else { path };
     if path.contains('\\') {
         return Err(Error::invalid("backslashes are not allowed").hint("separate directories with '/'"));
@@ -397,7 +396,7 @@ fn check_path(storage_type: StorageType, path: &str) -> Result<()> {
     if !storage_type.traits().has_keys && body.split('/').skip(1).any(str::is_empty) {
         return Err(Error::invalid("empty segments ('//') are not allowed"));
     }
-    // Decoded as often as a careless layer below might: `%252e%252e` is no way out either.
+    // Decode repeatedly, as a careless lower layer might, so that `%252e%252e` is rejected too.
     let mut text = path.to_owned();
     for _ in 0..4 {
         if text.split(['/', '\\']).any(|segment| matches!(segment, "." | "..")) {
@@ -432,7 +431,7 @@ fn percent_decoded(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// `host[:port]` in the one spelling that the URL standard gives it (so that `0x7f.1` is `127.0.0.1`).
+/// Returns `host[:port]` in the canonical form of the URL standard, so that `0x7f.1` becomes `127.0.0.1`.
 fn normal_authority(storage_type: StorageType, authority: &str) -> Option<String> {
     if authority.is_empty() || authority.contains(['@', '\\', '?', '#', ' ']) {
         return None;
@@ -450,14 +449,14 @@ fn normal_authority(storage_type: StorageType, authority: &str) -> Option<String
     }
 }
 
-/// A piece of a user's text for a message: cut, without control characters, and without the query of
-/// a URL, which may be a signature.
+/// Prepares user input for a message: truncates it, escapes control characters, and removes any URL query, which may contain a
+/// signature.
 fn shown(text: &str) -> String {
     let mut out: String = text.split('?').next().unwrap_or(text).chars().take(200).collect::<String>();
     if out.chars().any(char::is_control) {
         out = out.escape_default().to_string();
     }
-    // `https://user:password@host/`: never repeat the password.
+    // Never echo the password in `https://user:password@host/`.
     match (out.find("://"), out.find('@')) {
         (Some(scheme), Some(at)) if at > scheme => format!("{}***{}", &out[..scheme + 3], &out[at..]),
         _ => out,

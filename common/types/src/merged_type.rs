@@ -1,5 +1,4 @@
-//! One type for the values of several: how columns of files merge, in inference and in schema evolution, and
-//! which types hold every value of another one.
+//! Type merging for schema inference and schema evolution, and which types can hold every value of another type.
 
 use crate::sql_type::SqlType;
 
@@ -8,7 +7,7 @@ pub const MAX_DIGITS: u8 = 38;
 /// Every decimal of this precision survives a round trip through DOUBLE.
 const DOUBLE_DIGITS: u8 = 15;
 
-/// The type that holds the values of two types; `None` is a column without values.
+/// Returns a type that holds the values of both types. `None` represents a column without values.
 pub fn merged(a: Option<SqlType>, b: Option<SqlType>) -> Option<SqlType> {
     let (a, b) = match (a, b) {
         (a, None) => return a,
@@ -31,7 +30,7 @@ pub fn merged(a: Option<SqlType>, b: Option<SqlType>) -> Option<SqlType> {
     })
 }
 
-/// Whether every value of one type is a value of another, so that reading it as that one changes nothing.
+/// Whether every value of `from` can be read as `to` without loss.
 pub fn reads_exactly(from: &SqlType, to: &SqlType) -> bool {
     use SqlType::{
         Array, Date, Decimal, Float32, Float64, Map, String, Timestamp, TimestampTz, Tuple, Variant,
@@ -73,7 +72,7 @@ pub fn reads_exactly(from: &SqlType, to: &SqlType) -> bool {
     }
 }
 
-/// Bits of an integer, and whether it may be negative.
+/// The bit width of an integer type, and whether it is signed.
 fn integer_bits(ty: &SqlType) -> Option<(u8, bool)> {
     Some(match ty {
         SqlType::Int8 => (8, true),
@@ -88,7 +87,7 @@ fn integer_bits(ty: &SqlType) -> Option<(u8, bool)> {
     })
 }
 
-/// Digits before and behind the point, of integers and decimals.
+/// The number of digits before and after the decimal point, for integer and decimal types.
 fn digits(ty: &SqlType) -> Option<(u8, u8)> {
     Some(match ty {
         SqlType::Int8 | SqlType::UInt8 => (3, 0),
@@ -101,7 +100,7 @@ fn digits(ty: &SqlType) -> Option<(u8, u8)> {
     })
 }
 
-/// Two unlike numbers.
+/// Merges two different numeric types.
 fn number(a: &SqlType, b: &SqlType) -> SqlType {
     let (Some((before, behind)), Some((before_b, behind_b))) = (digits(a), digits(b)) else {
         let is_wide =
@@ -111,7 +110,7 @@ fn number(a: &SqlType, b: &SqlType) -> SqlType {
     let (before, behind) = (before.max(before_b), behind.max(behind_b));
     let is_decimal = matches!(a, SqlType::Decimal(..)) || matches!(b, SqlType::Decimal(..));
     match before + behind {
-        // Unlike integers.
+        // Two different integer types.
         _ if !is_decimal && before < 20 => SqlType::Int64,
         precision if precision <= MAX_DIGITS => SqlType::Decimal(precision, behind),
         _ => SqlType::String,

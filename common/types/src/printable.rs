@@ -1,8 +1,8 @@
-//! Users' text on its way to a terminal or a log.
+//! Escapes user input for a terminal or a log.
 
 use std::borrow::Cow;
 
-/// The text with control characters as escapes, except those in `kept`, so that it cannot command a terminal or forge a line.
+/// Escapes control characters, except those in `kept`, so that the string cannot control a terminal or forge a log line.
 pub fn printable<'t>(text: &'t str, kept: &[char]) -> Cow<'t, str> {
     let is_harmless = |c: char| !c.is_control() || kept.contains(&c);
     if text.chars().all(is_harmless) {

@@ -1,11 +1,10 @@
-//! Privileges: what somebody may do to an object. The same names stand in statements, in the replicated state and in
-//! messages.
+//! Privileges: the operations that a user may perform on an object. Statements, the replicated state and messages use the same
+//! names.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What somebody may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Privilege {
@@ -40,16 +39,16 @@ pub enum Privilege {
     DropUser,
     CreateRole,
     DropRole,
-    /// Give privileges and roles to others.
+    /// Grant privileges and roles to others.
     Grant,
-    /// Look after the cluster: see and end the work of others, optimise tables.
+    /// Administer the cluster: view and cancel other users' work, and optimise tables.
     Super,
-    /// Own an object: all of these, and to give them away. It is never granted beside others: an object has one owner.
+    /// Own an object: hold all privileges on it and grant them. It is never granted together with other privileges, and an
+    /// object has one owner.
     Ownership,
 }
 
 impl Privilege {
-    /// All of them.
     pub const ALL: [Self; 22] = [
         Self::Select,
         Self::Insert,
@@ -75,7 +74,7 @@ impl Privilege {
         Self::Ownership,
     ];
 
-    /// As it stands in statements.
+    /// The name as written in statements.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Select => "SELECT",

@@ -20,7 +20,7 @@ impl RowAction {
     }
 }
 
-/// As an SQL literal.
+/// Formats the action as a SQL literal.
 impl fmt::Display for RowAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", *self as u8)

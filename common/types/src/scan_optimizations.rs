@@ -1,9 +1,9 @@
-//! The session setting that turns off pruning, pushdown, dynamic filters, answers from statistics and the copying of Parquet columns.
+//! The session setting that turns off pruning, pushdown, dynamic filters, results from statistics and the copying of Parquet
+//! columns.
 
-/// Its name.
 pub const SETTING: &str = "enable_scan_optimizations";
 
-/// Its values, in any case.
+/// The allowed values, which are case-insensitive.
 pub const VALUES: [&str; 4] = ["1", "0", "true", "false"];
 
 /// Whether a session with this value of the setting uses the optimizations. They are on by default.

@@ -1,8 +1,7 @@
-//! A table's columns as SQL sees them, and how they are read from and written into Iceberg metadata.
+//! A table's columns as SQL sees them, and their mapping to Iceberg metadata.
 //!
-//! Iceberg holds names, field ids, storage types and nullability; table properties
-//! (`stevedore.field.<id>.type`, `.default`) hold the exact SQL type and the default, so that nothing
-//! is lost between restarts or to other engines.
+//! Iceberg stores names, field ids, storage types and nullability. Table properties (`stevedore.field.<id>.type`, `.default`)
+//! store the exact SQL type and the default, so that nothing is lost across restarts or when other engines write the table.
 
 #[cfg(feature = "iceberg")]
 mod iceberg;
@@ -17,13 +16,13 @@ pub use self::iceberg::{new_iceberg_field, widened_field};
 use crate::error::{Error, Result};
 use crate::sql_type::SqlType;
 
-/// The key of an Arrow field's Iceberg (and Parquet) field id.
+/// The Arrow metadata key for a field's Iceberg (and Parquet) field id.
 pub const FIELD_ID: &str = "PARQUET:field_id";
 
 /// The columns that a stream has after those of its table: the action, whether it is half of an update, and the row id.
 pub const CHANGE_COLUMNS: [&str; 3] = ["change$action", "change$is_update", "change$row_id"];
 
-/// The most columns of a new table or a query.
+/// Maximum number of columns in a new table or a query.
 pub const MAX_COLUMNS: usize = 32_768;
 
 /// # Errors
@@ -54,18 +53,16 @@ pub struct Column {
     pub comment: Option<String>,
 }
 
-/// What ALTER TABLE MODIFY COLUMN says of a column; `None` stays as it is.
+/// The changes that ALTER TABLE MODIFY COLUMN makes to a column. `None` leaves a property unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnChange {
-    /// The column, in any case.
+    /// The column's name, which is case-insensitive.
     pub name: String,
-    /// Another SQL type.
     pub ty: Option<SqlType>,
     /// NULL or NOT NULL.
     pub nullable: Option<bool>,
-    /// SQL text of another default.
+    /// SQL text of the new default.
     pub default: Option<String>,
-    /// Another comment.
     pub comment: Option<String>,
 }
 
@@ -92,7 +89,7 @@ pub fn inferred_type_property(field_id: i32) -> String {
 }
 
 impl TableSchema {
-    /// The column of a name: exact first, then in any case.
+    /// Finds a column by name. An exact match takes precedence over a case-insensitive one.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns
             .iter()
@@ -100,8 +97,8 @@ impl TableSchema {
             .or_else(|| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
     }
 
-    /// The Arrow schema of results and of the batches that writers accept: natural types, field ids
-    /// in the metadata of the top-level fields.
+    /// The Arrow schema of results and of the batches that writers accept. It uses the natural Arrow types and has field ids in
+    /// the metadata of top-level fields.
     pub fn to_arrow(&self) -> SchemaRef {
         let fields: Vec<Field> = self
             .columns
@@ -117,8 +114,8 @@ impl TableSchema {
     }
 }
 
-/// Whether values of a type, as data files store them, are values of another type as they stand: what
-/// Iceberg's rules for evolution allow, and types of ours that are stored alike.
+/// Whether stored values of `from` are valid values of `to` without a rewrite. This covers Iceberg's type promotions and SQL
+/// types that share a storage type.
 pub fn widens_to(from: &SqlType, to: &SqlType) -> bool {
     use SqlType::{Decimal, Float32, Float64, Int8, Int16, Int32, Int64, UInt8, UInt16, UInt32};
     match (from, to) {

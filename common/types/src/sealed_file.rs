@@ -1,8 +1,8 @@
-//! Files that only who has the cluster's key can read, written and read piece by piece.
+//! Files that are encrypted with the cluster's sealing key, written and read in chunks.
 //!
-//! A file begins with a header in the clear, which is the caller's. A salt follows, then pieces, each with its length,
-//! sealed by the STREAM construction over ChaCha20-Poly1305: pieces that are changed, moved or missing are found, and so
-//! is a header of another file.
+//! A file starts with a plaintext header that the caller defines, followed by a salt and length-prefixed chunks. The chunks are
+//! encrypted with the STREAM construction over ChaCha20-Poly1305, which detects modified, reordered or missing chunks, and a
+//! header from another file.
 
 use std::io::{self, Read, Write};
 
@@ -13,19 +13,19 @@ use rand::RngCore;
 
 use crate::secret::SealingKey;
 
-/// Bytes of a piece before it is sealed.
+/// Plaintext size of a chunk, in bytes.
 const PIECE: usize = 1 << 20;
-/// What sealing adds to a piece.
+/// Size of the authentication tag that encryption adds to each chunk.
 const TAG: usize = 16;
 const SALT: usize = 16;
-/// Each file has a key of its own, so its nonces may begin with the same bytes.
+/// Each file has its own key, so all files can use the same nonce prefix.
 const NONCE: [u8; 7] = [0; 7];
 
 fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the encrypted file is corrupt or truncated, or was encrypted with a different key")
 }
 
-/// Seals what is written to it. Only [`SealedWriter::finish`] makes the file whole.
+/// Encrypts what is written to it. The file is incomplete until [`SealedWriter::finish`] is called.
 pub struct SealedWriter<'a, W: Write> {
     out: W,
     header: &'a [u8],
@@ -34,10 +34,7 @@ pub struct SealedWriter<'a, W: Write> {
 }
 
 impl<'a, W: Write> SealedWriter<'a, W> {
-    /// Begins a file with its header.
-    ///
-    /// # Errors
-    /// Those of `out`.
+    /// Starts a file by writing its header and salt.
     pub fn new(key: &SealingKey, header: &'a [u8], mut out: W) -> io::Result<Self> {
         let mut salt = [0; SALT];
         rand::rng().fill_bytes(&mut salt);
@@ -53,10 +50,7 @@ impl<'a, W: Write> SealedWriter<'a, W> {
         out.write_all(&sealed)
     }
 
-    /// Writes the last piece; answers what it wrote to.
-    ///
-    /// # Errors
-    /// Those of `out`.
+    /// Writes the last chunk and returns the underlying writer.
     pub fn finish(mut self) -> io::Result<W> {
         let payload = Payload { msg: &self.piece, aad: self.header };
         let sealed = self.cipher.encrypt_last(payload).map_err(|_| io::Error::other("encryption failed"))?;
@@ -68,7 +62,7 @@ impl<'a, W: Write> SealedWriter<'a, W> {
 
 impl<W: Write> Write for SealedWriter<'_, W> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        // A full piece waits for more: the last one is sealed in another way.
+        // A full chunk is held until more data arrives, because the last chunk is encrypted differently.
         if self.piece.len() == PIECE {
             let payload = Payload { msg: &self.piece, aad: self.header };
             let sealed = self.cipher.encrypt_next(payload).map_err(|_| io::Error::other("encryption failed"))?;
@@ -85,22 +79,22 @@ impl<W: Write> Write for SealedWriter<'_, W> {
     }
 }
 
-/// Reads what [`SealedWriter`] wrote, from behind the header.
+/// Decrypts what [`SealedWriter`] wrote after the header.
 pub struct SealedReader<'a, R: Read> {
     input: R,
     header: &'a [u8],
     cipher: Option<DecryptorBE32<ChaCha20Poly1305>>,
-    /// The length of the piece that comes next.
+    /// The length of the next chunk.
     next: usize,
     piece: Vec<u8>,
     read: usize,
 }
 
 impl<'a, R: Read> SealedReader<'a, R> {
-    /// `input` stands behind the header.
+    /// `input` must be positioned just after the header.
     ///
     /// # Errors
-    /// Invalid data; those of `input`.
+    /// Invalid data; I/O errors from `input`.
     pub fn new(key: &SealingKey, header: &'a [u8], mut input: R) -> io::Result<Self> {
         let mut salt = [0; SALT];
         input.read_exact(&mut salt).map_err(|_| damaged())?;
@@ -110,7 +104,7 @@ impl<'a, R: Read> SealedReader<'a, R> {
     }
 }
 
-/// The length of the next piece; none behind the last.
+/// Reads the length of the next chunk. Returns `None` after the last chunk.
 fn next_length(input: &mut impl Read) -> io::Result<Option<usize>> {
     let mut bytes = Vec::with_capacity(4);
     input.take(4).read_to_end(&mut bytes)?;
@@ -184,7 +178,7 @@ mod tests {
             *changed.last_mut().unwrap() ^= 1;
             assert!(opened(&key, b"head\n", &changed).is_err());
         }
-        // A file that ends with a whole piece which is not the last.
+        // A file that is truncated exactly at a chunk boundary.
         let file = sealed(&key, &vec![7; PIECE + 1]);
         assert!(opened(&key, b"head\n", &file[..5 + SALT + 4 + PIECE + TAG]).is_err());
     }

@@ -1,9 +1,7 @@
-//! Secrets: values that cannot be printed by accident, and their sealing before they are
-//! replicated or stored.
+//! Secrets: values that cannot be printed by accident and are encrypted before they are replicated or stored.
 //!
-//! Sealing is ChaCha20-Poly1305 (RFC 8439) with a random nonce, the key's id stored beside the
-//! ciphertext and the owner's name bound in as associated data, so that a sealed value cannot be
-//! moved to another object.
+//! Encryption uses ChaCha20-Poly1305 (RFC 8439) with a random nonce, and the key's id is stored next to the ciphertext. The
+//! owner's name is the associated data, so an encrypted value cannot be moved to another object.
 
 use std::fmt;
 
@@ -17,22 +15,21 @@ use sha2::{Digest, Sha256};
 
 use crate::error::{Error, Result};
 
-/// What masked secrets print as.
+/// The string that is printed instead of a secret.
 pub const MASK: &str = "******";
 
 const NONCE_BYTES: usize = 12;
 
-/// A value without `Debug`, `Display` or serialisation of its content.
+/// A value whose content is not exposed through `Debug`, `Display` or serialisation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret<T>(T);
 
 impl<T> Secret<T> {
-    /// Wraps a value.
     pub fn new(value: T) -> Self {
         Self(value)
     }
 
-    /// The value, for the one place that needs it.
+    /// Returns the value. Call this only where the plaintext is needed.
     pub fn expose(&self) -> &T {
         &self.0
     }
@@ -44,28 +41,28 @@ impl<T> fmt::Debug for Secret<T> {
     }
 }
 
-/// A sealed value as it stands in the replicated state.
+/// An encrypted value, as stored in the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
     /// The id of the key, from [`SealingKey::id`].
     pub key_id: String,
-    /// base64 of nonce and ciphertext.
+    /// The nonce and ciphertext, in base64.
     pub data: String,
 }
 
 impl Sealed {
-    /// The nonce, as it stands in the data: no other sealed value has it.
+    /// The nonce in base64, which is unique to this value.
     pub fn nonce(&self) -> &str {
         self.data.get(..NONCE_BYTES / 3 * 4).unwrap_or(&self.data)
     }
 }
 
-/// A key for sealing, the same on all coordinators.
+/// The key that encrypts secrets. All coordinators have the same one.
 #[derive(Clone)]
 pub struct SealingKey {
     id: String,
     cipher: ChaCha20Poly1305,
-    /// What other secrets of the cluster are derived from; it tells nothing of the key.
+    /// The root from which other cluster secrets are derived. It reveals nothing about the key.
     root: Secret<[u8; 32]>,
 }
 
@@ -83,19 +80,19 @@ impl SealingKey {
         Secret::new(BASE64.encode(bytes))
     }
 
-    /// Reads a key from base64 of 32 bytes.
+    /// Parses a key from 32 bytes in base64.
     ///
     /// # Errors
-    /// Invalid input, without the text.
+    /// Invalid input. The error does not quote the input.
     pub fn from_text(text: &str) -> Result<Self> {
         let bytes = BASE64.decode(text.trim()).ok().and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
         bytes.map(Self::from_bytes).ok_or_else(|| Error::invalid("a sealing key must be 32 bytes, encoded as base64"))
     }
 
-    /// Reads one or several keys, with spaces, line ends or commas between them.
+    /// Parses one or more keys, separated by whitespace or commas.
     ///
     /// # Errors
-    /// Invalid input, without the text.
+    /// Invalid input. The error does not quote the input.
     pub fn all_from_text(text: &str) -> Result<Vec<Self>> {
         let words = text.split([',', ' ', '\t', '\r', '\n']).filter(|word| !word.is_empty());
         let mut keys: Vec<Self> = Vec::new();
@@ -125,30 +122,30 @@ impl SealingKey {
         &self.id
     }
 
-    /// 32 bytes that whoever has this key comes to alike, others for each purpose.
+    /// Derives 32 bytes deterministically from this key and `purpose`.
     fn derived(&self, purpose: &[u8]) -> [u8; 32] {
         let keyed = || Sha256::new_with_prefix(self.root.expose());
         let inner = keyed().chain_update(purpose).finalize();
         keyed().chain_update(inner).finalize().into()
     }
 
-    /// A secret that every coordinator with this key derives alike, another one for each purpose.
+    /// Derives a secret for `purpose`. Every coordinator with this key derives the same one.
     pub fn derive(&self, purpose: &str) -> Secret<String> {
         Secret::new(hex::encode(self.derived(purpose.as_bytes())))
     }
 
-    /// A key that every coordinator with this key derives alike, another one for each purpose.
+    /// Derives a key for `purpose`. Every coordinator with this key derives the same one.
     #[must_use]
     pub fn derive_key(&self, purpose: &str) -> Self {
         Self::from_bytes(self.derived(purpose.as_bytes()))
     }
 
-    /// The cipher of one file, which has a salt of its own.
+    /// Derives the cipher for one file from its unique salt.
     pub(crate) fn file_cipher(&self, salt: &[u8]) -> ChaCha20Poly1305 {
         ChaCha20Poly1305::new(&self.derived(&[b"a sealed file", salt].concat()).into())
     }
 
-    /// Seals `value` for `owner` (`connection/3/secret_access_key`).
+    /// Encrypts `value` for `owner`, such as `connection/3/secret_access_key`.
     ///
     /// # Errors
     /// Internal, if the cipher fails.
@@ -165,10 +162,10 @@ impl SealingKey {
         Ok(Sealed { key_id: self.id.clone(), data: BASE64.encode(data) })
     }
 
-    /// Opens what [`SealingKey::seal`] made for the same owner.
+    /// Decrypts a value that [`SealingKey::seal`] encrypted for the same owner.
     ///
     /// # Errors
-    /// Names the key that is needed, or says that the value was not sealed for this owner.
+    /// Permission denied, naming the required key; internal if the value is corrupt or belongs to another owner.
     pub fn open(&self, owner: &str, sealed: &Sealed) -> Result<Secret<String>> {
         if sealed.key_id != self.id {
             return Err(Error::denied(format!(
@@ -221,7 +218,7 @@ mod tests {
 
     #[test]
     fn what_is_derived_stays_the_same() {
-        // As release 0.1 had it: workers' tokens and backups rest on it.
+        // The derivation must match release 0.1, because worker tokens and backups depend on it.
         let key = SealingKey::from_text(&BASE64.encode([7; 32])).unwrap();
         assert_eq!(key.id(), "4bb06f8e");
         assert_eq!(

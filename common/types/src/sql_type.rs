@@ -1,8 +1,7 @@
-//! The SQL types and what each is in Arrow (results and decoding) and in Iceberg (storage).
+//! The SQL types and their mappings to Arrow (results and decoding) and Iceberg (storage).
 //!
-//! The table of the mapping is in `docs/architecture.md`. What Iceberg v2 cannot say (VARIANT,
-//! VECTOR(n), unsigned and small integers, TIMESTAMP_TZ) is kept beside it as the text of the SQL
-//! type in table properties; [`crate::schema`] puts the two together.
+//! The mapping table is in `docs/architecture.md`. For types that Iceberg v2 cannot express (VARIANT, VECTOR(n), unsigned and
+//! small integers, TIMESTAMP_TZ), the SQL type is stored as text in table properties. [`crate::schema`] combines the two.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,12 +13,12 @@ use crate::error::{Error, Result};
 
 /// The largest VECTOR dimension.
 pub const MAX_VECTOR_DIMENSION: u16 = 4096;
-/// The key of an Arrow field's canonical extension name.
+/// The Arrow metadata key for a field's canonical extension name.
 pub const EXTENSION_NAME: &str = "ARROW:extension:name";
-/// The canonical extension of VARIANT columns: UTF-8 that holds JSON.
+/// The canonical extension of VARIANT columns: JSON in a UTF-8 string.
 pub const JSON_EXTENSION: &str = "arrow.json";
 
-/// A column type of the dialect. Elements of ARRAY, MAP values and TUPLE fields are nullable.
+/// A SQL column type. ARRAY elements, MAP values and TUPLE fields are nullable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SqlType {
     Boolean,
@@ -48,7 +47,7 @@ pub enum SqlType {
     Date,
     /// TIMESTAMP: microseconds, a UTC instant.
     Timestamp,
-    /// TIMESTAMP_TZ: stored as the instant, the offset is not kept.
+    /// TIMESTAMP_TZ: stored as an instant, without the offset.
     TimestampTz,
     /// VARCHAR.
     String,
@@ -66,7 +65,7 @@ pub enum SqlType {
 }
 
 impl SqlType {
-    /// The Arrow type of this type in results, in decoded batches and in what writers accept.
+    /// The Arrow type that results, decoded batches and writers use for this type.
     pub fn to_arrow(&self) -> DataType {
         match self {
             Self::Boolean => DataType::Boolean,
@@ -80,7 +79,7 @@ impl SqlType {
             Self::UInt64 => DataType::UInt64,
             Self::Float32 => DataType::Float32,
             Self::Float64 => DataType::Float64,
-            // The parser refuses scale > precision ≤ 38, so the cast cannot wrap.
+            // The parser ensures that scale ≤ precision ≤ 38, so the cast cannot wrap.
             Self::Decimal(p, s) => DataType::Decimal128(*p, *s as i8),
             Self::Date => DataType::Date32,
             Self::Timestamp | Self::TimestampTz => {
@@ -110,7 +109,7 @@ impl SqlType {
         }
     }
 
-    /// An Arrow field of this type, with the extension name where the type has one.
+    /// An Arrow field of this type, with the extension name if the type has one.
     pub fn to_field(&self, name: &str, nullable: bool) -> Field {
         let field = Field::new(name, self.to_arrow(), nullable);
         if *self == Self::Variant {
@@ -120,11 +119,11 @@ impl SqlType {
         }
     }
 
-    /// The type that an Arrow field of a file or a query result has in SQL: the narrowest that
-    /// holds every value, VARIANT for the `arrow.json` extension.
+    /// Returns the SQL type for an Arrow field of a file or query result: the narrowest type that holds every value, or VARIANT
+    /// for the `arrow.json` extension.
     ///
     /// # Errors
-    /// Unsupported, naming the type, where the dialect has nothing that could hold it.
+    /// Unsupported, naming the type, if no SQL type can hold it.
     pub fn from_arrow_field(field: &Field) -> Result<Self> {
         if field.metadata().get(EXTENSION_NAME).is_some_and(|name| name == JSON_EXTENSION) {
             return Ok(Self::Variant);
@@ -132,10 +131,7 @@ impl SqlType {
         Self::from_arrow(field.data_type())
     }
 
-    /// See [`SqlType::from_arrow_field`].
-    ///
-    /// # Errors
-    /// As there.
+    /// Like [`SqlType::from_arrow_field`], but for a bare data type without extension metadata.
     pub fn from_arrow(data_type: &DataType) -> Result<Self> {
         Ok(match data_type {
             DataType::Boolean => Self::Boolean,
@@ -212,11 +208,10 @@ impl SqlType {
         )
     }
 
-    /// Parses the text of a type with all the aliases of the dialect, `NULL` and `NOT NULL` on
-    /// inner types allowed and without effect.
+    /// Parses a type name, including all aliases. `NULL` and `NOT NULL` on inner types are accepted and ignored.
     ///
     /// # Errors
-    /// Invalid input that names what is wrong.
+    /// Invalid input that describes the problem.
     pub fn parse(text: &str) -> Result<Self> {
         let mut parser = TypeParser { text, rest: text };
         let ty = parser.parse_type()?;

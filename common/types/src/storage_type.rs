@@ -1,18 +1,16 @@
-//! The kinds of stores, and what is the same for all stores of a kind: names, what can be done there, the keys of
-//! connections.
+//! The storage types and their fixed properties: names, capabilities and connection options.
 //!
-//! A new kind is described here. The compiler then asks for what its locations are told apart by
-//! ([`Location::identity`](crate::location::Location::identity)) and for how it is spoken to
-//! (`Store::build` in `stevedore-storage`).
+//! To add a type, describe it here. Compiler errors then point to the code that must identify its locations
+//! ([`Location::identity`](crate::location::Location::identity)) and build its client (`Store::build` in `stevedore-storage`).
 
 use std::fmt;
 
 use crate::{Error, Result};
 
-/// A kind of store, by how it is spoken to.
+/// A kind of store, by protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StorageType {
-    /// S3 and what speaks its protocol.
+    /// S3 and compatible stores.
     S3,
     /// Azure Blob Storage.
     Azblob,
@@ -24,19 +22,19 @@ pub enum StorageType {
     Cos,
     /// Repositories of the Hugging Face Hub, read only.
     Hf,
-    /// Folders of IPFS, through a gateway, read only.
+    /// IPFS directories, through a gateway, read only.
     Ipfs,
     /// HTTPS, read only.
     Https,
     /// Plain HTTP, read only.
     Http,
-    /// The machine's file system, below the roots that the operator allows.
+    /// The local file system, under the roots that the operator allows.
     Fs,
-    /// The memory of this process: for tests. Stays the last one.
+    /// In-process memory, for tests. Must remain the last variant.
     Memory,
 }
 
-/// Every kind, in the order in which messages list them. A kind that is missing here does not compile.
+/// Every type, in the order in which messages list them. Omitting one is a compile error.
 const ALL: [StorageType; StorageType::Memory as usize + 1] = [
     StorageType::S3,
     StorageType::Azblob,
@@ -51,69 +49,67 @@ const ALL: [StorageType; StorageType::Memory as usize + 1] = [
     StorageType::Memory,
 ];
 
-/// Schemes of stores that users may ask for and that are not built.
+/// Schemes that are recognized but not implemented.
 const NOT_BUILT: &[&str] = &["azfs", "obs", "webhdfs", "hdfs"];
 
-/// What stands between `://` and the path.
+/// The part of a URI between `://` and the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Authority {
     /// The name of a bucket or container.
     Bucket,
     /// `org/name`.
     Repository,
-    /// The CID of a folder.
+    /// The CID of a directory.
     Cid,
     /// `host[:port]`.
     Host,
-    /// Nothing: there is one store of the kind.
+    /// Empty, because there is only one store of this type.
     Nothing,
 }
 
-/// What is the same for all stores of a kind.
+/// The fixed properties of a storage type.
 #[derive(Debug)]
 pub struct StorageTraits {
-    /// In URIs and in STORAGE_TYPE.
+    /// The name in URIs and in STORAGE_TYPE.
     name: &'static str,
-    /// What URIs may say for it.
+    /// Alternative URI schemes.
     other_schemes: &'static [&'static str],
-    /// What STORAGE_TYPE may say for it; `None`: connections are not made for it.
+    /// Alternative STORAGE_TYPE values. `None` if connections of this type cannot be created.
     other_types: Option<&'static [&'static str]>,
     pub(crate) authority: Authority,
-    /// Files have any text for a name, in which a slash is a character like others: `a//b`.
+    /// Whether file names are flat object keys, in which a slash is an ordinary character, as in `a//b`.
     pub has_keys: bool,
-    /// Nothing can be written or deleted there.
     pub is_read_only: bool,
-    /// Readers of Iceberg know it, so that tables can lie there.
+    /// Whether Iceberg readers support this type, so that it can store tables.
     pub holds_tables: bool,
-    /// The options of its connections.
+    /// The options that its connections accept.
     pub keys: &'static [ConnectionKey],
-    /// The option that each connection needs.
+    /// An option that every connection must set.
     pub required: Option<&'static str>,
-    /// The options that say who asks, and its secret. Neither goes without the other, unless the first is required.
+    /// The options for the credential's id and its secret. They must be set together, unless the id is the required option.
     pub credentials: Option<(&'static str, &'static str)>,
 }
 
 /// An option of a connection.
 #[derive(Debug)]
 pub struct ConnectionKey {
-    /// Its name, then others that mean the same.
+    /// The canonical name, followed by its aliases.
     pub names: &'static [&'static str],
-    /// Whether its value is never shown.
+    /// Whether the value must never be shown.
     pub secret: bool,
-    /// What it takes.
     pub value: KeyValue,
 }
 
-/// What an option of a connection takes.
+/// The values that a connection option accepts.
 #[derive(Debug, Clone, Copy)]
 pub enum KeyValue {
-    /// Any text.
+    /// Any string.
     Text,
     /// TRUE or FALSE.
     Bool,
     /// One of these words.
     OneOf(&'static [&'static str]),
-    /// A URL of HTTP or HTTPS, or a bare host.
+    /// An HTTP or HTTPS URL, or a bare host.
     HttpUrl,
 }
 
@@ -128,7 +124,7 @@ const fn secret(names: &'static [&'static str]) -> ConnectionKey {
 const ENDPOINT: ConnectionKey = open(&["ENDPOINT_URL"], KeyValue::HttpUrl);
 const ALIASES: ConnectionKey = open(&["ENDPOINT_ALIASES"], KeyValue::Text);
 
-/// A store of buckets, which users reach by keys.
+/// Defaults for object stores with buckets and keys.
 const BUCKETS: StorageTraits = StorageTraits {
     name: "",
     other_schemes: &[],
@@ -198,7 +194,7 @@ const COS: StorageTraits = StorageTraits {
     ..BUCKETS
 };
 
-/// A place that others publish.
+/// Defaults for read-only stores that others publish.
 const PUBLISHED: StorageTraits =
     StorageTraits { authority: Authority::Host, has_keys: false, is_read_only: true, keys: &[], ..BUCKETS };
 
@@ -237,7 +233,6 @@ const MEMORY: StorageTraits = StorageTraits {
 };
 
 impl StorageType {
-    /// What is the same for all stores of the kind.
     pub fn traits(self) -> &'static StorageTraits {
         match self {
             Self::S3 => &S3,
@@ -254,7 +249,7 @@ impl StorageType {
         }
     }
 
-    /// As it stands in URIs and in STORAGE_TYPE.
+    /// The name in URIs and in STORAGE_TYPE.
     pub fn as_str(self) -> &'static str {
         self.traits().name
     }
@@ -264,15 +259,15 @@ impl StorageType {
         self.traits().authority == Authority::Host
     }
 
-    /// The kinds that STORAGE_TYPE names.
+    /// The types that STORAGE_TYPE accepts.
     pub fn of_connections() -> impl Iterator<Item = Self> {
         ALL.into_iter().filter(|kind| kind.traits().other_types.is_some())
     }
 
-    /// Reads STORAGE_TYPE in any case.
+    /// Parses a STORAGE_TYPE value, ignoring case.
     ///
     /// # Errors
-    /// Names the option and lists what is allowed.
+    /// Names the option and lists the allowed values.
     pub fn parse(text: &str) -> Result<Self> {
         let lower = text.to_ascii_lowercase();
         let is_named = |kind: &Self| {
@@ -284,15 +279,15 @@ impl StorageType {
         })
     }
 
-    /// What STORAGE_TYPE takes, for messages.
+    /// The allowed STORAGE_TYPE values, for messages.
     pub fn storage_types() -> String {
         Self::of_connections().map(Self::as_str).collect::<Vec<_>>().join(", ")
     }
 
-    /// The kind whose URIs begin with a scheme, in any case.
+    /// Returns the type for a URI scheme, ignoring case.
     ///
     /// # Errors
-    /// Invalid input; «not supported yet» for schemes that are known but not built.
+    /// Invalid input; "not supported yet" for known schemes that are not implemented.
     pub fn of_scheme(scheme: &str) -> Result<Self> {
         let lower = scheme.to_ascii_lowercase();
         let served = || ALL.into_iter().filter(|kind| *kind != Self::Memory);

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use sha2::{Digest, Sha256};
 
-/// The folder of uploads in the user's stage.
+/// The directory for uploads in the user's stage.
 pub const UPLOAD_FOLDER: &str = "stevedore-load/";
 
 /// The longest part of a file's name that is kept, in bytes.
@@ -17,7 +17,7 @@ fn is_plain(c: char) -> bool {
     !c.is_control() && !matches!(c, '\\' | '%' | '/')
 }
 
-/// What the paths of all uploads of a local file start with, whatever its content was. Hive partition folders are kept.
+/// The prefix that all uploads of a local file share, whatever their content. It keeps Hive partition directories.
 pub fn upload_prefix(local_path: &str) -> String {
     let folder = local_path.rsplit_once('/').map_or("", |(folder, _)| folder);
     let mut prefix = UPLOAD_FOLDER.to_owned();

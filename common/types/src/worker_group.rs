@@ -1,4 +1,4 @@
-//! Worker groups: the name by which workers are chosen, in SQL a WAREHOUSE.
+//! Worker groups: named sets of workers, which SQL calls a WAREHOUSE.
 
 use std::fmt;
 
@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 
-/// The group of every worker that names none.
+/// The group of workers that do not specify one.
 const DEFAULT: &str = "default";
-/// The longest name, bytes.
+/// Maximum length of a name, in bytes.
 const MAX_BYTES: usize = 63;
 
 /// The name of a group, in lower case.
@@ -17,10 +17,10 @@ const MAX_BYTES: usize = 63;
 pub struct WorkerGroup(String);
 
 impl WorkerGroup {
-    /// A name as people write it, in any case.
+    /// Parses a group name, ignoring case.
     ///
     /// # Errors
-    /// Invalid input, for what is no name.
+    /// Invalid input, if the name is not valid.
     pub fn parse(text: &str) -> Result<Self> {
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         let begins = text.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
@@ -33,10 +33,10 @@ impl WorkerGroup {
             .hint(format!("a name {}", Self::RULE)))
     }
 
-    /// What a name is like.
+    /// The naming rule, as a sentence fragment for messages.
     pub const RULE: &str = "has 1 to 63 letters, digits, _ and -, and begins with a letter, a digit or _";
 
-    /// A name as a message carries it; none is the default group.
+    /// Parses the name in a protocol message, where the empty string means the default group.
     ///
     /// # Errors
     /// As [`WorkerGroup::parse`].
@@ -44,12 +44,11 @@ impl WorkerGroup {
         if text.is_empty() { Ok(Self::default()) } else { Self::parse(text) }
     }
 
-    /// Whether it is the group that always exists.
+    /// Whether this is the default group, which always exists.
     pub fn is_default(&self) -> bool {
         self.0 == DEFAULT
     }
 
-    /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
     }

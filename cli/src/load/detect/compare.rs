@@ -11,19 +11,19 @@ use crate::load::format::FormatOptions;
 
 const SELECT_FILES: &str =
     "select only the data files with a glob such as 'dir/*.csv', or load the file separately";
-/// Further files that an error names.
+/// Maximum number of additional files that an error lists.
 const MAX_NAMED: usize = 3;
 
 /// Whether the files have a header, and how that is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HeaderChoice {
-    /// By the user.
+    /// Specified by the user.
     Stated(bool),
-    /// Names above values of other types, or the names of the table's columns.
+    /// The first line has names above values of other types, or has the table's column names.
     Certain,
-    /// By the form of the first line only.
+    /// Guessed from the shape of the first line alone.
     Guessed(bool),
-    /// The first line has the form of a header, but names no column of the table: it is a row.
+    /// The first line looks like a header but matches no column of the table, so it is a row.
     NotColumns,
 }
 
@@ -52,14 +52,14 @@ pub(super) fn refuse_problems(files: &[FileReport]) -> Result<()> {
     Err(if files.len() > 1 { error.hint(SELECT_FILES) } else { error })
 }
 
-/// One format with the options of all files; `None` without files. Files without records have no say.
+/// Merges the formats of all files, ignoring files without records. Returns `None` if there are no files.
 pub(super) fn common_format(files: &[FileReport]) -> Result<Option<FormatOptions>> {
     let is_empty = |file: &FileReport| file.format.kind == FormatKind::Csv && file.field_count == 0;
     let mut voting: Vec<&FileReport> = files.iter().filter(|file| !is_empty(file)).collect();
     if voting.is_empty() {
         voting.extend(files);
     }
-    // A file with one field shows neither its delimiter nor its title.
+    // A file with a single field reveals neither its delimiter nor its title lines.
     let tables = || voting.iter().filter(|file| file.format.kind.is_delimited() && file.field_count > 1);
     let layout =
         |file: &'_ FileReport| (file.format.delimiter().to_owned(), file.format.skipped_lines().to_owned());
@@ -95,7 +95,7 @@ fn lower_case(table: Option<&[String]>) -> HashSet<String> {
     table.unwrap_or_default().iter().map(|name| name.to_lowercase()).collect()
 }
 
-/// Whether the first record is the header by its own evidence, or since it consists of the table's column names.
+/// Whether the first record is certainly a header, either from the file alone or because it has the table's column names.
 fn has_certain_header(file: &FileReport, table: &HashSet<String>) -> bool {
     let names = file.names();
     let matching = names.iter().filter(|name| table.contains(*name)).count();
@@ -118,13 +118,13 @@ pub(super) fn header(files: &[FileReport], table: Option<&[String]>) -> HeaderCh
     }
 }
 
-/// The most typical file: no side file, with a header, and with a name that many others have.
+/// Picks the most typical file: preferably not a side file, with a header, and with a column name that many others share.
 fn reference<'f>(files: &[&'f FileReport], table: &HashSet<String>) -> Option<&'f FileReport> {
     let mut counts: HashMap<String, usize> = HashMap::new();
     for name in files.iter().flat_map(|file| file.names()) {
         *counts.entry(name).or_default() += 1;
     }
-    // Of equal ones `max_by_key` returns the last.
+    // Reversed because `max_by_key` returns the last of equal elements.
     files.iter().rev().copied().max_by_key(|file| {
         let names = file.names();
         let count = names.iter().filter_map(|name| counts.get(name)).max().copied();
@@ -138,8 +138,8 @@ fn reference<'f>(files: &[&'f FileReport], table: &HashSet<String>) -> Option<&'
     })
 }
 
-/// The files that share no column with `reference`, directly or through the table or other files. A first line that
-/// is not certainly a header must share half of its names, since rows have values in common too.
+/// Returns the files that share no column with `reference`, directly or through the table or other files. A first line that is
+/// not certainly a header must share half of its names, because data rows can have values in common too.
 fn unrelated<'f>(
     files: &[&'f FileReport],
     reference: &FileReport,
@@ -154,7 +154,7 @@ fn unrelated<'f>(
             let is_certain = !file.format.kind.is_delimited() || has_certain_header(file, table);
             let needed =
                 if is_certain { 1 } else { names.len().min(reference.field_count).div_ceil(2).max(1) };
-            // The shared column of a very wide file may be one that was not reported.
+            // In a very wide file, the shared column may be among those that were not reported.
             let is_related = names.iter().filter(|name| related.contains(*name)).count() >= needed
                 || file.first_record == reference.first_record
                 || is_certain && file.field_count > file.first_record.len();
@@ -169,7 +169,7 @@ fn unrelated<'f>(
     }
 }
 
-/// An error about the first of the `odd` files, if there is any; `describe` returns the finding and the remedy.
+/// Fails with an error about the first of the `odd` files, if any. `describe` returns the finding and the remedy.
 fn refuse(odd: &[&FileReport], describe: impl Fn(&FileReport) -> (String, String)) -> Result<()> {
     let Some((file, others)) = odd.split_first() else { return Ok(()) };
     let (finding, remedy) = describe(file);
@@ -191,7 +191,7 @@ fn having<'f>(files: &[&'f FileReport], test: impl Fn(&FileReport) -> bool) -> V
     files.iter().copied().filter(|file| test(file)).collect()
 }
 
-/// The files with records. Fails for one of a format that has its own schema.
+/// Returns the files that have records. Fails if a file has a self-describing format instead of a text format.
 fn text_files<'f>(files: &'f [FileReport], expected: &str) -> Result<Vec<&'f FileReport>> {
     let files: Vec<&FileReport> = files.iter().collect();
     refuse(&having(&files, |file| !file.format.kind.is_text()), |file| {
@@ -230,7 +230,7 @@ pub(super) fn check_json(files: &[FileReport], accepts_other_text: bool) -> Resu
     })
 }
 
-/// Fails for a file that would lose a row, gain one, or fill other columns than the rest.
+/// Fails for a file that would lose a row, gain a row, or fill different columns than the others.
 pub(super) fn check_delimited(files: &[FileReport], expected: &Expected<'_>) -> Result<()> {
     let files = text_files(files, expected.format.kind.as_str())?;
     let table = lower_case(expected.table);
@@ -271,7 +271,7 @@ fn check_rows(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<St
     let Some(reference) = data.iter().rev().max_by_key(|file| widths.get(&file.field_count)) else {
         return Ok(());
     };
-    // Where there are several fields, their number shows whether such a name is a coincidence.
+    // If a file has several fields, the field count below shows whether its side-file name is a coincidence.
     refuse(
         &having(files, |file| file.is_side_file() && file.field_count == 1 && expected.same_width),
         |_| {

@@ -1,8 +1,8 @@
-//! The format of a load: what the user stated, completed by `infer_format`.
+//! Determines the format of a load: the user's options, completed by `infer_format`.
 //!
-//! One COPY INTO has one format. It is chosen from the first files; then every file is checked against it, before
-//! anything is created. `compare` makes these decisions, `report` parses the server's rows, and `notes` prints what is
-//! uncertain with the flag that overrides it.
+//! A COPY INTO has a single format. It is detected from the first files, and every file is then checked against it before
+//! anything is created. `compare` makes these decisions, `report` parses the server's rows, and `notes` prints each uncertain
+//! guess with the flag that overrides it.
 
 mod compare;
 mod notes;
@@ -20,16 +20,16 @@ use super::scratch::Scratch;
 use super::{Header, Load, print_message, rows_of};
 use crate::client::Client;
 
-/// Files that the format is chosen from.
+/// Number of files that the format is detected from.
 const FIRST_FILES: usize = 4;
-/// The most files that one `infer_format` reads.
+/// Maximum number of files that one `infer_format` call reads.
 const MAX_FILES: usize = 100_000;
-/// Files that are checked where COPY INTO itself refuses a file that does not fit. Loading a large folder again must
-/// not read every file.
+/// Number of files to check when COPY INTO itself rejects mismatched files. Reloading a large directory must not read every
+/// file.
 const MAX_FILES_WITH_TABLE: usize = 1_000;
 const QUERY_CONCURRENCY: usize = 4;
 
-/// Finds the format of some files.
+/// Detects the format of a set of files.
 pub(super) struct Detector<'a> {
     pub(super) client: &'a Client,
     pub(super) scratch: &'a Scratch<'a>,
@@ -47,7 +47,7 @@ impl Detector<'_> {
     pub(super) async fn format(&self) -> Result<FormatOptions> {
         let asked = self.asked()?;
         let by_name = self.files.format().filter(|kind| kind.says_columns()).map(FormatOptions::of_kind);
-        // Only delimited text has options that its bytes show.
+        // Only delimited text has options that must be detected from its contents.
         if let Some(format) = asked.clone().or(by_name).filter(|format| !format.kind.is_delimited()) {
             self.check_header_flag(format.kind)?;
             if format.kind.is_json() {
@@ -89,7 +89,7 @@ impl Detector<'_> {
         Ok(format)
     }
 
-    /// The format that `--format` and `--format-options` state.
+    /// Returns the format specified by `--format` and `--format-options`.
     fn asked(&self) -> Result<Option<FormatOptions>> {
         let text = self.load.format_options.as_deref().unwrap_or_default();
         if self.load.format.is_none() && text.trim().is_empty() {
@@ -106,7 +106,7 @@ impl Detector<'_> {
         }
     }
 
-    /// Whether the user named the type or the delimiter, and so wants any text loaded.
+    /// Whether the user specified the type or the delimiter, which forces any text to be loaded.
     fn is_format_stated(&self, asked: Option<&FormatOptions>) -> Result<bool> {
         let text = self.load.format_options.as_deref().unwrap_or_default();
         Ok(self.load.format.is_some()
@@ -121,7 +121,7 @@ impl Detector<'_> {
         Ok(())
     }
 
-    /// Examines the first files. `--header` decides which lines can be titles, but can only be sent with a type.
+    /// Examines the first files. `--header` determines which lines can be titles, but it can be sent only together with a type.
     async fn first_files(&self, asked: Option<FormatOptions>) -> Result<Vec<FileReport>> {
         let files = std::slice::from_ref(self.files);
         let asked = match asked {
@@ -140,7 +140,7 @@ impl Detector<'_> {
         self.infer(files, Some(&asked.with_header(self.load.header)), FIRST_FILES).await
     }
 
-    /// Checks that the files have keys in common. COPY INTO compares them with a table that exists.
+    /// Checks that the files have keys in common. If the table exists, COPY INTO compares them with it instead.
     async fn check_json(&self, format: &FormatOptions) -> Result<()> {
         if self.known.is_some() {
             return Ok(());
@@ -163,7 +163,7 @@ impl Detector<'_> {
         if skips_bad_files && header.has_header() {
             return Ok(());
         }
-        // With these fixed, the first record of each file is the one that COPY INTO will read first.
+        // With these options fixed, the reported first record of each file is the one that COPY INTO will read first.
         let mut fixed = format.clone().or("COMMENT_PREFIX", "''");
         if first.iter().any(|file| file.field_count > 1) {
             fixed = fixed.or("FIELD_DELIMITER", format.delimiter());

@@ -1,4 +1,4 @@
-//! Prints the detected format and what is uncertain about it. The server's notes name SQL options; here they name flags.
+//! Prints the detected format and any uncertain guesses. SQL options in the server's notes are rewritten as flags.
 
 use std::sync::LazyLock;
 
@@ -10,13 +10,13 @@ use super::report::FileReport;
 use crate::load::format::FormatOptions;
 use crate::load::print_message;
 
-/// An option that overrides a guess, with its value.
+/// Matches an option that overrides a guess, with its value.
 static OPTION: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let names = "FIELD_DELIMITER|QUOTE|DATE_ORDER|DECIMAL_SEPARATOR|ESCAPE|ENCODING|SKIP_HEADER|COMMENT_PREFIX|ERROR_ON_COLUMN_COUNT_MISMATCH";
     Regex::new(&format!(r"\b(?:{names}) = (?:'(?:[^'\\]|\\.)*'|\w+)")).ok()
 });
 
-/// Replaces each option in a text by the flag that sets it, quoted for a shell.
+/// Replaces each option in `text` with the flag that sets it, quoted for a shell.
 pub(super) fn with_flags(text: &str) -> String {
     let text = text.replace("PARSE_HEADER = FALSE", "--header=no").replace("PARSE_HEADER = TRUE", "--header");
     let flag = |option: &Captures<'_>| {
@@ -35,7 +35,7 @@ pub(super) fn with_flags_in_hint(error: Error) -> Error {
     }
 }
 
-/// Prints the format and the notes of the files that it was chosen from. `header` is `None` for JSON.
+/// Prints the format and the notes of the files that it was detected from. `header` is `None` for JSON.
 pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option<HeaderChoice>) {
     let mut notes: Vec<String> = Vec::new();
     if let (Some(HeaderChoice::NotColumns), Some(file)) =
@@ -50,7 +50,7 @@ pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option
     }
     let is_header_open = matches!(header, Some(HeaderChoice::Guessed(_)));
     for note in files.iter().flat_map(|file| file.problem.iter().chain(&file.notes)) {
-        // Another file may have settled what this one leaves open.
+        // Another file may have resolved what is ambiguous in this one.
         let is_settled = !is_header_open && note.contains("PARSE_HEADER = ")
             || ["DATE_ORDER", "DECIMAL_SEPARATOR"]
                 .iter()

@@ -21,14 +21,14 @@ pub(super) struct FileReport {
     pub(super) notes: Vec<String>,
     /// The first fields of the first record that is not skipped; for JSON, the keys.
     pub(super) first_record: Vec<String>,
-    /// How many there are in all; 0 for a file without records.
+    /// The total number of fields, or 0 for a file without records.
     pub(super) field_count: usize,
-    /// What the file is instead of a table, with a remedy.
+    /// Why the file is not tabular, with a remedy.
     pub(super) problem: Option<String>,
 }
 
 impl FileReport {
-    /// Older servers return no columns after `notes`; their files count as having no records, and are not compared.
+    /// Older servers return no columns after `notes`. Their files count as having no records and are not compared.
     pub(super) fn parse(row: Vec<String>) -> Result<Self> {
         let mut row = row.into_iter();
         let [name, format, _confidence, header, _reasons, notes, first_record, field_count, problem] =
@@ -49,13 +49,13 @@ impl FileReport {
         })
     }
 
-    /// The fields of the first record as column names are compared.
+    /// The fields of the first record, normalized for comparison with column names.
     pub(super) fn names(&self) -> Vec<String> {
         let names = self.first_record.iter().map(|name| name.trim().to_lowercase());
         names.filter(|name| !name.is_empty()).collect()
     }
 
-    /// The first record as a message shows it.
+    /// The first record, formatted for a message.
     pub(super) fn display_record(&self) -> String {
         const MAX_CHARS: usize = 60;
         let text = self.first_record.join(", ");
@@ -64,7 +64,7 @@ impl FileReport {
         format!("'{shown}{}'", if text.chars().count() > MAX_CHARS { "…" } else { "" })
     }
 
-    /// Whether the name is one that exports give to what accompanies their data.
+    /// Whether the name is typical of the files that accompany exported data, such as a README or a checksum list.
     pub(super) fn is_side_file(&self) -> bool {
         const NAMES: &[&str] = &["readme", "license", "manifest", "md5sums", "sha256sums", "checksums"];
         const EXTENSIONS: &[&str] = &["md", "md5", "sha1", "sha256", "sha512", "crc", "metadata", "manifest"];

@@ -1,4 +1,4 @@
-//! The values of rows as texts.
+//! Formats values as strings.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(super) fn cannot_show(name: &str, error: impl std::fmt::Display) -> Error {
     Error::internal(format!("column '{name}' cannot be shown: {error}"))
 }
 
-/// The texts of each column's cells, for people.
+/// Formats each column's cells for display.
 pub(crate) fn cells(batch: &RecordBatch) -> Result<Vec<Vec<String>>> {
     let options = FormatOptions::new()
         .with_null("NULL")
@@ -28,7 +28,7 @@ pub(crate) fn cells(batch: &RecordBatch) -> Result<Vec<Vec<String>>> {
     Ok(texts.into_iter().map(or_null).collect())
 }
 
-/// The texts of each column's cells; `None` for NULL. Nested values are JSON.
+/// Formats each column's cells, with `None` for NULL. Nested values become JSON.
 pub(super) fn texts(batch: &RecordBatch, options: &FormatOptions<'_>) -> Result<Vec<Vec<Option<String>>>> {
     let mut columns = Vec::with_capacity(batch.num_columns());
     for (field, array) in batch.schema().fields().iter().zip(batch.columns()) {
@@ -75,7 +75,7 @@ pub(super) fn json_texts(name: &str, array: &ArrayRef) -> Result<Vec<String>> {
     lines.lines().map(value).collect()
 }
 
-/// Control characters as escapes, so that a value cannot command the terminal.
+/// Escapes control characters, so that a value cannot control the terminal.
 pub(super) fn printable(text: &str, one_line: bool) -> String {
     stevedore_types::printable::printable(text, if one_line { &[] } else { &['\n'] }).into_owned()
 }

@@ -1,8 +1,7 @@
-//! CSV and TSV.
+//! CSV and TSV output.
 //!
-//! In CSV, NULL is a field with nothing in it and the empty text is `""`. Where a row has one field alone both are
-//! `""`, since many readers pass over empty lines. TSV escapes with a backslash, and its NULL is `\N`: what
-//! `TYPE = TSV` reads.
+//! In CSV, NULL is an empty field and the empty string is `""`. In a single-column row both are `""`, because many readers skip
+//! empty lines. TSV uses backslash escapes and `\N` for NULL, as `TYPE = TSV` expects.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -14,12 +13,11 @@ use stevedore_types::Result;
 
 use super::cells::texts;
 
-/// How fields are told apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Delimited {
-    /// By commas, with quotes where a value needs them.
+    /// Comma-separated, with quotes where needed.
     Csv,
-    /// By tabs, with backslashes.
+    /// Tab-separated, with backslash escapes.
     Tsv,
 }
 
@@ -31,7 +29,6 @@ impl Delimited {
         }
     }
 
-    /// Writes the names of the columns.
     pub(super) fn write_header(self, schema: &Schema, null: Option<&str>, out: &mut dyn Write) -> Result<()> {
         let names: Vec<Option<&str>> =
             schema.fields().iter().map(|field| Some(field.name().as_str())).collect();
@@ -40,7 +37,7 @@ impl Delimited {
         Ok(out.write_all(line.as_bytes())?)
     }
 
-    /// Writes rows; `null` is the text of NULL, if it is another one.
+    /// Writes rows. `null` overrides the string for NULL.
     pub(super) fn write(self, batch: &RecordBatch, null: Option<&str>, out: &mut dyn Write) -> Result<()> {
         let columns = texts(batch, &FormatOptions::default())?;
         let mut lines = String::new();
@@ -76,7 +73,7 @@ impl Delimited {
     }
 }
 
-/// A text that could be taken for NULL has quotes.
+/// Also quotes a string that could be mistaken for NULL.
 fn add_csv(text: &str, null: &str, lines: &mut String) {
     if text == null || text.contains([',', '"', '\n', '\r']) {
         let _ = write!(lines, "\"{}\"", text.replace('"', "\"\""));

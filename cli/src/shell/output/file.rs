@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use stevedore_types::{Error, Result};
 use tempfile::NamedTempFile;
 
-/// What a new file may be used for, less what the umask forbids.
+/// Permissions of a new file, before the umask is applied.
 const MODE: u32 = 0o666;
 
-/// A file that takes the place of an older one when it is complete.
+/// A file that replaces any existing one only when it is complete.
 #[derive(Debug)]
 pub struct OutputFile {
     target: OutputTarget,
@@ -20,17 +20,17 @@ pub struct OutputFile {
 
 #[derive(Debug)]
 enum OutputTarget {
-    /// A file beside the one that it will replace.
+    /// A temporary file next to the one that it will replace.
     New(BufWriter<NamedTempFile>),
-    /// A pipe or a device, which is no file to replace.
+    /// A pipe or device, which is written directly.
     Special(File),
 }
 
 impl OutputFile {
-    /// Begins a file; what stands at the path stays until [`OutputFile::finish`].
+    /// Opens the output. An existing file is unchanged until [`OutputFile::finish`].
     ///
     /// # Errors
-    /// Those of the file system, with the path.
+    /// I/O errors, with the path.
     pub fn create(path: &Path) -> Result<Self> {
         let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let about = |error: std::io::Error| Error::from(error).context(format!("file '{}'", path.display()));
@@ -52,10 +52,10 @@ impl OutputFile {
         Ok(Self { target, path })
     }
 
-    /// Puts the file into its place.
+    /// Moves the file to its final path.
     ///
     /// # Errors
-    /// Those of the file system, with the path.
+    /// I/O errors, with the path.
     pub fn finish(self) -> Result<()> {
         let OutputTarget::New(file) = self.target else { return Ok(()) };
         let placed = file

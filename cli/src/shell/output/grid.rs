@@ -1,4 +1,4 @@
-//! Rows drawn a page at a time: as a table, or with a line for each field.
+//! Draws rows one page at a time, either as a table or with one field per line.
 
 use std::io::Write;
 
@@ -10,16 +10,16 @@ use stevedore_types::Result;
 use super::cells::{cells, printable};
 use super::layout::{FRAME, Wanted, fit};
 
-/// The widest line between two records.
+/// Maximum width of the separator between records.
 const WIDEST_RULE: usize = 60;
 
-/// A table whose columns keep their widths for as long as the rows allow.
+/// A table whose column widths change only when new rows require it.
 pub(super) struct Grid {
     room: Option<usize>,
     names: Vec<String>,
     numeric: Vec<bool>,
     wanted: Vec<Wanted>,
-    /// Those of the columns that are shown; empty before the first page.
+    /// Widths of the visible columns. Empty before the first page.
     widths: Vec<usize>,
     cut: Vec<bool>,
 }
@@ -43,7 +43,7 @@ impl Grid {
         }
     }
 
-    /// Whether the only row fits as it is, its line breaks included.
+    /// Whether a single row fits without truncation, with its line breaks kept.
     pub(super) fn has_capacity(&self, page: &[RecordBatch]) -> Result<bool> {
         let Some(room) = self.room else { return Ok(true) };
         let mut width = 1;
@@ -81,7 +81,7 @@ impl Grid {
         Ok(())
     }
 
-    /// Writes the head of the table, again where the columns have changed their widths.
+    /// Writes the table header, and repeats it whenever the column widths change.
     fn begin(&mut self, out: &mut (dyn Write + Send)) -> Result<()> {
         let widths = fit(&self.wanted, self.room);
         if widths == self.widths {
@@ -97,7 +97,7 @@ impl Grid {
         self.write_rule(["╞", "═", "╪", "╡"], out)
     }
 
-    /// Ends the table, which has a head also where there were no rows.
+    /// Ends the table. An empty table still gets a header.
     pub(super) fn end(&mut self, out: &mut (dyn Write + Send)) -> Result<()> {
         if self.names.is_empty() {
             return Ok(());
@@ -131,7 +131,7 @@ impl Grid {
         Ok(())
     }
 
-    /// The columns that were left out, and those with values that were cut.
+    /// Returns the hidden columns and the columns with truncated values.
     pub(super) fn lost(self) -> (Vec<String>, Vec<String>) {
         let shown = self.widths.len().min(self.names.len());
         let mut names = self.names;
@@ -141,7 +141,7 @@ impl Grid {
     }
 }
 
-/// A cell of this width, and whether its text was cut for it.
+/// Pads or truncates `text` to `width`, and returns whether it was truncated.
 fn padded(text: &str, width: usize, to_the_right: bool) -> (String, bool) {
     let is_cut = measure_text_width(text) > width;
     let text = truncate_str(text, width, "…");
@@ -149,7 +149,7 @@ fn padded(text: &str, width: usize, to_the_right: bool) -> (String, bool) {
     (if to_the_right { format!("{space}{text}") } else { format!("{text}{space}") }, is_cut)
 }
 
-/// Writes each row with a line for each of its fields.
+/// Writes each row with one field per line.
 pub(super) fn write_records(
     page: &[RecordBatch],
     before: usize,
@@ -170,7 +170,7 @@ pub(super) fn write_records(
             for (name, column) in names.iter().zip(&columns) {
                 let text = printable(column.get(row).map_or("", String::as_str), false);
                 let mut name = padded(name, widest, false).0;
-                // An empty text has no line, and a field has one.
+                // An empty string has no lines, but every field needs one.
                 for line in text.lines().chain(text.is_empty().then_some("")) {
                     writeln!(out, "{name} │ {line}")?;
                     name = " ".repeat(widest);

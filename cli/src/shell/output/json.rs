@@ -1,4 +1,4 @@
-//! JSON, one object a line.
+//! JSON output, one object per line.
 
 use std::io::Write;
 
@@ -8,10 +8,10 @@ use stevedore_types::Result;
 
 use super::cells::{cannot_show, json_texts};
 
-/// The extension of VARIANT columns.
+/// The Arrow extension name of VARIANT columns.
 pub(super) const VARIANT: &str = "arrow.json";
 
-/// Writes rows. What VARIANT columns hold is embedded.
+/// Writes rows. VARIANT values are embedded as JSON.
 pub(super) fn write_json(batch: &RecordBatch, out: &mut (dyn Write + Send)) -> Result<()> {
     let mut keys = Vec::with_capacity(batch.num_columns());
     let mut columns = Vec::with_capacity(batch.num_columns());
@@ -42,7 +42,7 @@ pub(super) fn write_json(batch: &RecordBatch, out: &mut (dyn Write + Send)) -> R
     Ok(())
 }
 
-/// The JSON that a VARIANT column's texts hold; a text that is none stays a string.
+/// Returns the values of a VARIANT column as raw JSON. A value that is not valid JSON remains a string.
 fn embedded(array: &ArrayRef, quoted: Vec<String>) -> Vec<String> {
     let Some(texts) = array.as_string_opt::<i32>() else { return quoted };
     let value = |(row, quoted): (usize, String)| {
@@ -52,7 +52,7 @@ fn embedded(array: &ArrayRef, quoted: Vec<String>) -> Vec<String> {
         let text = texts.value(row);
         match serde_json::from_str::<&RawValue>(text) {
             Ok(raw) if !raw.get().contains(['\n', '\r']) => raw.get().to_owned(),
-            // White space between tokens would break the line; strings hold none unescaped.
+            // Line breaks between tokens would split the line. JSON strings contain no unescaped ones, so replacing is safe.
             Ok(raw) => raw.get().replace(['\n', '\r'], " "),
             Err(_) => quoted,
         }

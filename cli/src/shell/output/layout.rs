@@ -1,18 +1,18 @@
-//! How wide the columns of a table are where there is not room for all.
+//! Chooses column widths when a table does not fit the terminal.
 
-/// What stands around a cell: its padding and a border.
+/// The width of a cell's padding and border.
 pub(super) const FRAME: usize = 3;
-/// A column that has more is not made narrower than this.
+/// Columns are not truncated below this width.
 const MIN_WIDTH: usize = 10;
 
-/// What a column would take.
+/// The width that a column needs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Wanted {
     /// The width of its name.
     pub(super) name: usize,
     /// The width of its widest value.
     pub(super) values: usize,
-    /// A part of its values would mislead: numbers and times.
+    /// Whether values must not be truncated. Partial numbers and times would be misleading.
     pub(super) whole: bool,
 }
 
@@ -27,7 +27,7 @@ impl Wanted {
     }
 }
 
-/// The widths of the columns that are shown: the first ones, as many as `room` has space for.
+/// Returns the widths of the leading columns that fit in `room`.
 pub(super) fn fit(wanted: &[Wanted], room: Option<usize>) -> Vec<usize> {
     let Some(room) = room else { return wanted.iter().map(Wanted::most).collect() };
     let room = room.saturating_sub(1);
@@ -44,7 +44,7 @@ pub(super) fn fit(wanted: &[Wanted], room: Option<usize>) -> Vec<usize> {
     if widths.is_empty() {
         return vec![first.least().min(room.saturating_sub(FRAME)).max(1)];
     }
-    // What is left goes to the narrowest that want more, so that one long column takes nothing from the others.
+    // Spare width goes to the narrowest columns that need more, so that one wide column cannot starve the others.
     let mut left = room - widths.iter().map(|width| width + FRAME).sum::<usize>();
     while left > 0 {
         let hungry = widths.iter_mut().zip(wanted).filter(|(width, wanted)| **width < wanted.most());

@@ -1,4 +1,4 @@
-//! A table in Markdown.
+//! Markdown table output.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use stevedore_types::Result;
 
 use super::cells::{cells, printable};
 
-/// Writes the names of the columns, and the line under them.
+/// Writes the column names and the separator line.
 pub(super) fn write_header(schema: &Schema, out: &mut dyn Write) -> Result<()> {
     let fields = schema.fields();
     let names: Vec<String> = fields.iter().map(|field| escaped(field.name())).collect();
@@ -18,7 +18,6 @@ pub(super) fn write_header(schema: &Schema, out: &mut dyn Write) -> Result<()> {
     Ok(())
 }
 
-/// Writes rows.
 pub(super) fn write(batch: &RecordBatch, out: &mut dyn Write) -> Result<()> {
     let columns = cells(batch)?;
     for row in 0..batch.num_rows() {
@@ -28,7 +27,7 @@ pub(super) fn write(batch: &RecordBatch, out: &mut dyn Write) -> Result<()> {
     Ok(())
 }
 
-/// A text that does not end its cell.
+/// Escapes the characters that would end a cell.
 fn escaped(text: &str) -> String {
     printable(text, false).replace('|', "\\|").replace('\n', "<br>")
 }

@@ -1,8 +1,8 @@
-//! Rows as people and programs want them.
+//! Output formats for result rows.
 //!
-//! What programs read is written batch by batch. A table needs the widths of all its cells, so it keeps the
-//! rows that it prints and counts the others; on the [`screen`] of a shell it is drawn while rows come. What
-//! terminals would take for commands is escaped in tables.
+//! Machine-readable formats are written batch by batch. A table needs the widths of all its cells, so it buffers the rows that
+//! it prints and only counts the rest. On the shell's [`screen`], it is drawn as rows arrive. Tables escape terminal control
+//! characters.
 
 mod cells;
 mod delimited;
@@ -32,29 +32,26 @@ use table::TableText;
 use self::parquet::ParquetFile;
 use super::Options;
 
-/// How rows are printed.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people: wide cells are cut where there is more than one row
+    /// A human-readable table; multi-row results truncate long values
     Table,
-    /// With a header; nested values as JSON
+    /// CSV with a header; nested values are JSON
     Csv,
-    /// With a header, as TYPE = TSV reads it
+    /// TSV with a header, as TYPE = TSV reads it
     Tsv,
-    /// One object a line; VARIANT values are embedded
+    /// One JSON object per line; VARIANT values are embedded
     #[value(alias = "ndjson", alias = "jsonl")]
     Json,
-    /// A table in Markdown
+    /// A Markdown table
     #[value(alias = "md")]
     Markdown,
-    /// A Parquet file, of one statement
+    /// A Parquet file with the rows of one statement
     Parquet,
 }
 
-/// Writes rows as the options say, and answers how many there were. Of a table at most `max_rows` are printed.
-///
-/// # Errors
-/// Those of the rows; those of the writer.
+/// Writes rows in the chosen format and returns their count. A table prints at most `max_rows`.
 pub async fn render(
     schema: &SchemaRef,
     mut batches: BoxStream<'_, Result<RecordBatch>>,
@@ -72,7 +69,7 @@ pub async fn render(
     Ok(count)
 }
 
-/// Rows on their way out.
+/// Writes rows in one output format.
 struct Writer<'a> {
     kind: Kind<'a>,
     null: Option<&'a str>,

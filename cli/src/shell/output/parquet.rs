@@ -1,4 +1,4 @@
-//! A Parquet file.
+//! Parquet output.
 
 use std::io::Write;
 
@@ -10,7 +10,7 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use stevedore_types::{Error, Result};
 
-/// Bytes of a row group that are held until it is written.
+/// A row group is flushed once this many bytes are buffered.
 const ROW_GROUP: usize = 64 << 20;
 
 /// A file that is being written.

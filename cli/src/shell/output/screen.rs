@@ -1,7 +1,7 @@
-//! Results on the terminal of a shell: no wider than it is, a few rows, the first of them at once.
+//! Shows results in the shell: fitted to the terminal's width, limited in rows, and without waiting for the last row.
 //!
-//! Rows are drawn page by page, so that memory stays small whatever a query gives. A page ends early where the
-//! next rows keep one waiting. Rows beyond the limit are counted, for a moment.
+//! Rows are drawn page by page, so memory use stays low for any result size. A page ends early if further rows are slow to
+//! arrive. Rows beyond the limit are counted for a short time.
 
 use std::io::Write;
 use std::time::Duration;
@@ -16,41 +16,38 @@ use tokio::time::{Instant, timeout_at};
 use super::grid::{Grid, write_records};
 use super::table::TableText;
 
-/// Rows that are laid out together.
+/// Number of rows that are laid out together.
 const PAGE: usize = 200;
 const TIMEOUT: Duration = Duration::from_millis(500);
 const COUNTING: Duration = Duration::from_secs(2);
 
-/// What there is room for.
+/// The space available for a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Screen {
-    /// Characters of a line; `None`: as many as the rows take.
+    /// Line width in characters, or `None` for unlimited.
     pub width: Option<usize>,
-    /// Rows that are shown; `None`: all.
+    /// Maximum number of rows shown, or `None` for all.
     pub rows: Option<usize>,
-    /// Whether each field has a line of its own.
+    /// Whether to print one field per line.
     pub expanded: bool,
 }
 
-/// What became of the rows.
+/// What was received and shown of a result.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::shell) struct Seen {
-    /// Rows that have come.
+    /// Rows received.
     pub(in crate::shell) rows: u64,
-    /// Rows that were printed.
+    /// Rows printed.
     pub(in crate::shell) shown: u64,
-    /// Whether more may have followed.
+    /// Whether the result may have more rows.
     pub(in crate::shell) more: bool,
-    /// Columns that were left out.
+    /// Hidden columns.
     pub(in crate::shell) left_out: Vec<String>,
-    /// Columns with values that were cut.
+    /// Columns with truncated values.
     pub(in crate::shell) cut: Vec<String>,
 }
 
-/// Draws rows as they come.
-///
-/// # Errors
-/// Those of the rows; those of the writer.
+/// Draws rows as they arrive.
 pub(in crate::shell) async fn show(
     schema: &SchemaRef,
     batches: BoxStream<'_, Result<RecordBatch>>,
@@ -66,7 +63,7 @@ pub(in crate::shell) async fn show(
         let page = pages.next(PAGE.min(limit - shown)).await?;
         let rows: usize = page.iter().map(RecordBatch::num_rows).sum();
         if rows == 1 && shown == 0 && pages.ended && !expanded {
-            // One row alone is shown in full: SHOW CREATE TABLE, a single value.
+            // A single row, such as the result of SHOW CREATE TABLE, is shown in full.
             if grid.has_capacity(&page)? {
                 let mut table = TableText::new(schema.clone(), 1);
                 page.iter().try_for_each(|batch| table.add(batch))?;
@@ -93,20 +90,20 @@ pub(in crate::shell) async fn show(
     Ok(Seen { rows: shown + others, shown, more: !pages.ended, left_out, cut })
 }
 
-/// Rows in portions.
+/// Splits a stream of batches into pages.
 struct Pages<'a> {
     batches: BoxStream<'a, Result<RecordBatch>>,
-    /// What the last page left of a batch.
+    /// The part of a batch that did not fit on the previous page.
     rest: Option<RecordBatch>,
     ended: bool,
-    /// How long rows that have come wait for others.
+    /// How long a partial page waits for more rows.
     patience: Duration,
-    /// How long rows that are not shown are counted.
+    /// How long to keep counting rows that are not shown.
     counting: Duration,
 }
 
 impl Pages<'_> {
-    /// The next rows, `most` at the most; fewer at the end, and where others do not come soon.
+    /// Returns up to `most` rows. Returns fewer at the end, or if more do not arrive in time.
     async fn next(&mut self, most: usize) -> Result<Vec<RecordBatch>> {
         let mut page = Vec::new();
         let mut room = most;
@@ -137,7 +134,7 @@ impl Pages<'_> {
         Ok(page)
     }
 
-    /// How many rows follow, as far as that can be said soon.
+    /// Counts the remaining rows until the stream ends or time runs out.
     async fn count_rest(&mut self) -> Result<u64> {
         let mut count = self.rest.take().map_or(0, |rest| rest.num_rows() as u64);
         let deadline = Instant::now() + self.counting;
@@ -215,7 +212,7 @@ mod tests {
         let mut pages = Pages { batches: slow.boxed(), rest: None, ended: false, patience, counting };
         let page = pages.next(PAGE).await.unwrap();
         assert!((1..10).contains(&page.len()) && !pages.ended, "{}", page.len());
-        // Batches that are always there do not keep it from ending either.
+        // Counting also stops if batches are always ready.
         pages.batches = stream::repeat_with(|| Ok(numbered(0..1, "a"))).boxed();
         assert!(pages.count_rest().await.unwrap() > 0 && !pages.ended);
     }
@@ -237,7 +234,7 @@ mod tests {
         let batches = stream::iter([numbered(0..200, "a"), numbered(200..300, &wider)]);
         let (table, seen) = shown(batches, all).await;
         assert_eq!(table.matches(&wider).count(), 100);
-        // The head stands again over the wider columns.
+        // The header is repeated above the wider columns.
         assert_eq!((table.matches("┆ text").count(), seen.shown), (2, 300));
     }
 }

@@ -1,4 +1,4 @@
-//! A table that is written in one piece, with all its rows.
+//! A table that is buffered and written all at once.
 
 use std::io::Write;
 
@@ -10,10 +10,10 @@ use stevedore_types::Result;
 
 use super::cells::{cells, printable};
 
-/// Characters of a cell that are shown when a table has more than one row.
+/// Maximum number of characters shown per cell if a table has more than one row.
 pub(super) const WIDEST_CELL: usize = 60;
 
-/// Keeps the rows that it prints, since the widths of columns are those of all cells.
+/// Buffers the rows to print, because column widths depend on all cells.
 pub(super) struct TableText {
     schema: SchemaRef,
     max_rows: usize,
@@ -32,7 +32,7 @@ impl TableText {
         }
         let columns = cells(&batch.slice(0, room))?;
         for row in 0..room {
-            // One row alone is shown in full: SHOW CREATE TABLE, a single value.
+            // A single row, such as the result of SHOW CREATE TABLE, is shown in full.
             let keep = if self.rows.is_empty() { usize::MAX } else { WIDEST_CELL };
             self.rows.push(
                 columns

@@ -1,4 +1,4 @@
-//! Keeps the values in CSV, TSV and JSON output from commanding a terminal. Pipes and files get them unchanged.
+//! Escapes control characters in CSV, TSV and JSON output to a terminal. Pipes and files get the values unchanged.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -6,7 +6,7 @@ use stevedore_types::printable::printable;
 
 use super::Format;
 
-/// A writer that ends at standard output. Each write must be whole characters.
+/// Wraps a writer that leads to standard output. Each write must consist of whole UTF-8 characters.
 pub(crate) struct Escaping<W> {
     out: W,
     is_on: bool,

@@ -1,5 +1,5 @@
-//! Whether the options of a format go together: characters with a meaning can be told apart, and each text that stands
-//! for something can be in a file.
+//! Checks that a format's options are consistent: special characters must be distinct, and each marker string must be able to
+//! occur in a file.
 
 use super::{Compression, FileFormat, FormatKind, MissingFieldAs, quoted};
 use crate::error::{Error, Result};
@@ -39,12 +39,12 @@ impl FileFormat {
         Ok(())
     }
 
-    /// Whether lines have fields; without a FIELD_DELIMITER each is one, as it stands.
+    /// Whether lines are split into fields. Without a FIELD_DELIMITER, each line is one field, verbatim.
     pub fn has_fields(&self) -> bool {
         !self.field_delimiter.is_empty()
     }
 
-    /// Whether the characters with a meaning can be told apart.
+    /// Checks that the delimiters, quote and escape character are distinct.
     fn check_delimiters(&self) -> Result<()> {
         if !self.has_fields() {
             return Ok(());
@@ -73,7 +73,7 @@ impl FileFormat {
         Ok(())
     }
 
-    /// Whether a line can begin with COMMENT_PREFIX, and a record can begin otherwise.
+    /// Checks that a line can start with COMMENT_PREFIX, and that the prefix does not collide with quotes or delimiters.
     fn check_comment_prefix(&self) -> Result<()> {
         let prefix = &self.comment_prefix;
         let what = if prefix.is_empty() {
@@ -91,7 +91,7 @@ impl FileFormat {
             .hint("set COMMENT_PREFIX to the string that starts a comment, such as '#'"))
     }
 
-    /// Whether a field can have the text of NULL_DISPLAY or NULL_IF, bare or (where that is NULL too) in quotes.
+    /// Checks that a field can match a NULL_DISPLAY or NULL_IF string, either unquoted or, if quoted NULLs are allowed, quoted.
     fn check_null(&self, option: &str, null: &str) -> Result<()> {
         let csv = self.kind == FormatKind::Csv;
         let lines: &[char] = if self.record_delimiter.ends_with('\n') { &['\r', '\n'] } else { &[] };

@@ -1,4 +1,4 @@
-//! The values of options: as they stand in a statement, and the keywords that they may be.
+//! Option values as written in a statement, and the keywords that options accept.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 
-/// The value of an option as it stands in a statement.
+/// The value of an option as written in a statement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OptionValue {
     /// A string literal, already unescaped.
@@ -18,7 +18,7 @@ pub enum OptionValue {
 }
 
 impl OptionValue {
-    /// The value as text.
+    /// The value as a string.
     ///
     /// # Errors
     /// Names the option.
@@ -41,7 +41,7 @@ impl OptionValue {
         }
     }
 
-    /// The value as a whole number from 0.
+    /// The value as a non-negative integer.
     ///
     /// # Errors
     /// Names the option.
@@ -69,10 +69,10 @@ macro_rules! keyword_enums {
                 match self { $(Self::$variant => $text),* }
             }
 
-            /// Reads the keyword in any case.
+            /// Parses the keyword, ignoring case.
             ///
             /// # Errors
-            /// Names the option and lists what is allowed.
+            /// Names the option and lists the allowed values.
             pub fn parse(option: &str, text: &str) -> Result<Self> {
                 let upper = text.to_ascii_uppercase();
                 match upper.as_str() {
@@ -97,9 +97,9 @@ keyword_enums! {
         Csv = "CSV",
         /// Tab-separated values with backslash escapes.
         Tsv = "TSV" | "TEXT",
-        /// One JSON object a line.
+        /// One JSON object per line.
         Ndjson = "NDJSON",
-        /// JSON objects: the elements of an array, or one after the other; they may span lines.
+        /// JSON objects, either in an array or concatenated. They may span lines.
         Json = "JSON",
         /// Apache Parquet.
         Parquet = "PARQUET",
@@ -114,11 +114,11 @@ keyword_enums! {
     }
     /// How the bytes of a file are compressed.
     Compression {
-        /// By the file's extension.
+        /// Determined by the file's extension.
         Auto = "AUTO",
-        /// Not at all.
+        /// Uncompressed.
         None = "NONE",
-        /// gzip (RFC 1952), concatenated members too.
+        /// gzip (RFC 1952), including concatenated members.
         Gzip = "GZIP" | "GZ",
         /// bzip2.
         Bz2 = "BZ2" | "BZIP2",
@@ -137,7 +137,7 @@ keyword_enums! {
     /// EMPTY_FIELD_AS and QUOTED_EMPTY_FIELD_AS.
     EmptyFieldAs {
         Null = "NULL",
-        /// '' for strings, NULL for others.
+        /// '' for string columns, NULL for other columns.
         String = "STRING",
         /// The column's default.
         FieldDefault = "FIELD_DEFAULT",
@@ -150,14 +150,14 @@ keyword_enums! {
     }
     /// MISSING_FIELD_AS.
     MissingFieldAs {
-        /// An error of the row (NDJSON) or the file.
+        /// An error for the row (NDJSON) or the file.
         Error = "ERROR",
         /// NULL (NDJSON only).
         Null = "NULL",
         /// The column's default.
         FieldDefault = "FIELD_DEFAULT",
     }
-    /// DECIMAL_SEPARATOR: what stands between the whole part and the fraction of a number.
+    /// DECIMAL_SEPARATOR: the character between the integer and fractional parts of a number.
     #[derive(Default)]
     DecimalSeparator {
         #[default]
@@ -165,7 +165,7 @@ keyword_enums! {
         /// A comma, as spreadsheets write it in much of the world.
         Comma = ",",
     }
-    /// DATE_ORDER: the order of year, month and day where a date begins with a day or a month.
+    /// DATE_ORDER: the order of year, month and day in dates that start with a day or a month.
     #[derive(Default)]
     DateOrder {
         /// Year, month, day: the only order that needs no option.
@@ -200,32 +200,32 @@ keyword_enums! {
     }
     /// ENCODING_ERROR_MODE.
     EncodingErrorMode {
-        /// A byte sequence that is not valid is an error.
+        /// An invalid byte sequence is an error.
         Strict = "STRICT",
-        /// It becomes U+FFFD.
+        /// An invalid byte sequence becomes U+FFFD.
         Replace = "REPLACE",
     }
     /// QUOTE_STYLE (unload only).
     QuoteStyle {
-        /// Where needed.
+        /// Quote only fields that need it.
         Necessary = "NECESSARY",
-        /// Everywhere.
+        /// Quote all fields.
         Always = "ALWAYS",
-        /// Everywhere but on numbers.
+        /// Quote all fields except numbers.
         NonNumeric = "NON_NUMERIC",
-        /// Nowhere.
+        /// Quote no fields.
         Never = "NEVER",
     }
 }
 
 impl Compression {
-    /// The codec that AUTO means for a path.
+    /// The codec that AUTO selects for a path.
     pub fn of_path(path: &str) -> Self {
         let name = path.rsplit('/').next().unwrap_or(path);
         name.rsplit_once('.').map_or(Self::None, |(_, extension)| Self::of_extension(extension))
     }
 
-    /// The codec that an extension (without its dot) stands for.
+    /// The codec for an extension, given without its dot.
     pub fn of_extension(extension: &str) -> Self {
         match extension.to_ascii_lowercase().as_str() {
             "gz" | "gzip" => Self::Gzip,
@@ -255,7 +255,7 @@ impl Compression {
         })
     }
 
-    /// The codec for a path: AUTO resolved.
+    /// The codec for a path, with AUTO resolved by its extension.
     pub fn resolve(self, path: &str) -> Self {
         if self == Self::Auto { Self::of_path(path) } else { self }
     }

@@ -1,8 +1,7 @@
-//! File formats: the options of the dialect, their defaults, their validation, their text form.
+//! File formats: their SQL options, defaults, validation and text form.
 //!
-//! Comes in: option names and values from a statement. Goes out: a [`FileFormat`] that decoders can
-//! rely on (every combination it can hold is valid). Unknown options and values are errors that name
-//! the option and list what is allowed.
+//! Takes option names and values from a statement and returns a [`FileFormat`] whose options are valid in combination, so
+//! decoders can rely on it. An unknown option or value is an error that names the option and lists the allowed values.
 
 mod check;
 mod keywords;
@@ -27,33 +26,25 @@ pub struct FileFormat {
     pub compression: Compression,
     /// RECORD_DELIMITER (CSV, TSV): one byte, or `\r\n`. `\n` also accepts a preceding `\r`.
     pub record_delimiter: String,
-    /// FIELD_DELIMITER (CSV, TSV): 20 bytes at most; empty: each line is one field, as it stands.
+    /// FIELD_DELIMITER (CSV, TSV): at most 20 bytes. If empty, each line is one field, verbatim.
     pub field_delimiter: String,
     /// QUOTE (CSV): one ASCII byte. TSV has none.
     pub quote: char,
     /// ESCAPE (CSV): an additional escape byte inside quotes.
     pub escape: Option<char>,
-    /// SKIP_HEADER: lines skipped at the top of each file, empty ones too; a quoted field over several counts once.
+    /// SKIP_HEADER: lines to skip at the start of each file, including empty ones. A quoted field that spans several lines
+    /// counts as one.
     pub skip_header: u64,
-    /// TRIM_SPACE.
     pub trim_space: bool,
-    /// NULL_DISPLAY.
     pub null_display: String,
-    /// ALLOW_QUOTED_NULLS.
     pub allow_quoted_nulls: bool,
-    /// NAN_DISPLAY.
     pub nan_display: String,
-    /// EMPTY_FIELD_AS.
     pub empty_field_as: EmptyFieldAs,
-    /// QUOTED_EMPTY_FIELD_AS.
     pub quoted_empty_field_as: EmptyFieldAs,
-    /// ERROR_ON_COLUMN_COUNT_MISMATCH.
     pub error_on_column_count_mismatch: bool,
-    /// BINARY_FORMAT.
     pub binary_format: BinaryFormat,
     /// ENCODING: a WHATWG label, as given.
     pub encoding: String,
-    /// ENCODING_ERROR_MODE.
     pub encoding_error_mode: EncodingErrorMode,
     /// OUTPUT_HEADER (unload only).
     pub output_header: bool,
@@ -61,16 +52,15 @@ pub struct FileFormat {
     pub quote_style: QuoteStyle,
     /// NULL_FIELD_AS (NDJSON, JSON).
     pub null_field_as: NullFieldAs,
-    /// MISSING_FIELD_AS.
     pub missing_field_as: MissingFieldAs,
-    /// NULL_IF: strings that are NULL.
+    /// NULL_IF: strings that are read as NULL.
     pub null_if: Vec<String>,
     /// USE_LOGIC_TYPE (Parquet, Avro).
     pub use_logic_type: bool,
     /// PARSE_HEADER (CSV, TSV): the first record that is not skipped names the columns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub parse_header: bool,
-    /// COMMENT_PREFIX (CSV, TSV): lines that begin with it are no records; empty: there are none.
+    /// COMMENT_PREFIX (CSV, TSV): lines that start with it are skipped. If empty, there are no comments.
     #[serde(default, skip_serializing_if = "is_default")]
     pub comment_prefix: String,
     /// DECIMAL_SEPARATOR (CSV, TSV).
@@ -79,16 +69,15 @@ pub struct FileFormat {
     /// DATE_ORDER (CSV, TSV).
     #[serde(default, skip_serializing_if = "is_default")]
     pub date_order: DateOrder,
-    /// EPOCH_UNIT.
     #[serde(default, skip_serializing_if = "is_default")]
     pub epoch_unit: EpochUnit,
     /// ERROR_ON_UNKNOWN_FIELD (NDJSON, JSON): a record with a field that matches no column of the table is rejected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub error_on_unknown_field: bool,
-    /// ESCAPE_FORMULAS (CSV, TSV; unload only): a text that a spreadsheet would run gets a leading `'`.
+    /// ESCAPE_FORMULAS (CSV, TSV; unload only): a string that a spreadsheet would evaluate gets a leading `'`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub escape_formulas: bool,
-    /// The options that were set, in the statement's order, canonical; the others are defaults.
+    /// The canonical names of the options that were set, in the statement's order. The other options have their defaults.
     pub explicit: Vec<String>,
 }
 
@@ -102,7 +91,7 @@ impl FileFormat {
         self.kind.is_delimited() && !self.parse_header
     }
 
-    /// The feature level that a member must know to read files as this format says: others would pass over some of it.
+    /// The feature level that a member needs to read files in this format. Older members would ignore some options.
     pub fn level(&self) -> u32 {
         let Self {
             kind,
@@ -149,12 +138,12 @@ impl FileFormat {
         u32::from(is_new || (kind.is_delimited() && is_new_for_text)).max(kind.traits().level)
     }
 
-    /// The feature level that a member must know to write files as this format says.
+    /// The feature level that a member needs to write files in this format.
     pub fn unload_level(&self) -> u32 {
         if self.escape_formulas { 2 } else { 0 }
     }
 
-    /// The defaults of a type.
+    /// The default options of a format type.
     pub fn defaults(kind: FormatKind) -> Self {
         let tsv = kind == FormatKind::Tsv;
         Self {
@@ -192,10 +181,10 @@ impl FileFormat {
         }
     }
 
-    /// Builds a format from a statement's options. `TYPE` must be among them.
+    /// Builds a format from a statement's options, which must include `TYPE`.
     ///
     /// # Errors
-    /// Invalid input that names the option and lists what is allowed.
+    /// Invalid input that names the option and lists the allowed values.
     pub fn from_options(options: &[(String, OptionValue)]) -> Result<Self> {
         let mut kind = None;
         for (name, value) in options {
@@ -223,7 +212,7 @@ impl FileFormat {
         Ok(format)
     }
 
-    /// The options that files of a kind have.
+    /// The options that a format type accepts.
     pub fn allowed_options(kind: FormatKind) -> &'static [&'static str] {
         kind.traits().options
     }
@@ -311,7 +300,7 @@ impl FileFormat {
             "DATE_ORDER" => self.date_order = DateOrder::parse(option, value.as_text(option)?)?,
             "EPOCH_UNIT" => self.epoch_unit = EpochUnit::parse(option, value.as_text(option)?)?,
             "ERROR_ON_UNKNOWN_FIELD" => self.error_on_unknown_field = value.as_bool(option)?,
-            // `allowed_options` and this match name the same options.
+            // `allowed_options` and this match must list the same options.
             other => return Err(Error::internal(format!("option {other} is listed but not handled"))),
         }
         self.explicit.push(option.to_owned());
@@ -369,7 +358,7 @@ impl fmt::Display for FileFormat {
     }
 }
 
-/// A text as a literal of the dialect.
+/// Quotes `text` as a SQL string literal.
 fn quoted(text: &str) -> String {
     let mut literal = String::with_capacity(text.len() + 2);
     literal.push('\'');

@@ -1,48 +1,46 @@
-//! What is the same for all files of a format, in one table.
+//! The fixed properties of each file format, in one table.
 //!
-//! A new format is described here, and its options in [`super`] are set and checked. The compiler then asks for how the
-//! worker reads its files (`worker/src/read`) and finds their columns.
+//! To add a format, describe it here, then set and check its options in [`super`]. Compiler errors then point to the worker
+//! code that must read its files (`worker/src/read`) and infer their columns.
 
 use super::{Compression, FormatKind};
 
-/// How files hold rows.
+/// How files store rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Records {
-    /// Text whose fields stand between delimiters. Only a header names the columns.
+    /// Text with delimited fields. Columns have names only if there is a header.
     Delimited,
-    /// Text of JSON objects.
+    /// Text that consists of JSON objects.
     Json,
-    /// Columns with names and types. Files carry their own compression.
+    /// Named, typed columns. Files are compressed internally.
     Columns,
 }
 
-/// Which parts of a large file can be read apart.
+/// How a large file can be split into independently readable parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Parts {
-    /// Those that the file's own index names.
+    /// At the boundaries in the file's own index.
     Indexed,
-    /// Lines, where a file is plain UTF-8 and its first lines are like the others.
+    /// At line breaks, if the file is plain UTF-8 and its first lines need no special handling.
     Lines,
-    /// None: a part is only found by reading what is before it.
+    /// Not splittable: a part can be found only by reading everything before it.
     None,
 }
 
-/// What is the same for all files of a format.
+/// The fixed properties of a file format.
 #[derive(Debug)]
 pub struct FormatTraits {
-    /// Extensions of names, without a dot and without that of a compression. Unloaded files get the first.
+    /// File extensions, without the dot or a compression extension. Unloaded files use the first.
     pub extensions: &'static [&'static str],
-    /// The bytes that files begin with; none for text.
+    /// The bytes that files start with. Empty for text formats.
     pub magic: &'static [u8],
-    /// How files hold rows.
     pub records: Records,
-    /// What can be read apart.
     pub parts: Parts,
-    /// Whether COPY INTO a location writes it.
+    /// Whether COPY INTO a location can write this format.
     pub is_unloaded: bool,
-    /// The feature level that members must know to read it.
+    /// The feature level that members need to read this format.
     pub level: u32,
-    /// The options that it has.
+    /// The options that this format accepts.
     pub options: &'static [&'static str],
 }
 
@@ -50,7 +48,7 @@ const CSV: FormatTraits = FormatTraits {
     extensions: &["csv"],
     magic: b"",
     records: Records::Delimited,
-    // A field in quotes may hold a record delimiter: what ends a record is not known in the middle.
+    // A quoted field may contain a record delimiter, so record boundaries are unknown in the middle of a file.
     parts: Parts::None,
     is_unloaded: true,
     level: 0,
@@ -167,7 +165,6 @@ const ARROW_STREAM: FormatTraits =
     FormatTraits { extensions: &["arrows"], magic: b"\xff\xff\xff\xff", parts: Parts::None, ..ARROW };
 
 impl FormatKind {
-    /// What is the same for all files of the format.
     pub fn traits(self) -> &'static FormatTraits {
         match self {
             Self::Csv => &CSV,
@@ -182,20 +179,20 @@ impl FormatKind {
         }
     }
 
-    /// The format that a path's extension stands for, one of compression left out.
+    /// The format that a path's extension indicates, ignoring any compression extension.
     pub fn of_path(path: &str) -> Option<Self> {
         let mut extensions = path.rsplit('/').next()?.rsplit('.');
         let mut extension = extensions.next()?;
         if Compression::of_extension(extension) != Compression::None {
             extension = extensions.next()?;
         }
-        // What is before the first point is a name.
+        // The part before the first dot is the name, not an extension.
         extensions.next()?;
         let extension = extension.to_ascii_lowercase();
         Self::ALL.iter().copied().find(|kind| kind.traits().extensions.contains(&extension.as_str()))
     }
 
-    /// The format whose files begin with these bytes; none: it may be text.
+    /// The format whose files start with these bytes. `None` means that the file may be text.
     pub fn of_magic(bytes: &[u8]) -> Option<Self> {
         let begins = |kind: &Self| {
             let magic = kind.traits().magic;
@@ -204,12 +201,12 @@ impl FormatKind {
         Self::ALL.iter().copied().find(begins)
     }
 
-    /// Whether files are text: decompressed, brought to UTF-8, and read record by record.
+    /// Whether files are text, which is decompressed, transcoded to UTF-8 and read record by record.
     pub fn is_text(self) -> bool {
         self.traits().records != Records::Columns
     }
 
-    /// Whether records are delimited fields, which `$n` names.
+    /// Whether records consist of delimited fields, which `$n` refers to.
     pub fn is_delimited(self) -> bool {
         self.traits().records == Records::Delimited
     }
@@ -219,12 +216,12 @@ impl FormatKind {
         self.traits().records == Records::Json
     }
 
-    /// What people count in a file: `line`, or `row` where there are no lines.
+    /// The unit of positions in messages: `line`, or `row` for formats without lines.
     pub fn unit(self) -> &'static str {
         if self.is_text() { "line" } else { "row" }
     }
 
-    /// Whether files say their columns and the types of these.
+    /// Whether files are self-describing: they declare their column names and types.
     pub fn says_columns(self) -> bool {
         !self.is_text()
     }

@@ -1,7 +1,7 @@
 //! Endpoints that are known to lead to the same store.
 //!
-//! [`Location::identity`](super::Location::identity) is stored in the ledger, so its spelling never changes. Whether two
-//! identities name one store is decided here, and may improve from release to release.
+//! [`Location::identity`](super::Location::identity) is stored in the ledger, so its spelling never changes. This module
+//! decides whether two identities refer to the same store, and its rules may improve between releases.
 
 use url::{Host, Url};
 
@@ -16,7 +16,7 @@ pub fn is_same_store(a: &StoreIdentity, b: &StoreIdentity) -> bool {
     kinds_like(&a.kind).contains(&b.kind.as_str()) && a.container == b.container && service(a) == service(b)
 }
 
-/// The kinds of identities that can name the same store as one of this kind.
+/// The identity kinds that can refer to the same store as this kind.
 pub fn kinds_like(kind: &str) -> Vec<&str> {
     match kind {
         "http" | "https" => vec!["http", "https"],
@@ -24,7 +24,7 @@ pub fn kinds_like(kind: &str) -> Vec<&str> {
     }
 }
 
-/// The service behind an endpoint; empty for the provider's own.
+/// Identifies the service at an endpoint. Empty for the provider's default service.
 fn service(store: &StoreIdentity) -> String {
     let Ok(url) = Url::parse(&store.endpoint) else { return store.endpoint.clone() };
     let host = match url.host() {

@@ -1,21 +1,21 @@
-//! The globs of HTTP URLs: `{a,b,c}` and `[1-3]`, expanded to explicit names.
+//! Expands the globs of HTTP URLs, `{a,b,c}` and `[1-3]`, to explicit names.
 //!
-//! There is no listing over HTTP, so a glob is only a short way to write several names. The number of
-//! names is limited and counted before any is made.
+//! HTTP has no listing, so a glob is only shorthand for several names. The number of names is limited, and is checked before
+//! any are generated.
 
 use std::collections::HashSet;
 
 use crate::error::{Error, Result};
 
-/// A piece of a pattern: the texts that may stand there.
+/// The alternatives for one part of a pattern.
 type Piece = Vec<String>;
 
-/// Whether a path holds a glob. A query is opaque.
+/// Whether a path contains a glob. The query is ignored.
 pub(super) fn is_pattern(path: &str) -> bool {
     path.split('?').next().unwrap_or(path).contains(['{', '['])
 }
 
-/// All names of a pattern, each once, the rightmost glob varying fastest.
+/// Returns the distinct names that a pattern expands to, with the rightmost glob varying fastest.
 pub(super) fn expand(pattern: &str, limit: usize) -> Result<Vec<String>> {
     let (path, query) = match pattern.find('?') {
         Some(at) => pattern.split_at(at),
@@ -72,7 +72,7 @@ fn choices(inside: &str) -> Result<Piece> {
     Ok(inside.split(',').map(str::to_owned).collect())
 }
 
-/// `1-3`, `01-12` (padded as the first bound is), `a-f`.
+/// Expands a range such as `1-3`, `a-f` or `01-12`, which is padded like its first bound.
 fn range(inside: &str, limit: usize) -> Result<Piece> {
     let wrong =
         || Error::invalid(format!("'[{inside}]' is not a range")).hint("use [1-3], [01-12] or [a-f]");

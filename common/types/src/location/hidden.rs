@@ -1,14 +1,14 @@
-//! Marker and hidden files: what writers and systems leave beside data (`_SUCCESS`, `_delta_log/`, `.part.crc`,
-//! `.DS_Store`).
+//! Marker and hidden files that writers and operating systems leave next to data, such as `_SUCCESS`, `_delta_log/`,
+//! `.part.crc` and `.DS_Store`.
 
-/// Where COPY INTO a location puts the rows whose PARTITION BY is NULL.
+/// The directory where COPY INTO a location writes rows whose PARTITION BY value is NULL.
 const NULL_FOLDER: &str = "_NULL_/";
 
-/// Whether a file is no data unless it is named: its name, or a folder of its path, begins with `_` or `.` behind
-/// `prefix`, the part of the path that the statement names. A folder `_name=value` holds data, and so does the one that
-/// an unload has for the partition of NULL.
+/// Whether a file is skipped unless it is named explicitly. That is the case if its name or one of its directories starts with
+/// `_` or `.` after `prefix`, the part of the path that the statement specifies. Directories of the form `_name=value` and an
+/// unload's NULL partition are not hidden.
 ///
-/// A prefix may end within a name, which is named by it then.
+/// If the prefix ends inside a name, that name counts as explicit.
 pub fn is_hidden(prefix: &str, path: &str) -> bool {
     let mut begin = 0;
     path.split_inclusive('/').any(|segment| {

@@ -1,26 +1,26 @@
-//! Folders that say a value: `year=2024/month=01/` as Hive, Spark and others write them.
+//! Hive partition directories, such as `year=2024/month=01/`, as Hive, Spark and others write them.
 //!
-//! Comes in: the path of a file below the location's root. Goes out: names and values, unescaped, and the type
-//! that goes with all values of a name.
+//! Takes a file's path relative to the location's root. Returns the unescaped names and values, and infers a type that fits all
+//! values of a name.
 
 use std::borrow::Cow;
 
 use super::percent_decoded;
 use crate::sql_type::SqlType;
 
-/// The value that stands for NULL.
+/// The value that represents NULL.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 
-/// What a folder `name=value` says.
+/// The contents of a `name=value` directory name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HivePartitionValue {
     /// The name of the column.
     pub name: String,
-    /// Its value in all rows below the folder; `None`: NULL.
+    /// The column's value for all rows under the directory. `None` is NULL.
     pub value: Option<String>,
 }
 
-/// What the folders of a file's path say, from the top. Of two with one name, in any case, the lower one counts.
+/// Returns the partition values in a file's path, outermost first. If a name occurs twice, ignoring case, the inner one wins.
 pub fn folder_values(path: &str) -> Vec<HivePartitionValue> {
     let path = path.split('?').next().unwrap_or(path);
     let mut values: Vec<HivePartitionValue> = Vec::new();
@@ -41,22 +41,22 @@ fn unescaped(text: &str) -> Cow<'_, str> {
     if text.contains('%') { Cow::Owned(percent_decoded(text)) } else { Cow::Borrowed(text) }
 }
 
-/// The type of a column whose values are read one after the other: BIGINT or DATE where all are, else VARCHAR.
+/// The type of a partition column, inferred value by value: BIGINT or DATE if all values fit, otherwise VARCHAR.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum HivePartitionType {
-    /// NULL only, so far.
+    /// Only NULLs so far.
     #[default]
     Unknown,
-    /// Whole numbers; leading zeros say nothing.
+    /// Integers. Leading zeros are ignored.
     Integer,
     /// `YYYY-MM-DD`.
     Date,
-    /// Anything.
+    /// Any other values.
     Text,
 }
 
 impl HivePartitionType {
-    /// The type with one more value.
+    /// Widens the type to fit one more value.
     #[must_use]
     pub fn with(self, value: Option<&str>) -> Self {
         let Some(value) = value.filter(|_| self != Self::Text) else { return self };
@@ -70,7 +70,6 @@ impl HivePartitionType {
         if self == Self::Unknown || self == seen { seen } else { Self::Text }
     }
 
-    /// The type in SQL.
     pub fn sql_type(self) -> SqlType {
         match self {
             Self::Integer => SqlType::Int64,

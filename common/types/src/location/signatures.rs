@@ -1,7 +1,8 @@
-//! The secrets in the query of a web address, such as the signature of a presigned URL.
+//! Secrets in the query of an HTTP URL, such as the signature of a presigned URL.
 //!
-//! Each is replaced by a placeholder with its digest, and is kept among the secrets of the source under that name. Plans and the
-//! ledger thus tell files apart as their URLs do, and hold no secret. The HTTP store puts the secrets back into its requests.
+//! Each secret is replaced with a placeholder that contains its digest, and is stored under that name among the source's
+//! secrets. Plans and the ledger can thus distinguish files by URL without containing any secret. The HTTP store restores the
+//! secrets in its requests.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +10,12 @@ use sha2::{Digest, Sha256};
 
 use crate::secret::{MASK, Secret};
 
-/// The feature level of placeholders.
+/// The feature level that placeholders require.
 pub const LEVEL: u32 = 2;
 
 const PLACEHOLDER: &str = "sealed-";
 const DIGEST_BYTES: usize = 16;
-/// A parameter is a secret if one of the words of its name ends with one of these.
+/// A parameter is a secret if any word in its name ends with one of these.
 const SECRET_WORDS: [&str; 9] =
     ["signature", "sig", "token", "secret", "password", "credential", "apikey", "auth", "hmac"];
 
@@ -27,11 +28,11 @@ pub fn is_placeholder(text: &str) -> bool {
     digest.len() == 2 * DIGEST_BYTES && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The URL with placeholders, and the secret of each.
+/// Replaces the URL's secrets with placeholders. Returns the new URL and the secrets.
 pub fn extract(url: &str) -> (String, Signatures) {
     let mut signatures = Signatures::new();
     let url = replace_secrets(url, |value| {
-        // A glob stands for several values.
+        // A glob expands to several values, so it is kept.
         if is_placeholder(value) || value.contains(['{', '}', '[', ']']) {
             return value.to_owned();
         }
@@ -42,14 +43,14 @@ pub fn extract(url: &str) -> (String, Signatures) {
     (url, signatures)
 }
 
-/// The path or URL with the secrets in place of their placeholders.
+/// Replaces the placeholders in a path or URL with their secrets.
 pub fn restore(path: &str, signatures: &Signatures) -> String {
     let placeholders = signatures.iter().filter(|(name, _)| is_placeholder(name));
     placeholders
         .fold(path.to_owned(), |path, (placeholder, secret)| path.replace(placeholder, secret.expose()))
 }
 
-/// The URL as listings show it.
+/// The URL with its secrets masked, for listings.
 pub fn masked(url: &str) -> String {
     replace_secrets(url, |_| MASK.to_owned())
 }

@@ -1,5 +1,5 @@
-//! Directories of Delta Lake, Hudi and Iceberg tables. Their data files include deleted and replaced rows, which only the
-//! table's metadata tells apart, so they are not read as plain files unless the user names them.
+//! Detects directories of Delta Lake, Hudi and Iceberg tables. Their data files include deleted and replaced rows, which only
+//! the table's metadata identifies, so they are not read as plain files unless the user selects them explicitly.
 
 use std::sync::LazyLock;
 
@@ -15,10 +15,10 @@ static METADATA: LazyLock<Option<Regex>> = LazyLock::new(|| {
 
 const FORMATS: [&str; 3] = ["a Delta Lake", "an Apache Hudi", "an Apache Iceberg"];
 
-/// Checks a path that was listed under `prefix`. Metadata that the prefix itself names is ordinary data.
+/// Checks a path that was listed under `prefix`. Metadata that the prefix itself points to is treated as ordinary data.
 ///
 /// # Errors
-/// Not supported, if the path is metadata of a table below the prefix.
+/// Not supported, if the path is metadata of a table under the prefix.
 pub fn refuse_table_directory(prefix: &str, path: &str) -> Result<()> {
     let Some(found) = METADATA.as_ref().and_then(|metadata| metadata.captures(path)) else { return Ok(()) };
     let mut formats = FORMATS.iter().zip(found.iter().skip(1));

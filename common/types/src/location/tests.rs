@@ -1,4 +1,4 @@
-//! What users write as locations, and what becomes of it.
+//! Tests for parsing and joining locations.
 
 #![allow(clippy::unwrap_used)]
 
@@ -84,7 +84,7 @@ fn joins_are_raw_prefixes_below_the_stage() {
     ] {
         assert_eq!(stage.join(relative).unwrap().path(), path);
     }
-    // Stores of objects have no folders.
+    // Object stores have no directories.
     assert_eq!(stage.join("old//b.csv").unwrap().path(), "in/old//b.csv");
     assert_eq!(stage.join("dir").unwrap().join_file("x.csv").unwrap().path(), "in/dir/x.csv");
 }

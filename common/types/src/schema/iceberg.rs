@@ -13,10 +13,10 @@ use crate::error::{Error, Result};
 use crate::sql_type::SqlType;
 
 impl TableSchema {
-    /// The columns of the current schema of a table.
+    /// The columns of a table's current schema.
     ///
     /// # Errors
-    /// Unsupported, naming the column, where another engine made a type that the dialect lacks.
+    /// Unsupported, naming the column, if another engine created a type that has no SQL equivalent here.
     pub fn from_metadata(metadata: &TableMetadata) -> Result<Self> {
         Self::from_iceberg(metadata.current_schema(), metadata.properties())
     }
@@ -49,11 +49,11 @@ impl TableSchema {
         Ok(Self { columns })
     }
 
-    /// The Iceberg schema for a new table, with field ids 1…n at the top level first and nested ones
-    /// after them, and the properties that go with it.
+    /// Returns the Iceberg schema and table properties for a new table. Top-level fields get the ids 1…n, and nested fields
+    /// follow.
     ///
     /// # Errors
-    /// Invalid input for names that stand twice; resource exhausted for more than [`super::MAX_COLUMNS`].
+    /// Invalid input for duplicate names; resource exhausted for more than [`super::MAX_COLUMNS`].
     pub fn to_new_iceberg(&self) -> Result<(IcebergSchema, BTreeMap<String, String>)> {
         check_column_count("table", self.columns.len())?;
         let mut next_id = self.columns.len() as i32;
@@ -75,7 +75,7 @@ impl TableSchema {
     }
 }
 
-/// The Iceberg field of a column; nested ids are drawn from `last_id` upwards.
+/// Builds the Iceberg field of a column. Nested fields get ids after `last_id`, which is updated.
 pub fn new_iceberg_field(column: &Column, id: i32, last_id: &mut i32) -> NestedFieldRef {
     let field_type = storage_type_of(&column.ty, last_id);
     let mut field = NestedField::new(id, &column.name, field_type, !column.nullable);
@@ -85,9 +85,9 @@ pub fn new_iceberg_field(column: &Column, id: i32, last_id: &mut i32) -> NestedF
     Arc::new(field)
 }
 
-/// The field of a column that exists, with another type; ids and what is nested in it stay.
+/// Changes the type of an existing field and keeps its id.
 pub fn widened_field(field: &NestedField, ty: &SqlType) -> NestedField {
-    // A type that widens has no fields of its own, so that no id is handed out.
+    // Types that can be widened have no nested fields, so no id is allocated.
     let field_type = Box::new(storage_type_of(ty, &mut 0));
     NestedField { field_type, ..field.clone() }
 }
@@ -147,8 +147,8 @@ fn storage_type_of(ty: &SqlType, last_id: &mut i32) -> Type {
     Type::Primitive(primitive)
 }
 
-/// The SQL type of what is stored. `exact` is the type that was declared: it holds as far as it is still stored so, at
-/// every depth. Other engines rename, reorder, add and drop the fields of a struct, and widen types.
+/// Returns the SQL type of a stored type. `exact` is the declared type, which applies at each nesting level where it still
+/// matches the stored type. Other engines may rename, reorder, add and drop struct fields, and widen types.
 fn sql_type_of(stored: &Type, exact: Option<&SqlType>) -> Result<SqlType> {
     Ok(match (stored, exact) {
         (Type::Primitive(primitive), exact) => match exact {
@@ -183,7 +183,7 @@ fn sql_type_of(stored: &Type, exact: Option<&SqlType>) -> Result<SqlType> {
                 _ => &[],
             };
             let fields = fields.fields();
-            // Where all other fields are in their places, one with another name was renamed.
+            // If all other fields kept their positions, a field with a different name was renamed.
             let in_place = fields.len() == declared.len()
                 && fields.iter().zip(declared).all(|(field, (name, _))| {
                     field.name == *name
@@ -203,7 +203,7 @@ fn sql_type_of(stored: &Type, exact: Option<&SqlType>) -> Result<SqlType> {
     })
 }
 
-/// The SQL type of a stored one that says all there is to say.
+/// The SQL type of a stored primitive type when no declared type applies.
 fn natural_type(primitive: &PrimitiveType) -> Result<SqlType> {
     Ok(match primitive {
         PrimitiveType::Boolean => SqlType::Boolean,
