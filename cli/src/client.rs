@@ -74,16 +74,14 @@ fn parts(address: &str) -> Result<(&str, Option<bool>)> {
     match address.split_once("://") {
         Some(("grpc" | "grpc+tcp" | "http", servers)) => Ok((servers, Some(false))),
         Some(("grpc+tls" | "https", servers)) => Ok((servers, Some(true))),
-        Some((scheme, _)) => {
-            Err(Error::invalid(format!("unknown scheme '{scheme}' in address '{address}'"))
-                .hint("use grpc://host:port or grpc+tls://host:port"))
-        }
+        Some((scheme, _)) => Err(Error::invalid(format!("unknown scheme '{scheme}' in address '{address}'"))
+            .hint("use grpc://host:port or grpc+tls://host:port")),
         None => Ok((address, None)),
     }
 }
 
 /// Retries an idempotent call until a server responds or `RETURNS_WITHIN` has passed.
-async fn until_answered<T, Made: Future<Output = std::result::Result<T, Status>>>(
+async fn retry_while_unreachable<T, Made: Future<Output = std::result::Result<T, Status>>>(
     call: impl Fn() -> Made,
 ) -> Result<T> {
     let mut lost_at = None;
@@ -189,7 +187,7 @@ impl Client {
         })?;
         shown.set_sensitive(true);
         let channel = self.session.channel();
-        let token = until_answered(|| handshake(channel, &shown)).await?;
+        let token = retry_while_unreachable(|| handshake(channel, &shown)).await?;
         Ok(Self { session: Session::new(channel.clone(), &token, Some(shown)) })
     }
 
@@ -228,7 +226,7 @@ impl Client {
     pub async fn prepare(&self, sql: &str) -> Result<Statement> {
         let command = CommandStatementQuery { query: sql.to_owned(), transaction_id: None };
         let descriptor = FlightDescriptor::new_cmd(command.as_any().encode_to_vec());
-        let info = until_answered(|| async {
+        let info = retry_while_unreachable(|| async {
             let mut request = tonic::Request::new(descriptor.clone());
             // Deferring the run lets the client show a job's progress.
             request.metadata_mut().insert(DEFERRED, MetadataValue::from_static("true"));
@@ -257,7 +255,7 @@ impl Client {
         let schema = Schema::try_from(statement.info.clone())
             .map_err(|e| Error::internal(format!("the server returned no schema: {e}")))?;
         // Retrying is safe: the ticket identifies the run, so the statement never runs twice.
-        let data = until_answered(|| async { self.flight().do_get(ticket.clone()).await });
+        let data = retry_while_unreachable(|| async { self.flight().do_get(ticket.clone()).await });
         let data = data.await?.into_inner();
         let data = data.map_err(|status| FlightError::Tonic(Box::new(status)));
         let batches = FlightRecordBatchStream::new_from_flight_data(data).map_err(|error| match error {

@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(coordinator.join.len(), 3);
         let worker: WorkerFile = read(&folder.join("worker.toml")).unwrap();
         assert_eq!(worker.coordinators.len(), 3);
-        let guide = std::fs::read_to_string(repository().join("docs/operator/README.md")).unwrap();
+        let guide = std::fs::read_to_string(repository().join("docs/operator/cluster.md")).unwrap();
         for file in ["coordinator.toml", "worker.toml"] {
             let text = std::fs::read_to_string(folder.join(file)).unwrap();
             // Only the file starts with a comment. The guide explains the settings in its surrounding text.

@@ -81,7 +81,10 @@ impl Profiles {
         let mode = file.metadata().map_err(|error| about(error.into()))?.permissions().mode();
         if mode & 0o077 != 0 {
             return Err(about(Error::denied("other users of this machine can read its token").hint(
-                format!("run chmod 600 '{}'; if the token may have been read, log out and log in again", path.display()),
+                format!(
+                    "run chmod 600 '{}'; if the token may have been read, log out and log in again",
+                    path.display()
+                ),
             )));
         }
         let mut text = String::new();

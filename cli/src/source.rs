@@ -46,9 +46,8 @@ impl FileSource {
             return Ok(Self { url: format!("{scheme}://{authority}/{folder}"), path, pattern, local });
         }
         if text.is_empty() {
-            return Err(
-                Error::invalid("no file specified").hint("for example: stevedore load 'orders/*.csv' --into orders")
-            );
+            return Err(Error::invalid("no file specified")
+                .hint("for example: stevedore load 'orders/*.csv' --into orders"));
         }
         let mut whole = absolute(text, current)?;
         if whole.len() > 1 && (text.ends_with('/') || text.ends_with("/.") || Path::new(&whole).is_dir()) {

@@ -310,8 +310,9 @@ impl CoordinatorConfig {
     pub fn validate(&self) -> Result<()> {
         if self.join.is_some() {
             if !self.peers.is_empty() {
-                return Err(Error::invalid("join and peers are mutually exclusive")
-                    .hint("with join, a coordinator discovers the others automatically; remove peers and node_id"));
+                return Err(Error::invalid("join and peers are mutually exclusive").hint(
+                    "with join, a coordinator discovers the others automatically; remove peers and node_id",
+                ));
             }
         } else if !matches!(self.peers.len(), 1 | 3 | 5) {
             return Err(Error::invalid(format!(

@@ -21,7 +21,7 @@ use stevedore_server::{http_port, tls};
 use stevedore_state::catalog;
 use stevedore_state::command::Command;
 use stevedore_status::Dialer;
-use stevedore_status::port::{Incoming, only, role_interceptor};
+use stevedore_status::port::{Incoming, only, tls_interceptor};
 use stevedore_storage::StoragePolicy;
 use stevedore_types::clock::{Clock, SystemClock};
 use stevedore_types::secret::Secret;
@@ -183,7 +183,7 @@ impl Coordinator {
         let dialer = Dialer::new(config.cluster_tls.as_ref())?;
         let place = match &config.join {
             Some(joining) => find_placement(&config, joining, &dialer, &warehouse, &keys.ids()).await?,
-            None => told_place(&config)?,
+            None => configured_placement(&config)?,
         };
         config.node_id = place.me.id;
         let first_admin = first_user::plan(&config, first_password, place.start).await?;
@@ -307,7 +307,7 @@ impl Coordinator {
         let cluster_tls = config.cluster_tls.as_ref();
         let secured = cluster_tls.map(ClusterTls::server).transpose()?;
         let cluster_server = Server::builder()
-            .layer(role_interceptor(secured.as_ref()))
+            .layer(tls_interceptor(secured.as_ref()))
             .add_service(InterceptedService::new(
                 RaftServiceServer::new(RaftMessages::new(
                     context.clone(),
@@ -360,7 +360,7 @@ impl Coordinator {
         let authenticator = Authenticator { sign_in, audit: audit.clone(), replica: replica.clone() };
         let client_server = Server::builder()
             .http2_keepalive_interval(Some(Duration::from_secs(20)))
-            .layer(role_interceptor(config.tls.as_ref()))
+            .layer(tls_interceptor(config.tls.as_ref()))
             .layer(AuthLayer(authenticator.clone()))
             .add_service(health_service)
             .add_service(reflection)
@@ -514,7 +514,7 @@ impl Coordinator {
 }
 
 /// The placement of a coordinator that is configured with its id and its peers.
-fn told_place(config: &CoordinatorConfig) -> Result<Placement> {
+fn configured_placement(config: &CoordinatorConfig) -> Result<Placement> {
     let me = config.peers.iter().find(|peer| peer.id == config.node_id);
     let me = me.ok_or_else(|| Error::internal("this node is not among the validated peers"))?.clone();
     let start = match (config.bootstrap, config.peers.len()) {

@@ -62,7 +62,11 @@ fn slice(file: &Bytes, range: &Range<u64>) -> Result<Bytes> {
 }
 
 /// Checks batches until the row limit is reached. Row numbers continue from `next`.
-fn look(batches: impl Iterator<Item = Result<DecodedBatch>>, next: &mut u64, seen: &mut u64) -> Result<()> {
+fn check_batches(
+    batches: impl Iterator<Item = Result<DecodedBatch>>,
+    next: &mut u64,
+    seen: &mut u64,
+) -> Result<()> {
     for batch in batches {
         let batch = batch?;
         assert_eq!(batch.batch.num_rows(), batch.row_numbers.len());
@@ -119,7 +123,9 @@ fn parquet_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> 
         }
         let mut next = task.first_row;
         // Ignore errors: the next row group may be valid.
-        let _ = file.decode_row_group(&task, fetched).and_then(|group| look(group, &mut next, &mut seen));
+        let _ = file
+            .decode_row_group(&task, fetched)
+            .and_then(|group| check_batches(group, &mut next, &mut seen));
         if seen > MAX_ROWS {
             break;
         }
@@ -245,7 +251,8 @@ fn orc_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &Bytes) -> Resu
             }
         }
         let mut next = task.first_row;
-        let _ = file.decode_stripe(&task, fetched).and_then(|stripe| look(stripe, &mut next, &mut seen));
+        let _ =
+            file.decode_stripe(&task, fetched).and_then(|stripe| check_batches(stripe, &mut next, &mut seen));
         if seen > MAX_ROWS {
             break;
         }
@@ -284,7 +291,7 @@ fn avro_file(u: &mut Unstructured<'_>, format: FileFormat, bytes: &[u8], piece: 
     let mut seen = 0;
     for group in groups {
         let mut next = group.first_row;
-        let _ = look(file.decode(group), &mut next, &mut seen);
+        let _ = check_batches(file.decode(group), &mut next, &mut seen);
         if seen > MAX_ROWS {
             break;
         }
@@ -331,7 +338,7 @@ fn arrow_file(u: &mut Unstructured<'_>, bytes: &Bytes) -> Result<()> {
         let head = layout.head(&place, &slice(bytes, &place.metadata_range())?)?;
         let message = layout.message(&place, &slice(bytes, &place.range)?, &dictionaries, next)?;
         assert_eq!(message.rows, head.rows);
-        look(file.decode(message), &mut next, &mut seen)?;
+        check_batches(file.decode(message), &mut next, &mut seen)?;
         if seen > MAX_ROWS {
             break;
         }
@@ -353,7 +360,7 @@ fn arrow_stream(u: &mut Unstructured<'_>, bytes: &[u8], piece: usize) -> Result<
     let file = Arc::new(ArrowFile::open(schema, &spec, ARROW_LIMIT)?);
     let (mut next, mut seen) = (0, 0);
     for message in messages {
-        look(file.decode(message), &mut next, &mut seen)?;
+        check_batches(file.decode(message), &mut next, &mut seen)?;
         if seen > MAX_ROWS {
             break;
         }

@@ -126,7 +126,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 }
 
 /// The configuration lines for a coordinator's data directory and ports.
-fn places(base: &Path, name: &str, client: u16, cluster: u16) -> String {
+fn coordinator_address_settings(base: &Path, name: &str, client: u16, cluster: u16) -> String {
     format!(
         "data_dir = {}\nlisten = '127.0.0.1:{client}'\ncluster_listen = '127.0.0.1:{cluster}'\n",
         toml(&base.join(name))
@@ -175,12 +175,17 @@ impl Cluster {
             let slice_bytes = config.slice_bytes + config.slice_bytes_step * i as u64;
             let mut text = format!("{settings}slice_bytes = {slice_bytes}\n");
             if config.join {
-                text += &places(&base, &name, client[i], cluster[i]);
+                text += &coordinator_address_settings(&base, &name, client[i], cluster[i]);
                 text += &join(&name, cluster.iter().map(|port| format!("http://127.0.0.1:{port}")));
                 coordinators.push(Node::new(&base, &name, &text, client[i], cluster[i]));
                 continue;
             }
-            let _ = write!(text, "node_id = {}\n{}", i + 1, places(&base, &name, client[i], cluster[i]));
+            let _ = write!(
+                text,
+                "node_id = {}\n{}",
+                i + 1,
+                coordinator_address_settings(&base, &name, client[i], cluster[i])
+            );
             for peer in 0..config.coordinators {
                 let _ = write!(
                     text,
@@ -216,7 +221,7 @@ impl Cluster {
         if config.http {
             let ports = free_ports(config.coordinators + config.workers);
             for (node, port) in coordinators.iter_mut().chain(&mut workers).zip(ports) {
-                node.answer_http(port);
+                node.enable_http(port);
             }
         }
         let mut environment = config.environment;
@@ -328,9 +333,13 @@ impl Cluster {
         let ports = free_ports(2);
         let name = format!("coordinator-{}", self.coordinators.len() + 1);
         let others = self.coordinators.iter().map(|node| node.cluster_url.clone());
-        let text = [&self.settings, &places(&base, &name, ports[0], ports[1]), &join(&name, others)]
-            .map(String::as_str)
-            .concat();
+        let text = [
+            &self.settings,
+            &coordinator_address_settings(&base, &name, ports[0], ports[1]),
+            &join(&name, others),
+        ]
+        .map(String::as_str)
+        .concat();
         self.coordinators.push(Node::new(&base, &name, &text, ports[0], ports[1]));
         self.start_coordinator(self.coordinators.len() - 1, false);
         self.coordinators.len() - 1
@@ -629,7 +638,7 @@ impl Node {
         }
     }
 
-    fn answer_http(&mut self, port: u16) {
+    fn enable_http(&mut self, port: u16) {
         self.add_setting(&format!("http = '127.0.0.1:{port}'\n"));
         self.http_url = format!("http://127.0.0.1:{port}");
     }

@@ -20,7 +20,7 @@ use md5::{Digest, Md5};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::web::{answer, files_below, serve_content, start};
+use crate::web::{build_response, files_below, serve_content, start};
 
 /// The token for `acme/private`.
 pub const TOKEN: &str = "hf_stevedore";
@@ -38,7 +38,7 @@ fn hash(content: &[u8]) -> String {
 }
 
 fn refuse(status: StatusCode, code: &str) -> Response {
-    answer(status, &[(HeaderName::from_static("x-error-code"), code.to_owned())], b"")
+    build_response(status, &[(HeaderName::from_static("x-error-code"), code.to_owned())], b"")
 }
 
 /// Decodes a URL path into a file name.
@@ -84,7 +84,7 @@ async fn serve(folder: PathBuf, cdn: SocketAddr, request: Request) -> Response {
         ["datasets", org, name, "resolve", ref rest @ ..] | [org, name, "resolve", ref rest @ ..] => {
             ("resolve", org, name, rest.to_vec())
         }
-        _ => return answer(StatusCode::NOT_FOUND, &[], b""),
+        _ => return build_response(StatusCode::NOT_FOUND, &[], b""),
     };
     let token = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     match (org, name) {
@@ -99,7 +99,7 @@ async fn serve(folder: PathBuf, cdn: SocketAddr, request: Request) -> Response {
     let below = rest[1..].join("/");
     let json_of = |value: &Value| value.to_string().into_bytes();
     match what {
-        "revision" => answer(StatusCode::OK, &[], &json_of(&json!({ "sha": commit }))),
+        "revision" => build_response(StatusCode::OK, &[], &json_of(&json!({ "sha": commit }))),
         "tree" => {
             let prefix = if below.is_empty() { String::new() } else { format!("{below}/") };
             let found: Vec<Value> = files
@@ -122,7 +122,7 @@ async fn serve(folder: PathBuf, cdn: SocketAddr, request: Request) -> Response {
                 );
                 headers.push((LINK, next));
             }
-            answer(StatusCode::OK, &headers, &json_of(&json!(page)))
+            build_response(StatusCode::OK, &headers, &json_of(&json!(page)))
         }
         "paths-info" => {
             let body = to_bytes(request.into_body(), 1 << 20).await.unwrap();
@@ -134,7 +134,7 @@ async fn serve(folder: PathBuf, cdn: SocketAddr, request: Request) -> Response {
                 .filter(|(path, _)| asked.contains(&path.as_str()))
                 .map(|(path, content)| described(path, content))
                 .collect();
-            answer(StatusCode::OK, &[], &json_of(&json!(found)))
+            build_response(StatusCode::OK, &[], &json_of(&json!(found)))
         }
         "resolve" => {
             let Some((_, content)) = files.iter().find(|(path, _)| *path == below) else {
@@ -148,26 +148,30 @@ async fn serve(folder: PathBuf, cdn: SocketAddr, request: Request) -> Response {
                     (HeaderName::from_static("x-linked-etag"), format!("\"{}\"", hash(content))),
                     (LOCATION, format!("http://{cdn}/{}", below.replace('%', "%25"))),
                 ];
-                return answer(StatusCode::FOUND, &headers, b"");
+                return build_response(StatusCode::FOUND, &headers, b"");
             }
             if *request.method() == Method::HEAD {
                 let size = content.len().to_string();
                 let etag = format!("\"{}\"", hash(content));
-                return answer(StatusCode::OK, &[of_commit, (ETAG, etag), (CONTENT_LENGTH, size)], b"");
+                return build_response(
+                    StatusCode::OK,
+                    &[of_commit, (ETAG, etag), (CONTENT_LENGTH, size)],
+                    b"",
+                );
             }
             serve_content(&request, content, &hash(content))
         }
-        _ => answer(StatusCode::NOT_FOUND, &[], b""),
+        _ => build_response(StatusCode::NOT_FOUND, &[], b""),
     }
 }
 
 fn serve_large(folder: &Path, request: &Request) -> Response {
     if request.headers().contains_key(AUTHORIZATION) {
-        return answer(StatusCode::BAD_REQUEST, &[], b"a token of another server");
+        return build_response(StatusCode::BAD_REQUEST, &[], b"a token of another server");
     }
     match std::fs::read(folder.join(decoded(request.uri().path().trim_start_matches('/')))) {
         Ok(content) => serve_content(request, &content, "an-etag-of-its-own"),
-        Err(_) => answer(StatusCode::NOT_FOUND, &[], b""),
+        Err(_) => build_response(StatusCode::NOT_FOUND, &[], b""),
     }
 }
 

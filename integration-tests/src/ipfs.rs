@@ -15,7 +15,7 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use tokio::task::JoinHandle;
 
-use crate::web::{answer, files_below, serve_content, start};
+use crate::web::{build_response, files_below, serve_content, start};
 
 #[derive(Clone, PartialEq, Message)]
 struct PbNode {
@@ -143,10 +143,10 @@ impl IpfsGateway {
                 let cid = request.uri().path().strip_prefix("/ipfs/").unwrap_or_default();
                 match blocks.0.get(cid) {
                     Some((block, _)) if request.uri().query() == Some("format=raw") => {
-                        answer(StatusCode::OK, &[], block)
+                        build_response(StatusCode::OK, &[], block)
                     }
                     Some((_, Some(content))) => serve_content(&request, content, cid),
-                    _ => answer(StatusCode::NOT_FOUND, &[], b""),
+                    _ => build_response(StatusCode::NOT_FOUND, &[], b""),
                 }
             }
         });

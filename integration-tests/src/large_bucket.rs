@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::files::numbered_csv;
-use crate::web::{answer, serve_content, start};
+use crate::web::{build_response, serve_content, start};
 
 pub const BUCKET: &str = "large";
 /// Keys per listing page, the maximum in S3.
@@ -110,14 +110,20 @@ impl Bucket {
                 return match *request.method() {
                     Method::GET => self.list(query),
                     Method::POST => self.delete(request.into_body()).await,
-                    _ => answer(StatusCode::OK, &[], b""),
+                    _ => build_response(StatusCode::OK, &[], b""),
                 };
             }
             Some((BUCKET, key)) => key,
-            _ => return answer(StatusCode::NOT_FOUND, &[], b"<Error><Code>NoSuchBucket</Code></Error>"),
+            _ => {
+                return build_response(
+                    StatusCode::NOT_FOUND,
+                    &[],
+                    b"<Error><Code>NoSuchBucket</Code></Error>",
+                );
+            }
         };
         let Some(file) = file_of(key).filter(|file| *file < self.files && !self.is_deleted(*file)) else {
-            return answer(StatusCode::NOT_FOUND, &[], b"<Error><Code>NoSuchKey</Code></Error>");
+            return build_response(StatusCode::NOT_FOUND, &[], b"<Error><Code>NoSuchKey</Code></Error>");
         };
         let content = (self.content)(file);
         let mut response = serve_content(&request, content.as_bytes(), &etag(file));
@@ -140,7 +146,7 @@ impl Bucket {
             let _ = write!(deleted, "<Deleted><Key>{key}</Key></Deleted>");
         }
         deleted.push_str("</DeleteResult>");
-        answer(StatusCode::OK, &[(CONTENT_TYPE, "application/xml".to_owned())], deleted.as_bytes())
+        build_response(StatusCode::OK, &[(CONTENT_TYPE, "application/xml".to_owned())], deleted.as_bytes())
     }
 
     fn list(&self, query: &str) -> Response {
@@ -171,7 +177,7 @@ impl Bucket {
             let _ = write!(page, "<NextContinuationToken>{next}</NextContinuationToken>");
         }
         page.push_str("</ListBucketResult>");
-        answer(StatusCode::OK, &[(CONTENT_TYPE, "application/xml".to_owned())], page.as_bytes())
+        build_response(StatusCode::OK, &[(CONTENT_TYPE, "application/xml".to_owned())], page.as_bytes())
     }
 }
 

@@ -92,7 +92,7 @@ impl S3Error {
     /// The bucket is busy and asks for an immediate retry.
     pub const BUSY: Self = Self { status: 503, code: "SlowDown", retry_after: Some(0) };
 
-    fn answer(self) -> Response {
+    fn into_s3_response(self) -> Response {
         let body = format!("<Error><Code>{0}</Code><Message>{0}</Message></Error>", self.code);
         let mut response = Response::builder().status(self.status);
         if let Some(seconds) = self.retry_after {
@@ -237,7 +237,7 @@ impl S3Server {
                 let mut refusal = None;
                 gate.send_modify(|gate| refusal = gate.refuse(operation, &target));
                 if let Some(refusal) = refusal {
-                    return refusal.answer();
+                    return refusal.into_s3_response();
                 }
                 pass(&gate, operation, &target, Moment::Before).await;
                 let response = next.run(request).await;

@@ -192,7 +192,7 @@ enum Medium {
 }
 
 impl Medium {
-    fn shown(&self) -> &'static str {
+    fn display_name(&self) -> &'static str {
         match self {
             Self::Fs => "",
             Self::S3 => " over S3",
@@ -324,7 +324,8 @@ async fn run_file(path: PathBuf, medium: Medium) -> Vec<String> {
         }
     };
     let (text, _servers) = start_servers(text, instance.files()).await;
-    let name: Arc<str> = format!("{}{}", path.file_name().unwrap().to_string_lossy(), medium.shown()).into();
+    let name: Arc<str> =
+        format!("{}{}", path.file_name().unwrap().to_string_lossy(), medium.display_name()).into();
     let records: Vec<Record<DefaultColumnType>> = sqllogictest::parse_with_name(&text, name.clone()).unwrap();
     let mut runner =
         Runner::new(|| async { Ok(Session { client: instance.client().await, kept: Vec::new() }) });

@@ -26,7 +26,7 @@ pub struct WebServer {
 }
 
 /// Builds a response with these headers.
-pub(crate) fn answer(status: StatusCode, headers: &[(HeaderName, String)], body: &[u8]) -> Response {
+pub(crate) fn build_response(status: StatusCode, headers: &[(HeaderName, String)], body: &[u8]) -> Response {
     let mut response = Response::builder().status(status);
     for (name, value) in headers {
         response = response.header(name, value);
@@ -44,23 +44,23 @@ fn range_of(text: &str, size: usize) -> Option<Range<usize>> {
 fn serve(folder: &Path, request: &Request) -> Response {
     let path = request.uri().path().trim_start_matches('/');
     if let Some(path) = path.strip_prefix("moved/") {
-        return answer(StatusCode::FOUND, &[(LOCATION, format!("/{path}"))], b"");
+        return build_response(StatusCode::FOUND, &[(LOCATION, format!("/{path}"))], b"");
     }
     if path.starts_with("broken/") {
-        return answer(StatusCode::INTERNAL_SERVER_ERROR, &[], b"");
+        return build_response(StatusCode::INTERNAL_SERVER_ERROR, &[], b"");
     }
     let (bare, path) = match path.strip_prefix("bare/") {
         Some(path) => (true, path),
         None => (false, path),
     };
     if *request.method() != Method::GET && (bare || *request.method() != Method::HEAD) {
-        return answer(StatusCode::METHOD_NOT_ALLOWED, &[], b"");
+        return build_response(StatusCode::METHOD_NOT_ALLOWED, &[], b"");
     }
     let Ok(content) = std::fs::read(folder.join(path)) else {
-        return answer(StatusCode::NOT_FOUND, &[], b"");
+        return build_response(StatusCode::NOT_FOUND, &[], b"");
     };
     if bare {
-        return answer(StatusCode::OK, &[(CONTENT_LENGTH, content.len().to_string())], &content);
+        return build_response(StatusCode::OK, &[(CONTENT_LENGTH, content.len().to_string())], &content);
     }
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
@@ -72,20 +72,20 @@ pub(crate) fn serve_content(request: &Request, content: &[u8], etag: &str) -> Re
     let (size, etag) = (content.len(), format!("\"{etag}\""));
     let asked = |name: HeaderName| request.headers().get(name).and_then(|value| value.to_str().ok());
     if asked(IF_MATCH).is_some_and(|wanted| wanted != etag) {
-        return answer(StatusCode::PRECONDITION_FAILED, &[], b"");
+        return build_response(StatusCode::PRECONDITION_FAILED, &[], b"");
     }
     let mut headers = vec![(ETAG, etag.clone()), (ACCEPT_RANGES, "bytes".to_owned())];
     let ranged = asked(RANGE).filter(|_| asked(IF_RANGE).is_none_or(|wanted| wanted == etag));
     match ranged.map(|range| range_of(range, size)) {
         None if *request.method() == Method::HEAD => {
             headers.push((CONTENT_LENGTH, size.to_string()));
-            answer(StatusCode::OK, &headers, b"")
+            build_response(StatusCode::OK, &headers, b"")
         }
-        None => answer(StatusCode::OK, &headers, content),
-        Some(None) => answer(StatusCode::RANGE_NOT_SATISFIABLE, &headers, b""),
+        None => build_response(StatusCode::OK, &headers, content),
+        Some(None) => build_response(StatusCode::RANGE_NOT_SATISFIABLE, &headers, b""),
         Some(Some(range)) => {
             headers.push((CONTENT_RANGE, format!("bytes {}-{}/{size}", range.start, range.end - 1)));
-            answer(StatusCode::PARTIAL_CONTENT, &headers, &content[range])
+            build_response(StatusCode::PARTIAL_CONTENT, &headers, &content[range])
         }
     }
 }

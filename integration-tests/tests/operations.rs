@@ -133,7 +133,7 @@ fn queries() -> Vec<(String, String)> {
         queries.extend(expressions.map(|expression| (name.clone(), expression.to_owned())));
         assert!(queries.len() > before, "{name} asks for nothing");
     }
-    let guide = std::fs::read_to_string(root.join("docs/operator/README.md")).unwrap();
+    let guide = std::fs::read_to_string(root.join("docs/operator/monitoring.md")).unwrap();
     let rows =
         guide.lines().filter(|line| line.starts_with("| `stevedore_") || line.starts_with("| `process_"));
     queries.extend(rows.map(|row| ("the operator's guide".to_owned(), row.to_owned())));

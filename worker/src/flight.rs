@@ -98,7 +98,9 @@ fn with_progress(
 }
 
 fn no_rows(what: &str) -> Status {
-    status_of(Error::invalid(what).hint("connect to a coordinator; workers accept rows only from coordinators"))
+    status_of(
+        Error::invalid(what).hint("connect to a coordinator; workers accept rows only from coordinators"),
+    )
 }
 
 fn unimplemented<T>(what: &str) -> Result<T, Status> {

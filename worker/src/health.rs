@@ -103,7 +103,9 @@ impl WorkFolder {
     fn note(&self, condition: WorkerHealth) {
         let mut found = self.found.lock();
         match (&found.trouble, &condition.trouble) {
-            (None, Some(trouble)) => tracing::warn!(trouble, "the worker is degraded; other workers are preferred for new work"),
+            (None, Some(trouble)) => {
+                tracing::warn!(trouble, "the worker is degraded; other workers are preferred for new work")
+            }
             (Some(_), None) => tracing::info!("the worker has enough disk space and memory again"),
             _ => {}
         }
@@ -171,14 +173,12 @@ fn scarce(folder: &Path, disk: u64, memory: Option<u64>) -> Option<String> {
 pub(crate) fn unwritable(folder: &Path, error: &IoError) -> Error {
     let folder = folder.display();
     match error.kind() {
-        IoKind::StorageFull | IoKind::QuotaExceeded => Error::exhausted(format!(
-            "no space left in spill directory '{folder}'"
-        ))
-        .hint("free space there, or set the worker's data_dir to a larger disk"),
-        _ => Error::exhausted(format!(
-            "cannot use spill directory '{folder}': {error}"
-        ))
-        .hint("fix the directory, or set the worker's data_dir to another one"),
+        IoKind::StorageFull | IoKind::QuotaExceeded => {
+            Error::exhausted(format!("no space left in spill directory '{folder}'"))
+                .hint("free space there, or set the worker's data_dir to a larger disk")
+        }
+        _ => Error::exhausted(format!("cannot use spill directory '{folder}': {error}"))
+            .hint("fix the directory, or set the worker's data_dir to another one"),
     }
 }
 

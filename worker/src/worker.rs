@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use stevedore_proto::v1::Register;
 use stevedore_server::http_port::Probes;
 use stevedore_server::tls::{ClusterTls, ServerTls};
-use stevedore_status::port::{Incoming, role_interceptor};
+use stevedore_status::port::{Incoming, tls_interceptor};
 use stevedore_status::{BearerToken, Dialer};
 use stevedore_storage::Stores;
 use stevedore_types::feature_level::KNOWN_LEVEL;
@@ -193,7 +193,7 @@ impl Worker {
         let closing = CancellationToken::new();
         let grace = self.session.stop_grace;
         let flight = tonic::transport::Server::builder()
-            .layer(role_interceptor(self.tls.as_ref()))
+            .layer(tls_interceptor(self.tls.as_ref()))
             .add_service(InterceptedService::new(
                 WorkerFlight::new(self.engine, self.runner.clone()).into_server(),
                 self.runner.token.guard(),
@@ -247,10 +247,10 @@ fn advertised(config: &WorkerConfig, bound: SocketAddr) -> Result<String> {
     match &config.flight_advertise {
         Some(url) if url.contains("://") => Ok(url.clone()),
         Some(address) => Ok(format!("http://{address}")),
-        None if bound.ip().is_unspecified() => Err(Error::invalid(format!(
-            "a worker that listens on {bound} needs an advertised address"
-        ))
-        .hint("set the advertised Flight address to a host and port that coordinators can reach")),
+        None if bound.ip().is_unspecified() => {
+            Err(Error::invalid(format!("a worker that listens on {bound} needs an advertised address"))
+                .hint("set the advertised Flight address to a host and port that coordinators can reach"))
+        }
         None => Ok(format!("http://{bound}")),
     }
 }

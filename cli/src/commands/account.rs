@@ -45,8 +45,10 @@ impl AccountArgs {
         }
         let terminal = Term::stderr();
         if !terminal.is_term() {
-            return Err(Error::invalid(format!("no password for user '{user}', and no terminal to prompt for one"))
-                .hint(format!("set {PASSWORD_VARIABLE} or use --password-file")));
+            return Err(Error::invalid(format!(
+                "no password for user '{user}', and no terminal to prompt for one"
+            ))
+            .hint(format!("set {PASSWORD_VARIABLE} or use --password-file")));
         }
         terminal.write_str(&format!("Password for {user}: "))?;
         Ok(Secret::new(terminal.read_secure_line()?))

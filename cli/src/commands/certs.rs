@@ -106,7 +106,9 @@ fn revoke(folder: &Path, names: &[String]) -> Result<()> {
             issued.iter().filter(|line| name_in(line) == Some(name.as_str())).cloned().collect();
         if keys.is_empty() {
             let message = format!("no certificate was issued for '{name}' in '{}'", folder.display());
-            return Err(Error::not_found(message).hint(format!("{ISSUED_FILE} in that directory lists the names")));
+            return Err(
+                Error::not_found(message).hint(format!("{ISSUED_FILE} in that directory lists the names"))
+            );
         }
         revoked.retain(|line| !keys.contains(line));
         revoked.extend(keys);

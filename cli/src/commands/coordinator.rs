@@ -238,7 +238,9 @@ fn reachable(option: &str, told: Option<String>, listen: &str) -> Result<String>
         None if address(option, listen)?.ip().is_unspecified() => Err(Error::invalid(format!(
             "{option} is not set, and other hosts cannot connect to the listen address {listen}"
         ))
-        .hint(format!("set {option} to a URL at which this coordinator is reachable, such as http://host:port"))),
+        .hint(format!(
+            "set {option} to a URL at which this coordinator is reachable, such as http://host:port"
+        ))),
         None => Ok(format!("http://{listen}")),
     }
 }

@@ -67,10 +67,8 @@ impl IssuerArgs {
         })?;
         let roles_claim = self.issuer_roles_claim.or(file.roles_claim);
         if roles_claim.is_some() && roles.is_empty() {
-            return Err(Error::invalid(
-                "the issuer's roles claim is set, but no group is mapped to a role",
-            )
-            .hint("map groups to roles in [issuer.roles] or with --issuer-role GROUP=ROLE"));
+            return Err(Error::invalid("the issuer's roles claim is set, but no group is mapped to a role")
+                .hint("map groups to roles in [issuer.roles] or with --issuer-role GROUP=ROLE"));
         }
         Ok(Some(IssuerConfig {
             url,

@@ -48,7 +48,8 @@ pub(super) struct LogoutArgs {
 
 fn profiles() -> Result<Profiles> {
     Profiles::own().ok_or_else(|| {
-        Error::invalid("cannot determine the directory for profiles").hint("set HOME or XDG_CONFIG_HOME to a directory")
+        Error::invalid("cannot determine the directory for profiles")
+            .hint("set HOME or XDG_CONFIG_HOME to a directory")
     })
 }
 
@@ -76,7 +77,7 @@ fn value(rows: &[RecordBatch], column: &str) -> Result<String> {
     }
 }
 
-fn say(text: &str) -> Result<()> {
+fn print_line(text: &str) -> Result<()> {
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }
 
@@ -85,7 +86,7 @@ pub(super) async fn login(args: LoginArgs) -> Result<()> {
     profiles.file(&args.profile)?;
     // An unreadable profile is overwritten.
     let before = profiles.load(&args.profile).unwrap_or_default();
-    let mut place = ServerAddress::said(args.addr.as_deref(), args.tls_ca.as_deref());
+    let mut place = ServerAddress::from_flags_or_env(args.addr.as_deref(), args.tls_ca.as_deref());
     // Later commands may run in a different working directory.
     place.tls_ca = place.tls_ca.map(std::path::absolute).transpose()?;
     let client = place.connect().await?;
@@ -95,10 +96,10 @@ pub(super) async fn login(args: LoginArgs) -> Result<()> {
     };
     let path = profiles.save(&args.profile, &profile)?;
     let who = profile.user.as_deref().map_or_else(String::new, |user| format!(" as {user}"));
-    say(&format!("signed in to {}{who}; token saved in '{}'", profile.address, path.display()))?;
+    print_line(&format!("signed in to {}{who}; token saved in '{}'", profile.address, path.display()))?;
     let of = |profile: &Profile| (profile.address.clone(), profile.user.clone(), profile.token_name.clone());
     match before.filter(|before| of(before) != of(&profile)) {
-        Some(Profile { address, token_name: Some(name), .. }) => say(&format!(
+        Some(Profile { address, token_name: Some(name), .. }) => print_line(&format!(
             "token '{name}' from the previous login to {address} is still valid; use DROP TOKEN to revoke it"
         )),
         _ => Ok(()),
@@ -164,7 +165,7 @@ pub(super) async fn logout(args: LogoutArgs) -> Result<()> {
         _ => note = "; its token remains valid until it expires or is dropped",
     }
     profiles.remove(&args.profile)?;
-    say(&format!("signed out of {}{note}", profile.address))
+    print_line(&format!("signed out of {}{note}", profile.address))
 }
 
 async fn drop_token(profile: &Profile, name: &str) -> Result<()> {

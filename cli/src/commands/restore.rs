@@ -84,14 +84,17 @@ fn print(report: &Report) {
     let is_as_it_was = |table: &&RestoredTable| table.outcome == Outcome::Unchanged && table.note.is_none();
     println!("{} tables are unchanged.", report.tables.iter().filter(is_as_it_was).count());
     for table in report.tables.iter().filter(|table| !is_as_it_was(table)) {
-        println!("{}: {}", table.name, told(table));
+        println!("{}: {}", table.name, describe_table(table));
     }
     if report.streams > 0 {
-        println!("{} streams were created or consumed after the backup and have their latest offsets.", report.streams);
+        println!(
+            "{} streams were created or consumed after the backup and have their latest offsets.",
+            report.streams
+        );
     }
 }
 
-fn told(table: &RestoredTable) -> String {
+fn describe_table(table: &RestoredTable) -> String {
     let outcome = match table.outcome {
         Outcome::Unchanged => "unchanged",
         Outcome::Moved => "changed after the backup, restored to its latest state",
@@ -126,6 +129,6 @@ mod tests {
             loads: Replayed::default(),
             note: Some("it was renamed to default.b since".to_owned()),
         };
-        assert_eq!(told(&table), "is as it was; it was renamed to default.b since");
+        assert_eq!(describe_table(&table), "is as it was; it was renamed to default.b since");
     }
 }

@@ -55,7 +55,10 @@ async fn rotate(server: &AddressArgs) -> Result<()> {
     let client = server.connect().await?;
     let answer = client.admin().rotate_sealing_key(v1::RotateSealingKeyRequest {}).await;
     let begun = answer.map_err(|status| error_of_status(&status))?.into_inner();
-    println!("Key {} is now active. Re-encrypting existing secrets; you can safely interrupt this command.", begun.key_id);
+    println!(
+        "Key {} is now active. Re-encrypting existing secrets; you can safely interrupt this command.",
+        begun.key_id
+    );
     let mut told = String::new();
     let mut heard = Instant::now();
     loop {
@@ -122,7 +125,10 @@ fn done(status: &v1::SealingStatusResponse, key_file: &str) -> String {
         "" => format!("No secret needs key {ids} any more: restart the coordinators without it.\n"),
         file => format!("No secret needs key {ids} any more. It remains in '{file}', after the new key.\n"),
     };
-    text += &format!("Backups made before {} can be decrypted only with that key: keep a copy.\n", time(status.since_ms));
+    text += &format!(
+        "Backups made before {} can be decrypted only with that key: keep a copy.\n",
+        time(status.since_ms)
+    );
     if status.sessions_end_ms > 0 && key_file.is_empty() {
         text += &format!(
             "If you remove it before {}, clients that have been idle since the rotation must sign in again.\n",

@@ -58,7 +58,8 @@ async fn printed(command: &str, patience: Duration) -> Result<String> {
         return Err(Error::unavailable(format!("failed ({}): {told}", output.status)));
     }
     let text = String::from_utf8(output.stdout).unwrap_or_default();
-    SealingKey::all_from_text(&text).map_err(|e| e.context(format!("the output is not a valid key ({told})")))?;
+    SealingKey::all_from_text(&text)
+        .map_err(|e| e.context(format!("the output is not a valid key ({told})")))?;
     Ok(text)
 }
 

@@ -83,7 +83,7 @@ pub(super) struct ServerAddress {
 
 impl ServerAddress {
     /// Takes each value from its flag, or else from its environment variable.
-    pub(super) fn said(addr: Option<&str>, ca: Option<&Path>) -> Self {
+    pub(super) fn from_flags_or_env(addr: Option<&str>, ca: Option<&Path>) -> Self {
         let address = addr.map(str::to_owned).or_else(|| variable(ADDR_VARIABLE));
         Self {
             address: address.unwrap_or_else(|| DEFAULT_ADDR.to_owned()),
@@ -131,7 +131,7 @@ async fn connect(
     account: &AccountArgs,
 ) -> Result<Client> {
     let Some(profile) = chosen_profile(profile, addr)? else {
-        return account.sign_in(ServerAddress::said(addr, ca).connect().await?).await;
+        return account.sign_in(ServerAddress::from_flags_or_env(addr, ca).connect().await?).await;
     };
     let place = ServerAddress {
         address: addr.unwrap_or(&profile.address).to_owned(),

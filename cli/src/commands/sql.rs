@@ -77,7 +77,9 @@ async fn run_script(args: &SqlArgs, client: &Client, text: &str, options: &Optio
     let _listening = state.listen(client.clone())?;
     let Some(path) = &args.output else {
         if options.format == Format::Parquet && std::io::stdout().is_terminal() {
-            return Err(Error::invalid("cannot write Parquet to a terminal").hint("specify a file with --output"));
+            return Err(
+                Error::invalid("cannot write Parquet to a terminal").hint("specify a file with --output")
+            );
         }
         let mut out = Escaping::new(std::io::stdout(), options.format);
         return shell::run_interruptible(client, text, options, &state, &mut out).await;

@@ -44,7 +44,7 @@ async fn show(client: Client) -> Result<()> {
 
 fn screen(status: &ClusterStatusResponse, jobs: &[Job], now_ms: UnixMillis) -> String {
     let mut text = format!("Cluster {}, feature level {}\n", status.cluster_id, status.feature_level);
-    let troubles = troubles(status, jobs);
+    let troubles = find_problems(status, jobs);
     if troubles.is_empty() {
         text.push_str("Everything works.\n");
     }
@@ -114,11 +114,12 @@ fn newest(status: &ClusterStatusResponse) -> u64 {
 }
 
 /// Returns the problems that need attention.
-fn troubles(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
+fn find_problems(status: &ClusterStatusResponse, jobs: &[Job]) -> Vec<String> {
     let mut troubles = Vec::new();
     if status.leader_id == 0 {
-        troubles
-            .push("There is no leader: writes are blocked until a majority of coordinators is running.".to_owned());
+        troubles.push(
+            "There is no leader: writes are blocked until a majority of coordinators is running.".to_owned(),
+        );
     }
     let newest = newest(status);
     for member in &status.coordinators {
@@ -211,7 +212,7 @@ mod tests {
         status.workers[0].trouble = "folder '/w' is full".to_owned();
         let job = Job { waits_for: "a worker of warehouse 'etl'".to_owned(), ..Default::default() };
         assert_eq!(
-            troubles(&status, &[job.clone(), job]),
+            find_problems(&status, &[job.clone(), job]),
             [
                 "There is no leader: nothing is written until a majority of coordinators runs.",
                 "Coordinator 'east' (id 1) does not answer.",

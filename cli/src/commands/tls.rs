@@ -65,10 +65,8 @@ impl ClusterTlsArgs {
             load("tls", own.tls_cert.or(file.cert), own.tls_key.or(file.key), authorities)?
         else {
             return match of_clients {
-                Some(_) => {
-                    Err(Error::invalid("tls_client_cert is set, but tls_cert is not")
-                        .hint("connections within the cluster also need a certificate"))
-                }
+                Some(_) => Err(Error::invalid("tls_client_cert is set, but tls_cert is not")
+                    .hint("connections within the cluster also need a certificate")),
                 None if is_optional => Err(optional_without_certificate()),
                 None => Ok((None, None)),
             };

@@ -3,7 +3,7 @@
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, ErrorKind};
 
-use super::unplaced;
+use super::without_position;
 use crate::source::format_of;
 use crate::sql_text::literal;
 
@@ -77,7 +77,7 @@ impl Files {
 
     /// Converts the error of a table function on these files into one for the user.
     pub(super) fn query_error(&self, error: Error) -> Error {
-        if error.kind() == ErrorKind::NotFound { self.not_found() } else { unplaced(error) }
+        if error.kind() == ErrorKind::NotFound { self.not_found() } else { without_position(error) }
     }
 
     pub(super) fn not_found(&self) -> Error {

@@ -24,8 +24,9 @@ impl FormatOptions {
     pub(super) fn parse(text: &str, kind: Option<FormatKind>) -> Result<Option<Self>> {
         let text = text.trim();
         let inner = text.strip_prefix('(').and_then(|text| text.strip_suffix(')')).unwrap_or(text).trim();
-        let found = options(inner)
-            .ok_or_else(|| Error::invalid(format!("invalid --format-options '{text}': expected a list of NAME = value")))?;
+        let found = options(inner).ok_or_else(|| {
+            Error::invalid(format!("invalid --format-options '{text}': expected a list of NAME = value"))
+        })?;
         let mut kind = kind;
         let mut others = Vec::new();
         for (name, value) in found {
@@ -42,7 +43,7 @@ impl FormatOptions {
         Self { kind, options: Vec::new() }
     }
 
-    pub(super) fn says(&self, option: &str) -> bool {
+    pub(super) fn has_option(&self, option: &str) -> bool {
         self.get(option).is_some()
     }
 
@@ -63,7 +64,7 @@ impl FormatOptions {
 
     /// Sets an option unless it is already set.
     pub(super) fn or(mut self, option: &str, value: &str) -> Self {
-        if !self.says(option) {
+        if !self.has_option(option) {
             self.options.push((option.to_owned(), value.to_owned()));
         }
         self
@@ -116,7 +117,7 @@ impl FormatOptions {
     /// The options as SQL, plus the load's default for missing fields.
     pub(super) fn in_sql(&self) -> String {
         let missing = match self.kind.traits().records {
-            _ if self.says("MISSING_FIELD_AS") => "",
+            _ if self.has_option("MISSING_FIELD_AS") => "",
             Records::Delimited if !self.has_header() => "",
             Records::Json => " MISSING_FIELD_AS = NULL",
             Records::Delimited | Records::Columns => " MISSING_FIELD_AS = FIELD_DEFAULT",

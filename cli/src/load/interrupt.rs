@@ -44,7 +44,9 @@ async fn listen(asked: CancellationToken, job: Arc<OnceLock<String>>) {
     print_message("interrupted: cancelling the load; press Ctrl-C again to exit immediately");
     interrupts.recv().await;
     match job.get() {
-        Some(job) => print_message(&format!("exiting: job {job} may still be running; SHOW JOBS shows its outcome")),
+        Some(job) => {
+            print_message(&format!("exiting: job {job} may still be running; SHOW JOBS shows its outcome"))
+        }
         None => print_message("exiting before the load started"),
     }
     std::process::exit(EXIT_INTERRUPTED);

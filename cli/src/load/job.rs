@@ -148,7 +148,7 @@ pub(super) fn failure(job: &v1::Job) -> Error {
         return Error::cancelled(format!("the load was cancelled, nothing was loaded (job {})", job.job_id));
     }
     match &job.error {
-        Some(error) => super::unplaced(stevedore_status::error_of(error)),
+        Some(error) => super::without_position(stevedore_status::error_of(error)),
         None => Error::internal(format!("job {} was aborted without a reason", job.job_id)),
     }
 }

@@ -87,7 +87,7 @@ impl Load {
     }
 
     /// The user's arguments, for messages.
-    fn shown(&self) -> String {
+    fn display_sources(&self) -> String {
         match self.sources.as_slice() {
             [first, _, _, rest @ ..] if !rest.is_empty() => {
                 format!("{first} and {} others", self.sources.len() - 1)
@@ -106,15 +106,17 @@ fn table_name(table: &str, database: Option<&str>) -> Result<String> {
     };
     let Some(database) = database else { return Ok(name) };
     if stevedore_sql::parse_table_name(&name)?.database.is_some() {
-        return Err(Error::invalid(format!("--into {table} and --database {database} both specify a database"))
-            .hint("remove one of them"));
+        return Err(Error::invalid(format!(
+            "--into {table} and --database {database} both specify a database"
+        ))
+        .hint("remove one of them"));
     }
     let database = if database.contains('"') { database.to_owned() } else { lower(database) };
     Ok(format!("{database}.{name}"))
 }
 
 /// Removes the position from the error of a statement that the user did not write.
-fn unplaced(error: Error) -> Error {
+fn without_position(error: Error) -> Error {
     let plain = Error::new(error.kind(), error.message_with_context()).retryable(error.is_retryable());
     match error.hint_text() {
         Some(hint) => plain.hint(hint),
@@ -159,9 +161,7 @@ pub async fn run(
     let result = work.run(out).await;
     work.clear_scratch().await;
     if let Err(error) = uploads.clear().await {
-        print_message(&format!(
-            "note: failed to remove the uploaded files from your stage: {error}"
-        ));
+        print_message(&format!("note: failed to remove the uploaded files from your stage: {error}"));
     }
     result
 }
@@ -173,7 +173,7 @@ async fn known_columns(client: &Client, table: &str) -> Result<Option<Vec<String
             Ok(Some(rows_of(&batches)?.into_iter().filter_map(|row| row.into_iter().next()).collect()))
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(unplaced(error)),
+        Err(error) => Err(without_position(error)),
     }
 }
 

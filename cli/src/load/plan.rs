@@ -114,7 +114,7 @@ fn new_columns(columns: &[Column], shown: &str) -> Result<String> {
             Error::bad_data(format!("the files of '{shown}' have no columns")).hint("create the table first")
         );
     }
-    if let Some((first, second)) = alike(columns) {
+    if let Some((first, second)) = find_case_conflict(columns) {
         return Err(Error::bad_data(format!(
             "the files of '{shown}' have the columns '{first}' and '{second}', but a table's column names \
              cannot differ only in case"
@@ -130,7 +130,7 @@ fn new_columns(columns: &[Column], shown: &str) -> Result<String> {
 }
 
 /// Finds two columns whose names differ only in case.
-fn alike(columns: &[Column]) -> Option<(&str, &str)> {
+fn find_case_conflict(columns: &[Column]) -> Option<(&str, &str)> {
     let mut names: HashMap<String, &str> = HashMap::new();
     columns.iter().find_map(|column| {
         let before = names.insert(column.name.to_lowercase(), &column.name)?;
@@ -148,7 +148,10 @@ mod tests {
 
     #[test]
     fn two_columns_of_one_name_are_found() {
-        assert_eq!(alike(&columns(&[("a", "INT"), ("b", "INT"), ("A", "INT")])), Some(("a", "A")));
-        assert_eq!(alike(&columns(&[("a", "INT"), ("b", "INT")])), None);
+        assert_eq!(
+            find_case_conflict(&columns(&[("a", "INT"), ("b", "INT"), ("A", "INT")])),
+            Some(("a", "A"))
+        );
+        assert_eq!(find_case_conflict(&columns(&[("a", "INT"), ("b", "INT")])), None);
     }
 }

@@ -11,7 +11,7 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::{ErrorKind, Result};
 use uuid::Uuid;
 
-use super::{rows_of, unplaced};
+use super::{rows_of, without_position};
 use crate::client::Client;
 use crate::sql_text::literal;
 
@@ -58,7 +58,7 @@ impl<'a> Scratch<'a> {
     async fn make(&self, kind: &'static str, definition: &str) -> Result<String> {
         let name = format!("{PREFIX}{}", Uuid::now_v7().simple());
         self.made.lock().unwrap_or_else(PoisonError::into_inner).push((kind, name.clone()));
-        self.client.query(&format!("CREATE {kind} {name} {definition}")).await.map_err(unplaced)?;
+        self.client.query(&format!("CREATE {kind} {name} {definition}")).await.map_err(without_position)?;
         Ok(name)
     }
 
@@ -83,7 +83,7 @@ impl<'a> Scratch<'a> {
             "SELECT 'STAGE' AS kind, name FROM system.stages WHERE name LIKE '{PREFIX}%' \
              UNION ALL SELECT 'FILE FORMAT', name FROM system.file_formats WHERE name LIKE '{PREFIX}%'"
         );
-        for object in rows_of(&self.client.query(&left).await.map_err(unplaced)?)? {
+        for object in rows_of(&self.client.query(&left).await.map_err(without_position)?)? {
             if let [kind, name] = object.as_slice()
                 && is_abandoned(name, SystemTime::now())
             {
@@ -95,7 +95,7 @@ impl<'a> Scratch<'a> {
 
     async fn drop_object(&self, kind: &str, name: &str) -> Result<()> {
         let dropped = self.client.query(&format!("DROP {kind} IF EXISTS {name}")).await;
-        dropped.map(drop).map_err(unplaced).context(|| format!("dropping temporary object {name}"))
+        dropped.map(drop).map_err(without_position).context(|| format!("dropping temporary object {name}"))
     }
 }
 

@@ -191,8 +191,10 @@ fn together(sources: &[FileSource], arguments: &[String]) -> Result<StageFiles> 
     };
     let first = sources.first().map(|source| root(&source.url)).unwrap_or_default();
     if let Some((_, other)) = sources.iter().zip(arguments).find(|(source, _)| root(&source.url) != first) {
-        return Err(Error::invalid(format!("'{other}' is not in {first}, and a load reads from only one location"))
-            .hint("load them with separate commands"));
+        return Err(Error::invalid(format!(
+            "'{other}' is not in {first}, and a load reads from only one location"
+        ))
+        .hint("load them with separate commands"));
     }
     let places: Vec<String> = sources.iter().map(|source| format!("{}{}", source.url, source.path)).collect();
     let (url, names) = below_one_folder(&places);

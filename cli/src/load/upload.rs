@@ -22,7 +22,7 @@ use stevedore_types::{Error, ErrorKind, Result};
 
 use super::files::{Choice, Files, MAX_NAMES};
 use super::loaded_files::LoadedFiles;
-use super::{rows_of, unplaced};
+use super::{rows_of, without_position};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::sql_text::literal;
@@ -205,7 +205,7 @@ impl<'a> Uploads<'a> {
         let old = format!(
             "SELECT name FROM list_stage(location => '@~/{FOLDER}') WHERE last_modified < now() - INTERVAL '1 day'"
         );
-        let old = rows_of(&self.client.query(&old).await.map_err(unplaced)?)?;
+        let old = rows_of(&self.client.query(&old).await.map_err(without_position)?)?;
         let old = old.into_iter().flatten().filter_map(|name| name.strip_prefix(FOLDER).map(str::to_owned));
         let all: Vec<String> = brought.into_iter().chain(old).map(|name| regex::escape(&name)).collect();
         let mut rest = all.as_slice();
@@ -221,7 +221,7 @@ impl<'a> Uploads<'a> {
             self.client
                 .query(&format!("REMOVE '@~/{FOLDER}' PATTERN = {pattern}"))
                 .await
-                .map_err(unplaced)?;
+                .map_err(without_position)?;
             rest = later;
         }
         Ok(())

@@ -31,7 +31,7 @@ use super::report::{Report, print_all};
 use super::scratch::Scratch;
 use super::sources::{LocalSources, Sources, StageFiles};
 use super::upload::{Ready, Sending, Uploads};
-use super::{Load, job, known_columns, print_message, rows_of, unplaced};
+use super::{Load, job, known_columns, print_message, rows_of, without_position};
 use crate::client::Client;
 use crate::local_files::LocalFile;
 use crate::shell::{self, Format, Options};
@@ -140,7 +140,7 @@ impl Work<'_> {
         let Err(error) = ended else { return Ok(Tried::Done) };
         // An idempotency key covers exactly one job, whatever its outcome, so there is no retry.
         if self.load.idempotency_key.is_some() {
-            return Err(shown_error(error, &ready));
+            return Err(error_with_display_names(error, &ready));
         }
         if let Sources::Local(local) = sources
             && ready.names.is_empty()
@@ -150,13 +150,13 @@ impl Work<'_> {
             return Ok(Tried::Gone(error));
         }
         let may_be_gone = matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Conflict);
-        let error = shown_error(error, &ready);
+        let error = error_with_display_names(error, &ready);
         if may_be_gone && !ready.names.is_empty() { Ok(Tried::Gone(error)) } else { Err(error) }
     }
 
     /// Makes the files available to the server, and returns them for use in statements.
     async fn files(&self, sources: &Sources, input: Option<&Input>, exists: bool) -> Result<(Files, Ready)> {
-        let shown = self.load.shown();
+        let shown = self.load.display_sources();
         match (sources, input) {
             (Sources::Server(target), _) => {
                 let connection = match &self.load.connection {
@@ -283,7 +283,7 @@ impl Work<'_> {
                     format = self.format(files, known.as_deref()).await?;
                     plan = self.plan((files, &format), known.as_deref(), Depth::Sample).await?;
                 }
-                Err(error) => return Err(unplaced(error)),
+                Err(error) => return Err(without_position(error)),
             }
         } else if self.load.partition_by.is_some() && !self.created.load(Ordering::Relaxed) {
             print_message(&format!(
@@ -370,9 +370,9 @@ impl Work<'_> {
             // Another load with this key submitted its job first.
             Err(error) if error.kind() == ErrorKind::Conflict => match self.known_job().await? {
                 Some(job) => job.job_id,
-                None => return Err(unplaced(error)),
+                None => return Err(without_position(error)),
             },
-            Err(error) => return Err(unplaced(error)),
+            Err(error) => return Err(without_position(error)),
         };
         self.interrupt.begins(&job_id);
         // The job has copied what it needs from the temporary objects, including credentials. Only a retry needs them again.
@@ -396,7 +396,7 @@ impl Work<'_> {
         }
         let listed = job.progress.unwrap_or_default().files_total + job.skipped.values().sum::<u64>();
         if listed == 0 {
-            return Err(Error::not_found(format!("no file matches '{}'", self.load.shown())));
+            return Err(Error::not_found(format!("no file matches '{}'", self.load.display_sources())));
         }
         self.report(&job, ready, out).await;
         Ok(())
@@ -450,7 +450,10 @@ impl Work<'_> {
             Ok(true) => {}
             // Another load has started to use the table.
             Ok(false) => return error,
-            Err(_) => return error.context(format!("table {} was created and has not been dropped", self.load.table)),
+            Err(_) => {
+                return error
+                    .context(format!("table {} was created and has not been dropped", self.load.table));
+            }
         }
         match self.client.query(&format!("DROP TABLE {}", self.table)).await {
             Ok(_) => error,
@@ -496,7 +499,7 @@ impl Work<'_> {
             }
             None => format!("EXPLAIN {}", plan.copy),
         };
-        let batches = self.unless_interrupted(self.client.query(&sql)).await.map_err(unplaced)?;
+        let batches = self.unless_interrupted(self.client.query(&sql)).await.map_err(without_position)?;
         let batches = batches.iter().map(|batch| renamed(batch, &|name| ready.shown(name)));
         let batches = batches.collect::<Result<Vec<_>>>()?;
         if let Some(schema) = batches.first().map(RecordBatch::schema) {
@@ -562,7 +565,7 @@ fn nothing_found(files: &Files) -> Error {
 }
 
 /// Replaces upload paths in an error with the names that the user knows.
-fn shown_error(error: Error, ready: &Ready) -> Error {
+fn error_with_display_names(error: Error, ready: &Ready) -> Error {
     if ready.names.is_empty() {
         return error;
     }

@@ -10,7 +10,8 @@ use stevedore_types::error::ResultExt;
 use stevedore_types::{Error, Result};
 
 const MARKER: &str = ".stevedore-quickstart";
-const MARKER_TEXT: &str = "Created by 'stevedore quickstart'. Running it again empties 'files' and 'instance' in this directory.\n";
+const MARKER_TEXT: &str =
+    "Created by 'stevedore quickstart'. Running it again empties 'files' and 'instance' in this directory.\n";
 const FILES: &str = "files";
 const INSTANCE: &str = "instance";
 
@@ -46,8 +47,11 @@ impl TourFolder {
         match marker.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(Error::conflict(format!("another quickstart is running in '{}'", root.display()))
-                    .hint("wait for it to finish, or specify another directory with --data-dir"));
+                return Err(Error::conflict(format!(
+                    "another quickstart is running in '{}'",
+                    root.display()
+                ))
+                .hint("wait for it to finish, or specify another directory with --data-dir"));
             }
             // The tour still runs on a file system without locks.
             Err(TryLockError::Error(_)) => {}

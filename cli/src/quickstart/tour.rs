@@ -62,8 +62,9 @@ impl ResultTable {
 
     fn sum(&self, name: &str) -> Result<u64> {
         let number = |text: &str| {
-            text.parse::<u64>()
-                .map_err(|_| Error::internal(format!("column '{name}' contains '{text}', which is not a count")))
+            text.parse::<u64>().map_err(|_| {
+                Error::internal(format!("column '{name}' contains '{text}', which is not a count"))
+            })
         };
         self.column(name)?.into_iter().map(number).sum()
     }
@@ -101,12 +102,12 @@ impl<'a> Tour<'a> {
         self.task().await?;
         self.text_formats().await?;
         self.bad_row().await?;
-        self.say("The tables that the tour created")?;
+        self.print_heading("The tables that the tour created")?;
         let tables = self.statement(sql::SHOW_TABLES).await?;
         check("tables", tables.rows.len(), 7)
     }
 
-    fn say(&mut self, heading: &str) -> Result<()> {
+    fn print_heading(&mut self, heading: &str) -> Result<()> {
         self.steps += 1;
         Ok(writeln!(self.out, "── {}. {heading}\n", self.steps)?)
     }
@@ -146,14 +147,15 @@ impl<'a> Tour<'a> {
     }
 
     async fn stage(&mut self) -> Result<()> {
-        self.say("A connection describes how to reach storage; a stage points to files in it")?;
+        self.print_heading("A connection describes how to reach storage; a stage points to files in it")?;
         self.statement(sql::CREATE_CONNECTION).await?;
         let files = self.folder.files();
-        let files = files.to_str().ok_or_else(|| Error::invalid("the path of the files is not valid UTF-8"))?;
+        let files =
+            files.to_str().ok_or_else(|| Error::invalid("the path of the files is not valid UTF-8"))?;
         self.statement(&sql::create_stage(files)).await?;
         let listed = self.statement(sql::LIST).await?;
         check("files listed", listed.rows.len(), 13)?;
-        self.say("You can query files before loading them; LIMIT stops reading early")?;
+        self.print_heading("You can query files before loading them; LIMIT stops reading early")?;
         let preview = self.statement(sql::PREVIEW).await?;
         check("rows of the preview", preview.rows.len(), 5)?;
         self.statement(sql::CREATE_FILE_FORMAT).await?;
@@ -162,12 +164,14 @@ impl<'a> Tour<'a> {
     }
 
     async fn load(&mut self) -> Result<()> {
-        self.say("Tables are Apache Iceberg tables; VARIANT holds JSON, VECTOR(n) holds embeddings")?;
+        self.print_heading(
+            "Tables are Apache Iceberg tables; VARIANT holds JSON, VECTOR(n) holds embeddings",
+        )?;
         self.statement(sql::CREATE_SESSIONS).await?;
         self.statement(&sql::create_events("frame_events")).await?;
         self.statement(sql::CREATE_PAYLOADS).await?;
         self.statement(sql::CREATE_EMBEDDINGS).await?;
-        self.say("COPY INTO loads files in one transaction and can cast their values")?;
+        self.print_heading("COPY INTO loads files in one transaction and can cast their values")?;
         self.copy(sql::COPY_SESSIONS, 2, self.expected.sessions).await?;
         self.copy(sql::COPY_EVENTS, 2, self.expected.frames).await?;
         self.copy(sql::COPY_PAYLOADS, 2, self.expected.payloads).await?;
@@ -183,7 +187,7 @@ impl<'a> Tour<'a> {
     }
 
     async fn query(&mut self) -> Result<()> {
-        self.say("Queries can join tables, read JSON paths and compute vector distances")?;
+        self.print_heading("Queries can join tables, read JSON paths and compute vector distances")?;
         let routes = self.statement(sql::RISKY_ROUTES).await?;
         check("near misses", routes.sum("near_misses")?, self.expected.near_misses)?;
         let fast = self.statement(sql::FAST_DETECTIONS).await?;
@@ -204,17 +208,20 @@ impl<'a> Tour<'a> {
     }
 
     async fn load_again(&mut self) -> Result<()> {
-        self.say("Running the same COPY again loads nothing: each file is loaded once")?;
+        self.print_heading("Running the same COPY again loads nothing: each file is loaded once")?;
         self.copy(sql::COPY_EVENTS, 0, 0).await
     }
 
     async fn stream(&mut self) -> Result<()> {
-        self.say("A stream tracks the changes to a table from now on")?;
+        self.print_heading("A stream tracks the changes to a table from now on")?;
         self.statement(sql::CREATE_STREAM).await?;
         let (folder, expected) = (self.folder.files(), self.expected.clone());
         let late_rows = expected.late_frames;
         super::blocking(move || late_file(&folder, &expected)).await?;
-        self.say(&format!("A new file arrives ({}), and only that file is loaded", late_file_name()))?;
+        self.print_heading(&format!(
+            "A new file arrives ({}), and only that file is loaded",
+            late_file_name()
+        ))?;
         self.copy(sql::COPY_EVENTS, 1, late_rows).await?;
         let new = self.statement(sql::NEW_FRAMES).await?;
         check("rows of the stream", new.sum("num_rows")?, late_rows)?;
@@ -226,17 +233,23 @@ impl<'a> Tour<'a> {
     }
 
     async fn task(&mut self) -> Result<()> {
-        self.say("A task runs on a schedule; an INSERT that reads a stream consumes it in the same commit")?;
+        self.print_heading(
+            "A task runs on a schedule; an INSERT that reads a stream consumes it in the same commit",
+        )?;
         self.statement(sql::CREATE_RISKY).await?;
         self.statement(sql::CREATE_TASK).await?;
         self.statement(sql::RESUME_TASK).await?;
-        self.say("EXECUTE TASK runs it now, without waiting for the schedule")?;
+        self.print_heading("EXECUTE TASK runs it now, without waiting for the schedule")?;
         self.statement(sql::EXECUTE_TASK).await?;
         self.wait_for_a_run().await?;
         let runs = self.statement(sql::TASK_RUNS).await?;
         check("the state of the run", runs.column("state")?, vec!["SUCCEEDED"])?;
         let risky = self.statement(sql::RISKY).await?;
-        check("rows that the task consumed from the stream", risky.sum("num_rows")?, self.expected.late_risky)?;
+        check(
+            "rows that the task consumed from the stream",
+            risky.sum("num_rows")?,
+            self.expected.late_risky,
+        )?;
         check("rows left in the stream", risky.sum("left_in_the_stream")?, 0)
     }
 
@@ -256,7 +269,7 @@ impl<'a> Tour<'a> {
     }
 
     async fn text_formats(&mut self) -> Result<()> {
-        self.say("The same events from CSV and from NDJSON")?;
+        self.print_heading("The same events from CSV and from NDJSON")?;
         self.statement(&sql::create_events("frame_events_csv")).await?;
         self.copy(sql::COPY_CSV, 2, self.expected.frames).await?;
         self.statement(&sql::create_events("frame_events_ndjson")).await?;
@@ -278,7 +291,7 @@ impl<'a> Tour<'a> {
     }
 
     async fn bad_row(&mut self) -> Result<()> {
-        self.say("A file with a bad row: ON_ERROR = CONTINUE skips the row and reports it")?;
+        self.print_heading("A file with a bad row: ON_ERROR = CONTINUE skips the row and reports it")?;
         let answer = self.statement(sql::COPY_BROKEN).await?;
         check("files of the load with a bad row", answer.rows.len(), 1)?;
         check("rows of the load with a bad row", answer.sum("Rows_loaded")?, BAD_FILE_ROWS - 1)?;

@@ -78,12 +78,14 @@ pub(super) fn command(line: &str) -> Option<Command> {
         ("rows" | "maxrows", count) => rows(count.as_deref()),
         ("mode" | "format", format) => mode(format.as_deref()),
         ("i" | "read", Some(file)) => Command::File(file.into()),
-        ("copy" | "import", _) => {
-            refused("use 'stevedore load FILES --into TABLE' for local files, or COPY INTO for files in a stage")
+        ("copy" | "import", _) => rejection(
+            "use 'stevedore load FILES --into TABLE' for local files, or COPY INTO for files in a stage",
+        ),
+        ("df", _) => {
+            rejection("press Tab to complete function names; docs/guide/functions.md describes them")
         }
-        ("df", _) => refused("press Tab to complete function names; docs/guide/functions.md describes them"),
-        ("c" | "connect" | "u" | "use" | "i" | "read", None) => refused(&format!("{word} requires a name")),
-        _ => refused(&format!("unknown command {word}; type 'help' for a list")),
+        ("c" | "connect" | "u" | "use" | "i" | "read", None) => rejection(&format!("{word} requires a name")),
+        _ => rejection(&format!("unknown command {word}; type 'help' for a list")),
     })
 }
 
@@ -94,7 +96,7 @@ pub(super) fn expanded(text: &str) -> Option<&str> {
     (completeness(&format!("{sql};")) == Completeness::Complete).then_some(sql)
 }
 
-fn refused(text: &str) -> Command {
+fn rejection(text: &str) -> Command {
     Command::Refused(text.to_owned())
 }
 
@@ -117,7 +119,7 @@ fn switch(state: Option<String>, command: fn(Option<bool>) -> Command) -> Comman
         None => command(None),
         Some("on") => command(Some(true)),
         Some("off") => command(Some(false)),
-        Some(_) => refused("expected 'on' or 'off'"),
+        Some(_) => rejection("expected 'on' or 'off'"),
     }
 }
 
@@ -125,17 +127,19 @@ fn rows(count: Option<&str>) -> Command {
     match count.map(|count| (count, count.parse())) {
         Some((_, Ok(count))) if count > 0 => Command::Rows(Some(count)),
         Some(("all" | "ALL", _)) => Command::Rows(None),
-        _ => refused("expected a number of rows or 'all'"),
+        _ => rejection("expected a number of rows or 'all'"),
     }
 }
 
 fn mode(format: Option<&str>) -> Command {
     let format = format.unwrap_or("");
     match Format::from_str(format, true) {
-        Ok(Format::Parquet) => refused("to write a Parquet file, use 'stevedore sql --format parquet --output FILE -c …'"),
+        Ok(Format::Parquet) => {
+            rejection("to write a Parquet file, use 'stevedore sql --format parquet --output FILE -c …'")
+        }
         Ok(format) => Command::Format(format),
         Err(_) if format.eq_ignore_ascii_case("line") => Command::Expanded(Some(true)),
-        Err(_) => refused("expected table, csv, tsv, json or markdown"),
+        Err(_) => rejection("expected table, csv, tsv, json or markdown"),
     }
 }
 

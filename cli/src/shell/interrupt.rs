@@ -43,7 +43,9 @@ impl ScriptState {
                 state.job_id.clone()
             };
             if let Some(job_id) = job_id {
-                print_message(&format!("interrupted: cancelling job {job_id}; press Ctrl-C again to exit immediately"));
+                print_message(&format!(
+                    "interrupted: cancelling job {job_id}; press Ctrl-C again to exit immediately"
+                ));
                 let mut jobs = client.jobs();
                 tokio::select! {
                     // If the server accepts the request, the script ends the process with the job's outcome.

@@ -58,11 +58,8 @@ impl Pager {
     pub(super) fn wait(mut self) -> Result<bool> {
         let code = self.leave();
         if code == Some(NOT_FOUND) {
-            return Err(stevedore_types::Error::not_found(format!(
-                "pager '{}' not found",
-                self.command
-            ))
-            .hint("set PAGER to another program, or turn paging off with \\pager off"));
+            return Err(stevedore_types::Error::not_found(format!("pager '{}' not found", self.command))
+                .hint("set PAGER to another program, or turn paging off with \\pager off"));
         }
         Ok(self.is_closed)
     }

@@ -219,7 +219,7 @@ pub(crate) async fn run_interruptible(
 ) -> Result<()> {
     let statements = match split_script_with_positions(text) {
         Ok(statements) => statements,
-        Err(error) => return Err(shown(text, error)),
+        Err(error) => return Err(print_excerpt(text, error)),
     };
     let count = statements.len();
     let mut open = false;
@@ -228,7 +228,7 @@ pub(crate) async fn run_interruptible(
         if let Err(error) = run_watched(client, &sql, options, state, &mut out).await {
             // Report the statement's error, even if the earlier output cannot be flushed.
             let _ = out.flush();
-            return Err(shown(text, mistakes::in_script(error, place, count)));
+            return Err(print_excerpt(text, mistakes::in_script(error, place, count)));
         }
         open = transaction_open_after(&sql, open);
     }
@@ -248,7 +248,7 @@ pub(super) fn transaction_open_after(sql: &str, open: bool) -> bool {
     }
 }
 
-fn shown(text: &str, error: Error) -> Error {
+fn print_excerpt(text: &str, error: Error) -> Error {
     if let Some(excerpt) = mistakes::excerpt(text, &error) {
         print_message(excerpt.trim_end_matches('\n'));
     }

@@ -51,9 +51,8 @@ fn local_folder(url: &str) -> Result<PathBuf> {
     }
     let folder = PathBuf::from(path);
     if folder.is_file() {
-        return Err(
-            Error::invalid(format!("'{path}' is a file, but GET requires a directory")).hint("use fs:///dir/")
-        );
+        return Err(Error::invalid(format!("'{path}' is a file, but GET requires a directory"))
+            .hint("use fs:///dir/"));
     }
     Ok(folder)
 }
@@ -191,7 +190,9 @@ async fn fetch(
     // The checksum covered only this attempt's bytes. Those from an earlier attempt may be corrupt.
     if offset > 0 && sha256_of(&unfinished, file.size).await? != sha256_there(client, &at).await? {
         tokio::fs::remove_file(&unfinished).await.map_err(&failed)?;
-        return Err(Error::bad_data("the partial download from an earlier attempt is corrupt").retryable(true));
+        return Err(
+            Error::bad_data("the partial download from an earlier attempt is corrupt").retryable(true)
+        );
     }
     tokio::fs::rename(&unfinished, local).await.map_err(about(local))?;
     Ok(moved(Outcome::Success))

@@ -161,9 +161,8 @@ pub(crate) async fn upload_file(client: &Client, upload: &Upload, bar: &Progress
         let sha256 = hash.finalize().to_vec();
         // The file does not appear in the stage unless the end message is sent.
         if upload.sha256.as_ref().is_some_and(|expected| *expected != sha256) {
-            return Err(
-                Error::conflict("the file changed during the upload").hint("load files only after they are completely written")
-            );
+            return Err(Error::conflict("the file changed during the upload")
+                .hint("load files only after they are completely written"));
         }
         let end = v1::TransferEnd { size, sha256 };
         parts.send(message(Part::End(end))).await.map_err(gone)?;

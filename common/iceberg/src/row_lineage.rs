@@ -91,10 +91,7 @@ pub enum LineageGap {
     /// A snapshot between the two no longer exists.
     BetweenGone(i64),
     /// The starting snapshot is not an ancestor of the ending one: the table was rolled back.
-    NotAncestor {
-        from: i64,
-        to: i64,
-    },
+    NotAncestor { from: i64, to: i64 },
     /// A snapshot replaced data files without preserving row lineage.
     Replaced {
         snapshot: i64,

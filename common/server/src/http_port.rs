@@ -44,9 +44,9 @@ pub struct Probes {
 pub fn routes(probes: Probes, metrics: Metrics) -> Router {
     let metrics = move || async move { ([("content-type", "text/plain; version=0.0.4")], metrics()) };
     Router::new()
-        .route("/health", answers(probes.health, "ok\n"))
-        .route("/started", answers(probes.started, "started\n"))
-        .route("/ready", answers(probes.ready, "ready\n"))
+        .route("/health", probe_route(probes.health, "ok\n"))
+        .route("/started", probe_route(probes.started, "started\n"))
+        .route("/ready", probe_route(probes.ready, "ready\n"))
         .route("/metrics", get(metrics))
 }
 
@@ -107,7 +107,7 @@ impl Listener for Port {
         loop {
             let connection = self.listener.next().await;
             if self.needs_tls && !connection.is_secured() {
-                tokio::spawn(tokio::time::timeout(REFUSING, refuse(connection)));
+                tokio::spawn(tokio::time::timeout(REFUSING, reject_plaintext(connection)));
             } else if let Some(address) = connection.remote_address() {
                 return (connection, address);
             }
@@ -120,7 +120,7 @@ impl Listener for Port {
 }
 
 /// Rejects a plaintext request. Reads it first, because a response sent earlier may never arrive.
-async fn refuse(mut connection: Connection) -> std::io::Result<()> {
+async fn reject_plaintext(mut connection: Connection) -> std::io::Result<()> {
     let mut request = [0; 4096];
     if connection.read(&mut request).await? > 0 {
         connection.write_all(NO_TLS).await?;
@@ -128,7 +128,7 @@ async fn refuse(mut connection: Connection) -> std::io::Result<()> {
     connection.shutdown().await
 }
 
-fn answers(probe: Probe, yes: &'static str) -> MethodRouter {
+fn probe_route(probe: Probe, yes: &'static str) -> MethodRouter {
     get(move || async move {
         match probe() {
             Ok(()) => (StatusCode::OK, yes.to_owned()),

@@ -36,9 +36,19 @@ pub fn render() -> String {
     add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", kib("VmSize:"));
     add("process_threads", "gauge", "Threads.", number_behind(&status, "Threads:").map(|count| count as f64));
     add("process_open_fds", "gauge", "Open files and connections.", open.map(|count| count as f64));
-    add("process_max_fds", "gauge", "Maximum number of open files and connections.", most_files(&limits).map(|count| count as f64));
+    add(
+        "process_max_fds",
+        "gauge",
+        "Maximum number of open files and connections.",
+        max_open_files(&limits).map(|count| count as f64),
+    );
     let started = started.map(|since| since.as_secs_f64());
-    add("process_start_time_seconds", "gauge", "Start time of the process, in seconds since the Unix epoch.", started);
+    add(
+        "process_start_time_seconds",
+        "gauge",
+        "Start time of the process, in seconds since the Unix epoch.",
+        started,
+    );
     text
 }
 
@@ -52,7 +62,7 @@ fn cpu_ticks(stat: &str) -> Option<u64> {
 }
 
 /// The effective limit on open files, from `/proc/self/limits`.
-fn most_files(limits: &str) -> Option<u64> {
+fn max_open_files(limits: &str) -> Option<u64> {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -65,7 +75,7 @@ mod tests {
     fn what_the_system_says_is_read() {
         let stat = "7 (a (b) c) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9 0 100 1 2";
         assert_eq!(cpu_ticks(stat), Some(300));
-        assert_eq!(most_files("Max processes 5 6 x\nMax open files   1024   4096   files\n"), Some(1024));
+        assert_eq!(max_open_files("Max processes 5 6 x\nMax open files   1024   4096   files\n"), Some(1024));
     }
 
     #[cfg(target_os = "linux")]

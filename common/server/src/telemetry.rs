@@ -125,7 +125,8 @@ fn span_exporter(config: &TelemetryConfig, endpoint: &str) -> Result<SdkTracerPr
         .with_timeout(EXPORT_TIMEOUT)
         .build()
         .map_err(|e| {
-            Error::invalid(format!("invalid OTLP endpoint '{endpoint}': {e}")).hint("use the form http://host:4317")
+            Error::invalid(format!("invalid OTLP endpoint '{endpoint}': {e}"))
+                .hint("use the form http://host:4317")
         })?;
     let resource = Resource::builder()
         .with_service_name(config.service.clone())

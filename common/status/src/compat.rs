@@ -11,8 +11,8 @@ pub mod in_root {
 }
 
 pub mod in_port {
-    #[deprecated(since = "0.3.0", note = "use `RoleInterceptor`")]
-    pub use crate::port::RoleInterceptor as Door;
-    #[deprecated(since = "0.3.0", note = "use `role_interceptor`")]
-    pub use crate::port::role_interceptor as door;
+    #[deprecated(since = "0.3.0", note = "use `TlsInterceptor`")]
+    pub use crate::port::TlsInterceptor as Door;
+    #[deprecated(since = "0.3.0", note = "use `tls_interceptor`")]
+    pub use crate::port::tls_interceptor as door;
 }

@@ -94,7 +94,7 @@ impl Dialer {
             let (tls, said) = (tls.clone(), said.clone());
             async move {
                 let reached = reach(&uri, tls.as_ref()).await;
-                tell(&uri, reached.as_ref().err().filter(|_| tls.is_some()), &said);
+                log_tls_error(&uri, reached.as_ref().err().filter(|_| tls.is_some()), &said);
                 reached.map(TokioIo::new)
             }
         });
@@ -110,7 +110,7 @@ impl Dialer {
 }
 
 /// Logs why a TLS connection failed, only once across repeated attempts.
-fn tell(uri: &Uri, error: Option<&Error>, said: &Mutex<HashMap<String, String>>) {
+fn log_tls_error(uri: &Uri, error: Option<&Error>, said: &Mutex<HashMap<String, String>>) {
     let (address, mut said) = (uri.to_string(), said.lock());
     let Some(error) = error else {
         said.remove(&address);

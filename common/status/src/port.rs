@@ -22,7 +22,7 @@ use crate::{shows_token, status_of};
 pub struct Incoming(SecuredListener);
 
 impl Incoming {
-    /// Accepts connections, secured by `tls`. The server needs a [`role_interceptor`] with the same `tls`.
+    /// Accepts connections, secured by `tls`. The server needs a [`tls_interceptor`] with the same `tls`.
     ///
     /// # Errors
     /// If the port has no address.
@@ -99,23 +99,24 @@ impl AsyncWrite for Caller {
 }
 
 /// Returns the interceptor for every call to a port. It rejects plaintext calls if the port requires TLS.
-pub fn role_interceptor(tls: Option<&ServerTls>) -> InterceptorLayer<RoleInterceptor> {
-    InterceptorLayer::new(RoleInterceptor { needs_tls: tls.is_some_and(|tls| !tls.is_optional) })
+pub fn tls_interceptor(tls: Option<&ServerTls>) -> InterceptorLayer<TlsInterceptor> {
+    InterceptorLayer::new(TlsInterceptor { needs_tls: tls.is_some_and(|tls| !tls.is_optional) })
 }
 
 /// Rejects plaintext calls if the port requires TLS.
 #[derive(Debug, Clone, Copy)]
-pub struct RoleInterceptor {
+pub struct TlsInterceptor {
     needs_tls: bool,
 }
 
-impl Interceptor for RoleInterceptor {
+impl Interceptor for TlsInterceptor {
     fn call(&mut self, mut request: Request<()>) -> std::result::Result<Request<()>, Status> {
         let caller = request.extensions().get::<CallerInfo>().cloned();
         if self.needs_tls && !caller.as_ref().is_some_and(|caller| caller.is_secured) {
-            return Err(status_of(Error::denied("this port requires TLS").hint(
-                "use grpc+tls://host:port; cluster processes need tls_cert, tls_key and tls_ca",
-            )));
+            return Err(status_of(
+                Error::denied("this port requires TLS")
+                    .hint("use grpc+tls://host:port; cluster processes need tls_cert, tls_key and tls_ca"),
+            ));
         }
         if let Some(caller) = caller {
             // `Request::remote_addr` reads this extension.
@@ -162,7 +163,7 @@ impl Interceptor for Only {
                     role.uri(cluster)
                 ))))
             }
-            // A plaintext call has already passed the port's `RoleInterceptor`.
+            // A plaintext call has already passed the port's `TlsInterceptor`.
             _ => Ok(request),
         }
     }

@@ -37,7 +37,10 @@ impl CachedRange {
     /// Conflict if the file changed; I/O errors.
     pub fn read(&self, part: Range<u64>) -> Result<Bytes> {
         if part.start < self.range.start || part.end > self.range.end {
-            return Err(Error::internal(format!("byte range {part:?} is outside the cached range {:?}", self.range)));
+            return Err(Error::internal(format!(
+                "byte range {part:?} is outside the cached range {:?}",
+                self.range
+            )));
         }
         let started = Instant::now();
         let read = self.file.read_now(part);

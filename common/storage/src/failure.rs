@@ -35,22 +35,27 @@ impl StoreLabel {
             return Error::from(refused.clone()).context(format!("reaching {place}"));
         }
         if find_source::<ConnectFailed>(&error).is_some() {
-            return Error::unavailable(format!("cannot connect to {place}: {}", root_cause(&error)))
-                .hint(if self.keys.contains("ACCESS_KEY_SECRET") {
+            return Error::unavailable(format!("cannot connect to {place}: {}", root_cause(&error))).hint(
+                if self.keys.contains("ACCESS_KEY_SECRET") {
                     "check ENDPOINT_URL of the connection and the network; if the bucket has its own domain, \
                      set CUSTOM_DOMAIN"
                 } else {
                     "check ENDPOINT_URL of the connection (for S3, REGION too) and the network"
-                });
+                },
+            );
         }
         if let Some(busy) = find_source::<StillBusy>(&error) {
             return Error::unavailable(format!("{place} {busy}{}", of_file()))
                 .hint("run the statement again later");
         }
         if find_source::<CutOff>(&error).is_some() {
-            return Error::storage(format!("{place} returned a truncated listing without a continuation token"))
-                .hint("the store uses a listing API older than S3's ListObjectsV2; use FILES = ('…') to name \
-                     files without listing them");
+            return Error::storage(format!(
+                "{place} returned a truncated listing without a continuation token"
+            ))
+            .hint(
+                "the store uses a listing API older than S3's ListObjectsV2; use FILES = ('…') to name \
+                     files without listing them",
+            );
         }
         let cause = root_cause(&error);
         let (status, code) = (status_of(&error), code_of(&cause));

@@ -59,16 +59,16 @@ impl HttpBackend {
 
     async fn send(&self, method: Method, path: &str, headers: HeaderMap) -> Result<Response> {
         let request = WebRequest { headers, ..WebRequest::new(method, self.url(path)?) };
-        self.web.send(&request, shown(path)).await
+        self.web.send(&request, without_query(path)).await
     }
 
     fn refused(&self, status: StatusCode, path: &str) -> Error {
-        self.web.refused(status, shown(path))
+        self.web.refused(status, without_query(path))
     }
 
     /// Returns the version of a file, and whether range requests are supported.
     async fn probe(&self, path: &str) -> Result<(FileVersion, bool)> {
-        match self.told(path).await? {
+        match self.fetch_headers(path).await? {
             FileHeaders::All(version, ranges) => Ok((version, ranges)),
             FileHeaders::NoSize(response) => {
                 let headers = response.headers().clone();
@@ -81,19 +81,19 @@ impl HttpBackend {
         let mut body = response.bytes_stream();
         let mut size = 0;
         while let Some(bytes) = body.next().await {
-            size += bytes.map_err(|e| self.web.explain(&e, shown(path)))?.len() as u64;
+            size += bytes.map_err(|e| self.web.explain(&e, without_query(path)))?.len() as u64;
             if size > MAX_COUNTED {
                 return Err(Error::exhausted(format!(
                     "'{}' does not report the size of '{}', which is larger than {MAX_COUNTED} bytes",
                     self.root,
-                    shown(path)
+                    without_query(path)
                 )));
             }
         }
         Ok(size)
     }
 
-    async fn told(&self, path: &str) -> Result<FileHeaders> {
+    async fn fetch_headers(&self, path: &str) -> Result<FileHeaders> {
         let response = self.send(Method::HEAD, path, HeaderMap::new()).await?;
         let status = response.status();
         // Some servers report size 0 for HEAD, regardless of the content.
@@ -130,17 +130,17 @@ impl HttpBackend {
     }
 
     fn no_size(&self, path: &str) -> Error {
-        Error::not_supported(format!("'{}' does not report the size of '{}'", self.root, shown(path)))
+        Error::not_supported(format!("'{}' does not report the size of '{}'", self.root, without_query(path)))
     }
 }
 
 fn url_of(root: &Location, path: &str) -> Result<Url> {
     Url::parse(&format!("{root}{path}"))
-        .map_err(|e| Error::invalid(format!("invalid URL '{root}{}': {e}", shown(path))))
+        .map_err(|e| Error::invalid(format!("invalid URL '{root}{}': {e}", without_query(path))))
 }
 
 /// Strips the query, which may contain a signature, from a path.
-fn shown(path: &str) -> &str {
+fn without_query(path: &str) -> &str {
     path.split('?').next().unwrap_or(path)
 }
 
@@ -200,9 +200,9 @@ impl Backend for HttpBackend {
     }
 
     async fn open(&self, path: &str, version: &FileVersion) -> Result<Arc<dyn BackendFile>> {
-        let ranges = match self.told(path).await? {
+        let ranges = match self.fetch_headers(path).await? {
             FileHeaders::All(now, ranges) if now.same_content(version) => ranges,
-            FileHeaders::All(..) => return Err(changed(shown(path))),
+            FileHeaders::All(..) => return Err(changed(without_query(path))),
             // The size is checked while the file is read.
             FileHeaders::NoSize(_) => false,
         };
@@ -246,20 +246,20 @@ impl BackendFile for HttpFile {
 
     async fn read(&self, range: Range<u64>) -> Result<Bytes> {
         let request = self.request(true)?;
-        self.backend.web.range(request, range, self.version.size, shown(&self.path)).await
+        self.backend.web.range(request, range, self.version.size, without_query(&self.path)).await
     }
 
     async fn stream(&self) -> Result<BoxStream<'static, Result<Bytes>>> {
-        let response = self.backend.web.send(&self.request(false)?, shown(&self.path)).await?;
+        let response = self.backend.web.send(&self.request(false)?, without_query(&self.path)).await?;
         if !response.status().is_success() {
             return Err(self.backend.refused(response.status(), &self.path));
         }
         let now =
             version_of(response.headers(), content_length(response.headers()).unwrap_or(self.version.size));
         if !now.same_content(&self.version) {
-            return Err(changed(shown(&self.path)));
+            return Err(changed(without_query(&self.path)));
         }
         let (backend, path) = (self.backend.clone(), self.path.clone());
-        Ok(response.bytes_stream().map_err(move |e| backend.web.explain(&e, shown(&path))).boxed())
+        Ok(response.bytes_stream().map_err(move |e| backend.web.explain(&e, without_query(&path))).boxed())
     }
 }

@@ -137,9 +137,10 @@ impl HubBackend {
             Some("EntryNotFound") => Error::not_found(format!("'{path}' does not exist in {place}")),
             Some("RevisionNotFound") => Error::not_found(format!("{place} does not exist: no such revision"))
                 .hint("check REVISION of the connection: a branch, a tag or a commit"),
-            Some("GatedRepo") => Error::denied(format!("{place} is gated"))
-                .hint("request access on the repository's page, and set TOKEN of the connection to a token of \
-                     that account"),
+            Some("GatedRepo") => Error::denied(format!("{place} is gated")).hint(
+                "request access on the repository's page, and set TOKEN of the connection to a token of \
+                     that account",
+            ),
             // The Hub does not reveal whether a private repository exists.
             Some("RepoNotFound") => Error::not_found(format!("{place} does not exist, or is private"))
                 .hint(self.web.label().keys_hint()),

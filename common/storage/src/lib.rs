@@ -303,7 +303,10 @@ impl Store {
     /// Internal, if the location is in another store.
     pub fn at(&self, root: Location) -> Result<Self> {
         if root.store_root() != self.root.store_root() || !root.is_folder() {
-            return Err(Error::internal(format!("'{root}' is not a directory in '{}'", self.root.store_root())));
+            return Err(Error::internal(format!(
+                "'{root}' is not a directory in '{}'",
+                self.root.store_root()
+            )));
         }
         Ok(Self { root: Arc::new(root), ..self.clone() })
     }

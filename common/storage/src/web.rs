@@ -117,7 +117,9 @@ impl WebClient {
             let next =
                 response.headers().get(LOCATION).and_then(|l| l.to_str().ok()).and_then(|l| url.join(l).ok());
             let Some(next) = next.filter(|next| matches!(next.scheme(), "http" | "https")) else {
-                return Err(Error::storage(format!("{place} redirects '{name}' to a missing or invalid location")));
+                return Err(Error::storage(format!(
+                    "{place} redirects '{name}' to a missing or invalid location"
+                )));
             };
             if url.scheme() == "https" && next.scheme() == "http" {
                 return Err(Error::denied(format!(

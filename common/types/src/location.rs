@@ -59,7 +59,7 @@ impl Location {
     /// # Errors
     /// Invalid input that quotes the URI; "not supported yet" for known schemes that are not implemented.
     pub fn parse(uri: &str) -> Result<Self> {
-        let wrong = |what: &str| Error::invalid(format!("invalid location '{}': {what}", shown(uri)));
+        let wrong = |what: &str| Error::invalid(format!("invalid location '{}': {what}", sanitized(uri)));
         let Some((scheme, rest)) = uri.split_once("://") else {
             return Err(
                 wrong("missing scheme").hint("use s3://bucket/path/, fs:///dir/ or https://host/file")
@@ -111,8 +111,9 @@ impl Location {
                 }
                 String::new()
             }
-            Authority::Host => normal_authority(storage_type, authority)
-                .ok_or_else(|| wrong("expected a host and an optional port, without a user name or password"))?,
+            Authority::Host => normal_authority(storage_type, authority).ok_or_else(|| {
+                wrong("expected a host and an optional port, without a user name or password")
+            })?,
         };
         if storage_type.is_http() && path.contains('#') {
             return Err(wrong("a '#' in a file name must be written as %23"));
@@ -132,11 +133,11 @@ impl Location {
             if local.starts_with('/') { Self::parse(&format!("fs://{local}"))? } else { Self::parse(text)? };
         let traits = location.storage_type.traits();
         if traits.is_read_only {
-            return Err(Error::invalid(format!("'{}' is read-only", shown(text)))
+            return Err(Error::invalid(format!("'{}' is read-only", sanitized(text)))
                 .hint("use s3://bucket/path/ or a local directory"));
         }
         if !traits.holds_tables {
-            return Err(Error::not_supported_yet(format!("tables in '{}'", shown(text)))
+            return Err(Error::not_supported_yet(format!("tables in '{}'", sanitized(text)))
                 .hint("use s3://bucket/path/ or a local directory"));
         }
         if !location.path.is_empty() && !location.path.ends_with('/') {
@@ -185,7 +186,8 @@ impl Location {
         if self.storage_type.is_http() || self.is_folder() {
             return Ok(());
         }
-        Err(Error::invalid(format!("the URL '{self}' must refer to a directory")).hint(format!("use '{self}/'")))
+        Err(Error::invalid(format!("the URL '{self}' must refer to a directory"))
+            .hint(format!("use '{self}/'")))
     }
 
     /// The root of the store, such as `s3://bucket/`, `fs:///` or `https://host/`. [`Location::path`] is relative to it.
@@ -204,7 +206,7 @@ impl Location {
         if relative.is_empty() {
             return Ok(self.clone());
         }
-        let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", shown(relative)));
+        let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", sanitized(relative)));
         if self.path.contains('?') && self.storage_type.is_http() {
             return Err(wrong("cannot append a path to a URL with a query string"));
         }
@@ -224,7 +226,7 @@ impl Location {
     /// As [`Location::join`]; also for an empty name or a trailing slash.
     pub fn join_file(&self, relative: &str) -> Result<Self> {
         if relative.is_empty() || relative.ends_with('/') {
-            return Err(Error::invalid(format!("'{}' is not a file name", shown(relative))));
+            return Err(Error::invalid(format!("'{}' is not a file name", sanitized(relative))));
         }
         self.join(relative)
     }
@@ -235,7 +237,7 @@ impl Location {
     /// Fails if `stage` (an id) is not one plain segment.
     pub fn internal_stage(&self, stage: &str) -> Result<Self> {
         if stage.contains('/') {
-            return Err(Error::internal(format!("'{}' is not a valid stage id", shown(stage))));
+            return Err(Error::internal(format!("'{}' is not a valid stage id", sanitized(stage))));
         }
         self.join(&format!("stages/{stage}/"))
     }
@@ -277,7 +279,7 @@ impl Location {
             check_path(self.storage_type, path).map_err(|e| {
                 Error::invalid(format!(
                     "'{self}' expands to the invalid path '{}': {}",
-                    shown(path),
+                    sanitized(path),
                     e.message()
                 ))
             })?;
@@ -357,7 +359,7 @@ pub fn can_be_named(storage_type: StorageType, path: &str) -> bool {
 /// # Errors
 /// Invalid input that quotes the path.
 pub fn check_store_path(storage_type: StorageType, path: &str) -> Result<()> {
-    let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", shown(path)));
+    let wrong = |what: &str| Error::invalid(format!("invalid path '{}': {what}", sanitized(path)));
     if path.is_empty() || path.ends_with('/') {
         return Err(wrong("it is not a file name"));
     }
@@ -451,7 +453,7 @@ fn normal_authority(storage_type: StorageType, authority: &str) -> Option<String
 
 /// Prepares user input for a message: truncates it, escapes control characters, and removes any URL query, which may contain a
 /// signature.
-fn shown(text: &str) -> String {
+fn sanitized(text: &str) -> String {
     let mut out: String = text.split('?').next().unwrap_or(text).chars().take(200).collect::<String>();
     if out.chars().any(char::is_control) {
         out = out.escape_default().to_string();

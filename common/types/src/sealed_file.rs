@@ -22,7 +22,10 @@ const SALT: usize = 16;
 const NONCE: [u8; 7] = [0; 7];
 
 fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the encrypted file is corrupt or truncated, or was encrypted with a different key")
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "the encrypted file is corrupt or truncated, or was encrypted with a different key",
+    )
 }
 
 /// Encrypts what is written to it. The file is incomplete until [`SealedWriter::finish`] is called.
@@ -65,7 +68,8 @@ impl<W: Write> Write for SealedWriter<'_, W> {
         // A full chunk is held until more data arrives, because the last chunk is encrypted differently.
         if self.piece.len() == PIECE {
             let payload = Payload { msg: &self.piece, aad: self.header };
-            let sealed = self.cipher.encrypt_next(payload).map_err(|_| io::Error::other("encryption failed"))?;
+            let sealed =
+                self.cipher.encrypt_next(payload).map_err(|_| io::Error::other("encryption failed"))?;
             Self::put(&mut self.out, sealed)?;
             self.piece.clear();
         }

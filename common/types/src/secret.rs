@@ -86,7 +86,9 @@ impl SealingKey {
     /// Invalid input. The error does not quote the input.
     pub fn from_text(text: &str) -> Result<Self> {
         let bytes = BASE64.decode(text.trim()).ok().and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
-        bytes.map(Self::from_bytes).ok_or_else(|| Error::invalid("a sealing key must be 32 bytes, encoded as base64"))
+        bytes
+            .map(Self::from_bytes)
+            .ok_or_else(|| Error::invalid("a sealing key must be 32 bytes, encoded as base64"))
     }
 
     /// Parses one or more keys, separated by whitespace or commas.
@@ -103,9 +105,8 @@ impl SealingKey {
             }
         }
         if keys.is_empty() {
-            return Err(
-                Error::invalid("the sealing key is empty").hint("generate one with: head -c 32 /dev/urandom | base64")
-            );
+            return Err(Error::invalid("the sealing key is empty")
+                .hint("generate one with: head -c 32 /dev/urandom | base64"));
         }
         Ok(keys)
     }

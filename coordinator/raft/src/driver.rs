@@ -74,7 +74,7 @@ pub(crate) fn run<M: StateMachine>(
     };
     let closed = catch_unwind(AssertUnwindSafe(|| {
         driver.node.give_up(&reason);
-        refuse_the_rest(&inputs);
+        reject_remaining_inputs(&inputs);
         driver.node.close()
     }));
     if !matches!(closed, Ok(Ok(()))) && outcome.is_ok() {
@@ -91,7 +91,7 @@ pub(crate) fn run<M: StateMachine>(
     });
 }
 
-fn refuse_the_rest(inputs: &Receiver<Input>) {
+fn reject_remaining_inputs(inputs: &Receiver<Input>) {
     while let Ok(input) = inputs.try_recv() {
         // The caller may be gone. For the other inputs, dropping the reply channel signals that the node has stopped.
         match input {

@@ -227,7 +227,7 @@ impl RaftHandle {
 
     /// Whether the node's thread has ticked within this time or is installing a snapshot. If not, it is stuck.
     pub fn has_ticked_within(&self, patience: Duration) -> bool {
-        self.shared.pulse.was_felt_within(patience)
+        self.shared.pulse.is_alive_within(patience)
     }
 
     /// Subscribes to future events. To avoid missing any, subscribe first and then read the state.

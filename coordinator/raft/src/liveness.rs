@@ -29,7 +29,7 @@ impl Liveness {
         self.is_installing.store(is_installing, Ordering::Relaxed);
     }
 
-    pub(crate) fn was_felt_within(&self, patience: Duration) -> bool {
+    pub(crate) fn is_alive_within(&self, patience: Duration) -> bool {
         self.is_installing.load(Ordering::Relaxed) || self.last.lock().elapsed() <= patience
     }
 }
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn a_thread_that_installs_a_snapshot_is_not_stuck() {
         let pulse = Liveness::default();
-        let within = |patience| pulse.was_felt_within(patience);
+        let within = |patience| pulse.is_alive_within(patience);
         assert!(within(Duration::from_secs(3600)));
         std::thread::sleep(Duration::from_millis(2));
         assert!(!within(Duration::ZERO));

@@ -27,20 +27,13 @@ pub enum ProposeError {
     },
     /// Not proposed, for the given reason. Guaranteed to have no effect; a retry may succeed.
     #[error("the proposal was dropped: {reason}")]
-    Dropped {
-        reason: String,
-    },
+    Dropped { reason: String },
     /// Proposed, but then leadership was lost or the node stopped. It may or may not take effect; read the state to find out.
     #[error("the outcome of the proposal is unknown: {reason}")]
-    OutcomeUnknown {
-        reason: String,
-    },
+    OutcomeUnknown { reason: String },
     /// Not proposed because the command is empty or too large for a log entry.
     #[error("a command of {bytes} bytes cannot be proposed: it must have 1 to {limit} bytes")]
-    WrongSize {
-        bytes: usize,
-        limit: usize,
-    },
+    WrongSize { bytes: usize, limit: usize },
     /// Not proposed: the node has stopped.
     #[error("the node has stopped")]
     Stopped,

@@ -51,7 +51,7 @@ impl Reads {
     }
 
     /// Returns the context of the read-index request to send now, if any.
-    pub(crate) fn question(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn next_request(&mut self) -> Option<Vec<u8>> {
         // Wait for an earlier request only within the same tick, because it may have been lost.
         if self.fresh.is_empty() || self.asked.values().any(|asked| asked.at == self.tick) {
             return None;
@@ -62,7 +62,7 @@ impl Reads {
         Some([self.run.as_slice(), &self.next.to_be_bytes()].concat())
     }
 
-    pub(crate) fn answer(&mut self, context: &[u8], index: u64) {
+    pub(crate) fn on_read_index(&mut self, context: &[u8], index: u64) {
         let sequence = context
             .strip_prefix(self.run.as_slice())
             .and_then(|rest| rest.try_into().ok())

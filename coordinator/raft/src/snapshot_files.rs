@@ -309,11 +309,7 @@ fn take_exactly(input: &mut impl Read, length: u32) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // Grow the buffer as data is read, so that a corrupt length cannot cause a huge allocation.
     input.take(u64::from(length)).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 == u64::from(length) {
-        Ok(bytes)
-    } else {
-        Err(Error::bad_data("it is truncated"))
-    }
+    if bytes.len() as u64 == u64::from(length) { Ok(bytes) } else { Err(Error::bad_data("it is truncated")) }
 }
 
 fn length(bytes: &[u8]) -> Result<u32> {

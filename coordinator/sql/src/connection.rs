@@ -16,7 +16,11 @@ fn key_of(storage_type: StorageType, name: &str) -> Option<&'static ConnectionKe
 
 fn allowed_keys(storage_type: StorageType) -> String {
     let names: Vec<String> = storage_type.traits().keys.iter().map(|key| key.names.join("|")).collect();
-    if names.is_empty() { "this type takes no options".to_owned() } else { format!("allowed: {}", names.join(", ")) }
+    if names.is_empty() {
+        "this type takes no options".to_owned()
+    } else {
+        format!("allowed: {}", names.join(", "))
+    }
 }
 
 /// Whether an option name is, or looks like, the name of a secret. Masking hides such options in any statement.
@@ -148,16 +152,12 @@ impl ConnectionOptions {
         }
         let Some((id, key)) = traits.credentials else { return Ok(()) };
         match (self.params.contains_key(id), self.secrets.contains_key(key)) {
-            (true, false) if traits.required != Some(id) => Err(Error::invalid(format!(
-                "option {} needs {}",
-                id.to_uppercase(),
-                key.to_uppercase()
-            ))),
-            (false, true) => Err(Error::invalid(format!(
-                "option {} needs {}",
-                key.to_uppercase(),
-                id.to_uppercase()
-            ))),
+            (true, false) if traits.required != Some(id) => {
+                Err(Error::invalid(format!("option {} needs {}", id.to_uppercase(), key.to_uppercase())))
+            }
+            (false, true) => {
+                Err(Error::invalid(format!("option {} needs {}", key.to_uppercase(), id.to_uppercase())))
+            }
             _ => Ok(()),
         }
     }

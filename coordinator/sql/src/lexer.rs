@@ -244,7 +244,10 @@ impl<'a> Lexer<'a> {
         if matches!(word, "x" | "X") && self.peek() == Some('\'') {
             let digits = self.string()?;
             if digits.len() % 2 != 0 || !digits.chars().all(|c| c.is_ascii_hexdigit()) {
-                return Err((Error::invalid("X'…' must contain an even number of hexadecimal digits"), false));
+                return Err((
+                    Error::invalid("X'…' must contain an even number of hexadecimal digits"),
+                    false,
+                ));
             }
             return Ok(Tok::Hex(digits));
         }
@@ -372,9 +375,7 @@ impl<'a> Lexer<'a> {
         match digits.parse::<u32>() {
             Ok(n) if n > 0 && n <= 100_000 && !self.peek().is_some_and(is_name_part) => Ok(Tok::Dollar(n)),
             _ => Err((
-                Error::invalid(
-                    "expected a column position (starting at $1) or a variable name after $",
-                ),
+                Error::invalid("expected a column position (starting at $1) or a variable name after $"),
                 false,
             )),
         }
@@ -408,9 +409,7 @@ impl<'a> Lexer<'a> {
             |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || matches!(c, ';' | '(' | ')' | ','));
         if at.name.is_empty() || !(ends(self.peek()) || self.peek() == Some('/')) {
             return Err((
-                Error::invalid(
-                    "expected a stage name after @, as in @stage, @stage/path or @~/path",
-                ),
+                Error::invalid("expected a stage name after @, as in @stage, @stage/path or @~/path"),
                 false,
             ));
         }

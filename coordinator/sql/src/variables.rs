@@ -46,8 +46,9 @@ pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Tok
             return Err(at(error, token));
         }
         let Some(value) = variables.get(name) else {
-            let error = Error::not_found(format!("variable '{name}' is not set"))
-                .hint(format!("use SET VARIABLE {name} = …; SHOW VARIABLES lists the variables that are set"));
+            let error = Error::not_found(format!("variable '{name}' is not set")).hint(format!(
+                "use SET VARIABLE {name} = …; SHOW VARIABLES lists the variables that are set"
+            ));
             return Err(at(error, token));
         };
         expanded_bytes += value.len();
@@ -56,7 +57,10 @@ pub(crate) fn resolve(tokens: &[Token], variables: &Variables) -> Result<Vec<Tok
                 "the variables of the statement expand to more than {} MiB",
                 MAX_EXPANDED_BYTES >> 20
             ));
-            return Err(at(error.hint("reference a large value only once: WITH v AS (SELECT $x AS x) …"), token));
+            return Err(at(
+                error.hint("reference a large value only once: WITH v AS (SELECT $x AS x) …"),
+                token,
+            ));
         }
         let value = tokenize(value).map_err(|_| {
             at(Error::internal(format!("the value of variable '{name}' cannot be read")), token)

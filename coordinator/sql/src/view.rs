@@ -230,9 +230,12 @@ impl<'a> Expansion<'a> {
         if self.path.contains(view) {
             let circle = self.path.iter().skip_while(|other| *other != view).chain([view]);
             let circle: Vec<String> = circle.map(ToString::to_string).collect();
-            return Err(Error::invalid(format!("view '{view}' depends on itself: {}", circle.join(" reads ")))
-                .about(&view.name)
-                .hint("change the query of one of these views"));
+            return Err(Error::invalid(format!(
+                "view '{view}' depends on itself: {}",
+                circle.join(" reads ")
+            ))
+            .about(&view.name)
+            .hint("change the query of one of these views"));
         }
         if self.path.len() >= MAX_LEVELS {
             return Err(too_many(format!(

@@ -200,11 +200,15 @@ fn token_number(token: &str) -> Result<Option<u64>> {
     if token.is_empty() {
         return Ok(None);
     }
-    token.parse().map(Some).map_err(|_| Error::invalid(format!("'{token}' is not a valid page token for this call")))
+    token
+        .parse()
+        .map(Some)
+        .map_err(|_| Error::invalid(format!("'{token}' is not a valid page token for this call")))
 }
 
 fn narrow(number: u64) -> Result<u32> {
-    u32::try_from(number).map_err(|_| Error::invalid(format!("'{number}' is not a valid page token for this call")))
+    u32::try_from(number)
+        .map_err(|_| Error::invalid(format!("'{number}' is not a valid page token for this call")))
 }
 
 fn phase_message(phase: JobPhase) -> v1::JobPhase {

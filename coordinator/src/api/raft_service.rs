@@ -81,8 +81,9 @@ impl RaftMessages {
         let mut receiver = None;
         let mut bytes = 0;
         while let Some(chunk) = chunks.next().await {
-            let chunk =
-                chunk.map_err(|s| Error::unavailable(format!("a snapshot transfer was interrupted: {}", s.message())))?;
+            let chunk = chunk.map_err(|s| {
+                Error::unavailable(format!("a snapshot transfer was interrupted: {}", s.message()))
+            })?;
             let mut open = match receiver.take() {
                 Some(open) => open,
                 None => {

@@ -76,7 +76,7 @@ impl StageFiles {
         entry
     }
 
-    async fn place(
+    async fn resolve_location(
         &self,
         (metadata, extensions): (&MetadataMap, &Extensions),
         at: Option<&v1::StagePath>,
@@ -124,7 +124,7 @@ impl StageFiles {
         let first = parts.message().await.map_err(broken)?.and_then(|message| message.part);
         let Some(UploadPart::File(at)) = first else { return Err(missing("file")) };
         let call = (&metadata, &extensions);
-        let source = self.place(call, Some(&at), None, Privilege::Write, entry).await?;
+        let source = self.resolve_location(call, Some(&at), None, Privilege::Write, entry).await?;
         let path = source.file()?.to_owned();
         let _transfer = self.transfers.begin(caller_of(&extensions).user()).await;
         let mut writer = source.store.writer(&path).await?;
@@ -150,9 +150,14 @@ impl StageFiles {
                         }
                         return Ok(sha256);
                     }
-                    Some(UploadPart::File(_)) => return Err(Error::invalid("an upload must contain exactly one file")),
+                    Some(UploadPart::File(_)) => {
+                        return Err(Error::invalid("an upload must contain exactly one file"));
+                    }
                     None => {
-                        return Err(Error::unavailable(format!("file '{}' was not received completely", at.path)));
+                        return Err(Error::unavailable(format!(
+                            "file '{}' was not received completely",
+                            at.path
+                        )));
                     }
                 }
             }
@@ -182,7 +187,7 @@ impl StageFiles {
         let stage = request.location.ok_or_else(|| missing("stage"))?.stage;
         let at = v1::StagePath { stage, path: file.path.clone() };
         let call = (&metadata, &extensions);
-        let source = self.place(call, Some(&at), None, Privilege::Read, entry).await?;
+        let source = self.resolve_location(call, Some(&at), None, Privilege::Read, entry).await?;
         let version = version_of(&file);
         if request.offset > version.size {
             return Err(Error::invalid(format!("offset {} is beyond the end of the file", request.offset)));
@@ -226,7 +231,9 @@ impl StageService for StageFiles {
             // This is only an existence check before an upload or download.
             entry = entry.only_failure();
         }
-        let source = self.place(call, request.location.as_ref(), pattern, Privilege::Read, &mut entry).await;
+        let source = self
+            .resolve_location(call, request.location.as_ref(), pattern, Privilege::Read, &mut entry)
+            .await;
         let source = entry.end(source).map_err(status_of)?;
         let files = if request.one_file {
             match self.describe(&source, false, &extensions).await {
@@ -251,7 +258,8 @@ impl StageService for StageFiles {
         let (metadata, extensions, request) = request.into_parts();
         let call = (&metadata, &extensions);
         let mut entry = self.entry(&extensions, "LIST").only_failure();
-        let source = self.place(call, request.file.as_ref(), None, Privilege::Read, &mut entry).await;
+        let source =
+            self.resolve_location(call, request.file.as_ref(), None, Privilege::Read, &mut entry).await;
         let source = entry.end(source).map_err(status_of)?;
         self.describe(&source, request.with_sha256, &extensions).await.map(Response::new).map_err(status_of)
     }

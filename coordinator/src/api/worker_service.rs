@@ -247,8 +247,9 @@ impl WorkerSessions {
     }
 
     async fn stage(&self, chunk: v1::ReportChunk) -> Result<()> {
-        let attempt =
-            attempt_of(chunk.slice.as_ref().ok_or_else(|| Error::invalid("a report does not specify a slice"))?)?;
+        let attempt = attempt_of(
+            chunk.slice.as_ref().ok_or_else(|| Error::invalid("a report does not specify a slice"))?,
+        )?;
         let files = chunk.files.iter().map(file_report).collect::<Result<_>>()?;
         chunk.data_files.iter().try_for_each(|file| check_data_file(file))?;
         let totals = chunk.totals.as_ref().map(|totals| SliceTotals {

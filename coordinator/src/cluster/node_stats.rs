@@ -140,7 +140,9 @@ impl Disk {
     /// The problem that needs an operator; empty if there is none.
     pub fn trouble(&self) -> String {
         match self.space().filter(|space| space.is_scarce()) {
-            Some(space) => format!("the disk of the data directory is nearly full, {} MiB are left", space.free >> 20),
+            Some(space) => {
+                format!("the disk of the data directory is nearly full, {} MiB are left", space.free >> 20)
+            }
             None => String::new(),
         }
     }
@@ -151,7 +153,7 @@ impl Disk {
         loop {
             let path = folder.clone();
             // A hanging disk must not block other tasks.
-            let found = tokio::task::spawn_blocking(move || look(&path)).await.ok().flatten();
+            let found = tokio::task::spawn_blocking(move || measure_space(&path)).await.ok().flatten();
             *self.0.lock() = found;
             let is_scarce = found.is_some_and(Space::is_scarce);
             if let Some(space) = found.filter(|_| is_scarce && !was_scarce) {
@@ -164,7 +166,7 @@ impl Disk {
     }
 }
 
-fn look(folder: &Path) -> Option<Space> {
+fn measure_space(folder: &Path) -> Option<Space> {
     let disk = rustix::fs::statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
     Some(Space { free: bytes(disk.f_bavail), size: bytes(disk.f_blocks) })
@@ -199,8 +201,8 @@ mod tests {
 
     #[test]
     fn a_disk_tells_its_space() {
-        let space = look(&std::env::temp_dir()).unwrap();
+        let space = measure_space(&std::env::temp_dir()).unwrap();
         assert!(space.size > 0 && space.free <= space.size);
-        assert_eq!(look(Path::new("/no/such/folder")), None);
+        assert_eq!(measure_space(Path::new("/no/such/folder")), None);
     }
 }

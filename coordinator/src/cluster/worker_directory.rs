@@ -225,8 +225,9 @@ impl WorkerDirectory {
                     last = too_old(group, level);
                 }
             }
-            let mut turns =
-                in_turn(&listed, self.next.fetch_add(1, Ordering::Relaxed)).into_iter().peekable();
+            let mut turns = in_preference_order(&listed, self.next.fetch_add(1, Ordering::Relaxed))
+                .into_iter()
+                .peekable();
             let mut asked = FuturesUnordered::new();
             while let Some(worker) = turns.next() {
                 let address = &worker.flight_address;
@@ -281,7 +282,8 @@ impl WorkerDirectory {
             async move {
                 let info = client.get_flight_info(descriptor).await;
                 let info = info.map_err(|status| of_worker(error_of_status(&status), &worker))?.into_inner();
-                let wrong = |e: ArrowError| Error::internal(format!("a worker returned an invalid schema: {e}"));
+                let wrong =
+                    |e: ArrowError| Error::internal(format!("a worker returned an invalid schema: {e}"));
                 // Workers of other versions do not report parameters.
                 let parameters = match info.app_metadata.is_empty() {
                     true => Schema::empty(),
@@ -333,10 +335,9 @@ impl WorkerDirectory {
                     let mut stream = FlightRecordBatchStream::new_from_flight_data(data);
                     // The schema comes first, so planning errors surface here.
                     let first = stream.next().await.transpose().map_err(&failure)?;
-                    let schema = stream
-                        .schema()
-                        .cloned()
-                        .ok_or_else(|| Error::internal("a worker returned a query result without a schema"))?;
+                    let schema = stream.schema().cloned().ok_or_else(|| {
+                        Error::internal("a worker returned a query result without a schema")
+                    })?;
                     let batches = futures::stream::iter(first.map(Ok)).chain(stream.map_err(failure));
                     Ok((schema, batches.boxed()))
                 }
@@ -358,7 +359,7 @@ fn is_passed_over(error: &Error) -> bool {
 
 /// The order in which workers are tried: healthy ones starting at `first`, then degraded ones, then those that are stopping
 /// or silent.
-fn in_turn(workers: &[v1::WorkerStatus], first: usize) -> Vec<&v1::WorkerStatus> {
+fn in_preference_order(workers: &[v1::WorkerStatus], first: usize) -> Vec<&v1::WorkerStatus> {
     let newest = newest(workers);
     let (silent, heard): (Vec<_>, Vec<_>) =
         workers.iter().partition(|worker| worker.stopping || is_silent(worker, newest));
@@ -446,10 +447,13 @@ mod tests {
             worker("gone", 10_000, false),
         ];
         let order = |first| -> Vec<&str> {
-            in_turn(&workers, first).into_iter().map(|worker| worker.flight_address.as_str()).collect()
+            in_preference_order(&workers, first)
+                .into_iter()
+                .map(|worker| worker.flight_address.as_str())
+                .collect()
         };
         assert_eq!(order(0), ["a", "b", "full", "frozen", "gone"]);
         assert_eq!(order(3), ["b", "a", "full", "frozen", "gone"]);
-        assert!(in_turn(&[], 1).is_empty());
+        assert!(in_preference_order(&[], 1).is_empty());
     }
 }

@@ -29,11 +29,10 @@ use crate::jobs::scheduler::transactions::propose;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) fn refused(what: &str) -> Error {
-    Error::invalid(format!("{what} cannot run inside a transaction: COMMIT or ROLLBACK first"))
-        .hint(
-            "the transaction is still open; it may contain SELECT, INSERT, DELETE, UPDATE, MERGE INTO, COPY \
+    Error::invalid(format!("{what} cannot run inside a transaction: COMMIT or ROLLBACK first")).hint(
+        "the transaction is still open; it may contain SELECT, INSERT, DELETE, UPDATE, MERGE INTO, COPY \
              INTO a table and CONSUME STREAM",
-        )
+    )
 }
 
 fn unknown(id: TransactionId) -> Error {
@@ -116,9 +115,9 @@ impl Engine {
 
     async fn roll_back(&self, id: TransactionId) -> Result<()> {
         match propose(&self.replica, TransactionCommand::RollBack { id }).await {
-            Ok(TransactionOutcome::Committed) => {
-                Err(Error::conflict(format!("transaction {id} has already committed and cannot be rolled back")))
-            }
+            Ok(TransactionOutcome::Committed) => Err(Error::conflict(format!(
+                "transaction {id} has already committed and cannot be rolled back"
+            ))),
             Ok(_) => Ok(()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),

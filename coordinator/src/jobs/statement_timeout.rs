@@ -21,8 +21,11 @@ pub(crate) fn of(settings: &BTreeMap<String, String>) -> Option<Duration> {
 }
 
 pub(crate) fn exceeded(timeout: Duration) -> Error {
-    Error::cancelled(format!("the statement was cancelled after {} s because it reached {SETTING}", timeout.as_secs()))
-        .hint(format!("SET {SETTING} = 0 removes the limit"))
+    Error::cancelled(format!(
+        "the statement was cancelled after {} s because it reached {SETTING}",
+        timeout.as_secs()
+    ))
+    .hint(format!("SET {SETTING} = 0 removes the limit"))
 }
 
 /// Aborts the jobs that have run for too long. Never returns.

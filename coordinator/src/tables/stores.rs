@@ -89,10 +89,7 @@ pub enum LocationPlan {
         stage: u64,
     },
     /// A URI with a named connection, which is looked up at the time of use.
-    Connection {
-        url: String,
-        connection: String,
-    },
+    Connection { url: String, connection: String },
     /// A URI with inline connection options.
     Inline {
         url: String,
@@ -363,11 +360,11 @@ impl Stores {
         let (place, path, stage) = match location {
             LocationRef::Stage { name, path } => {
                 let stage = catalog::require_stage(view, name)?;
-                (stage_place(&stage), path.clone(), Some(stage))
+                (stage_location(&stage), path.clone(), Some(stage))
             }
-            LocationRef::UserStage { path } => (user_place(view, user)?, path.clone(), None),
+            LocationRef::UserStage { path } => (user_location(view, user)?, path.clone(), None),
             LocationRef::Uri { url, connection } => {
-                (self.uri_place(view, url, connection.as_ref())?, String::new(), None)
+                (self.uri_location(view, url, connection.as_ref())?, String::new(), None)
             }
         };
         let folder_columns = match location {
@@ -379,7 +376,7 @@ impl Stores {
         Ok((source, stage))
     }
 
-    fn uri_place(
+    fn uri_location(
         &self,
         view: &dyn ReadView,
         url: &str,
@@ -416,7 +413,7 @@ impl Stores {
         url: &str,
         source: &StageSource,
     ) -> Result<()> {
-        let place = external_place(stage, url, source);
+        let place = external_location(stage, url, source);
         let plan =
             SourcePlan { place, path: String::new(), files: None, pattern: None, folder_columns: None };
         let source = self.resolve(view, &plan)?;
@@ -541,7 +538,7 @@ fn user_folder(user: &str, stage: Option<u64>) -> String {
     }
 }
 
-fn user_place(view: &dyn ReadView, name: &str) -> Result<LocationPlan> {
+fn user_location(view: &dyn ReadView, name: &str) -> Result<LocationPlan> {
     let user = name.to_owned();
     Ok(match accounts::user(view, name)?.and_then(|user| user.stage) {
         Some(stage) => LocationPlan::LaterUser { user, stage },
@@ -549,14 +546,14 @@ fn user_place(view: &dyn ReadView, name: &str) -> Result<LocationPlan> {
     })
 }
 
-fn stage_place(stage: &Stage) -> LocationPlan {
+fn stage_location(stage: &Stage) -> LocationPlan {
     match &stage.kind {
         StageKind::Internal => LocationPlan::Internal(stage.id),
-        StageKind::External { url, source } => external_place(&stage.name, url, source),
+        StageKind::External { url, source } => external_location(&stage.name, url, source),
     }
 }
 
-fn external_place(stage: &str, url: &str, source: &StageSource) -> LocationPlan {
+fn external_location(stage: &str, url: &str, source: &StageSource) -> LocationPlan {
     match source {
         StageSource::Named(connection) => {
             LocationPlan::Connection { url: url.to_owned(), connection: connection.clone() }

@@ -119,7 +119,7 @@ pub(crate) fn run(writes: &mut WriteSet<'_>, command: &Command) -> Outcome<Comma
         Command::RecordPurged { job, files, notes } => jobs::purge::record(writes, *job, files, notes),
         Command::EndPurge { job } => jobs::purge::end(writes, *job),
         Command::EndJob { job, end } => jobs::end::end(writes, *job, end),
-        Command::SettleLedger { job, limit } => ledger::finalize::settle(writes, *job, *limit),
+        Command::SettleLedger { job, limit } => ledger::finalize::finalize_entries(writes, *job, *limit),
         Command::SweepLedger { table, limit } => ledger::finalize::sweep(writes, *table, *limit),
         Command::TrimJobs { before_ms, limit } => jobs::trim::trim(writes, *before_ms, *limit),
         Command::ChangeLedger { job, change } => ledger::command::run(writes, *job, change),

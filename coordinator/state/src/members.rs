@@ -52,10 +52,7 @@ pub enum MemberCommand {
         taken: NodeId,
     },
     /// Updates the name and addresses of an active member.
-    Describe {
-        id: NodeId,
-        description: Description,
-    },
+    Describe { id: NodeId, description: Description },
     /// Removes a coordinator, and bars its name until it is allowed again.
     Remove { id: NodeId },
     /// Allows a coordinator of this name to join again.

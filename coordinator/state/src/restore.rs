@@ -222,7 +222,7 @@ pub fn undrop_table(
     written(view, now_ms, |writes| {
         let mut record = require(writes.view(), table)?;
         writes.delete(keys::dropped_tables(record.database, &record.name).descending(table.0));
-        record.database = make_room(writes, database, name)?;
+        record.database = free_up_name(writes, database, name)?;
         name.clone_into(&mut record.name);
         record.dropped_on_ms = None;
         writes.put(keys::table_name(record.database, name), &table)?;
@@ -249,7 +249,7 @@ pub fn put_stream(
     stream: &Stream,
 ) -> Result<WriteBatch> {
     written(view, now_ms, |writes| {
-        let stream = Stream { database: make_room(writes, database, &stream.name)?, ..stream.clone() };
+        let stream = Stream { database: free_up_name(writes, database, &stream.name)?, ..stream.clone() };
         writes.count(|counters| counters.streams = counters.streams.max(stream.id.0))?;
         writes.put(keys::stream_name(stream.database, &stream.name), &stream.id)?;
         streams::define::put(writes, &stream)
@@ -257,7 +257,7 @@ pub fn put_stream(
 }
 
 /// Creates the database if necessary, and makes sure that no view or table has the name.
-fn make_room(writes: &mut WriteSet<'_>, database: &str, name: &str) -> Outcome<DatabaseId> {
+fn free_up_name(writes: &mut WriteSet<'_>, database: &str, name: &str) -> Outcome<DatabaseId> {
     objects::create_database(writes, database, true, false, "")?;
     drop_former_view(writes, database, name)?;
     if catalog::table(writes.view(), database, name)?.is_some() {

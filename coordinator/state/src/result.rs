@@ -91,9 +91,7 @@ pub enum CommandResult {
         run: Option<TaskRun>,
     },
     /// ReopenSlices, SettleLedger, SweepLedger, TrimJobs. Propose the command again until it is done.
-    Progress {
-        done: bool,
-    },
+    Progress { done: bool },
     /// The statement has already run, with this result. Nothing changed this time.
     Repeated(Box<CommandResult>),
     /// A part of a value that a statement saved for its retries.

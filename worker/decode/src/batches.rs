@@ -160,7 +160,7 @@ impl<'a> BatchAssembler<'a> {
     }
 
     /// The number of rows that still fit in the batch.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn remaining_rows(&self) -> usize {
         self.plan.most_rows - self.lines.len()
     }
 

@@ -80,7 +80,7 @@ impl ByteArrays {
                 |row| {
                     let value = value(row);
                     (values, bytes) = (values + 1, bytes + value.bytes().len());
-                    self.indexes.push(self.dictionary.place(value, &mut extremes));
+                    self.indexes.push(self.dictionary.intern(value, &mut extremes));
                 },
             );
         } else {
@@ -137,7 +137,7 @@ impl ByteArrays {
                     }
                     let place = &mut self.source_places[key];
                     if *place == FREE {
-                        *place = self.dictionary.place(value, &mut extremes);
+                        *place = self.dictionary.intern(value, &mut extremes);
                     }
                     self.indexes.push(*place);
                 },
@@ -294,7 +294,7 @@ fn hash(hasher: &RandomState, head: Head, value: &[u8]) -> u64 {
 impl Dictionary {
     /// Returns the index of a value. Only a new value can widen the bounds.
     #[inline(always)]
-    fn place<'a>(&mut self, value: Padded<'a>, extremes: &mut Extremes<'a>) -> u32 {
+    fn intern<'a>(&mut self, value: Padded<'a>, extremes: &mut Extremes<'a>) -> u32 {
         let (head, bytes) = (value.head(), value.bytes());
         let hash = hash(&self.hasher, head, bytes);
         let slot = self.table.slot(

@@ -26,7 +26,7 @@ pub(crate) const DICTIONARY_BYTES: usize = 1 << 20;
 
 /// The values of the current page, and the chunk's dictionary.
 pub(crate) trait Values: Send {
-    /// Takes a prefix of `rows` that fills about `room` bytes, at least one row, and returns its length. NULLs add no value.
+    /// Takes a prefix of `rows` that fills about `remaining_page_bytes` bytes, at least one row, and returns its length. NULLs add no value.
     fn take(&mut self, array: &dyn Array, rows: Range<usize>, room: usize, facts: &mut ColumnStats) -> usize;
 
     /// The size of the buffered values before encoding.
@@ -119,14 +119,14 @@ impl FlatWriter {
         let mut row = 0;
         while row < array.len() {
             let rows = row..array.len().min(row + PAGE_ROWS - self.valid.len());
-            let room = self.room();
+            let room = self.remaining_page_bytes();
             let taken = self.values.take(array, rows, room, &mut self.facts);
             match array.nulls() {
                 Some(nulls) => self.valid.append_buffer(&nulls.inner().slice(row, taken)),
                 None => self.valid.append_n(taken, true),
             }
             row += taken;
-            if self.valid.len() == PAGE_ROWS || self.room() == 0 {
+            if self.valid.len() == PAGE_ROWS || self.remaining_page_bytes() == 0 {
                 self.end_page()?;
             }
         }
@@ -134,7 +134,7 @@ impl FlatWriter {
     }
 
     /// The remaining capacity of the current page in bytes.
-    fn room(&self) -> usize {
+    fn remaining_page_bytes(&self) -> usize {
         self.page_bytes.min(self.values.full_page_bytes()).saturating_sub(self.values.page_bytes())
     }
 

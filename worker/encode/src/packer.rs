@@ -67,7 +67,8 @@ impl Packer {
 }
 
 fn append(row: &[u8], packed: &mut Vec<u8>) -> Result<()> {
-    let length = u32::try_from(row.len()).map_err(|_| Error::exhausted("a row exceeds the limit of 4 GiB"))?;
+    let length =
+        u32::try_from(row.len()).map_err(|_| Error::exhausted("a row exceeds the limit of 4 GiB"))?;
     packed.extend_from_slice(&length.to_le_bytes());
     packed.extend_from_slice(row);
     Ok(())

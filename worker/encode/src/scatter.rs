@@ -20,7 +20,7 @@ pub fn scatter(batches: &[RecordBatch], part_of: &[Vec<u32>], parts: usize) -> R
     let Some(schema) = batches.first().map(RecordBatch::schema) else { return Ok(Vec::new()) };
     let mut dealer = Partitioner { part_of, rows: vec![0; parts] };
     part_of.iter().flatten().for_each(|part| dealer.rows[*part as usize] += 1);
-    let places = LazyCell::new(|| dealer.deal((0..).map(|batch| (0..).map(move |row| (batch, row)))));
+    let places = LazyCell::new(|| dealer.distribute((0..).map(|batch| (0..).map(move |row| (batch, row)))));
     let mut columns = vec![Vec::with_capacity(schema.fields().len()); parts];
     for (column, field) in schema.fields().iter().enumerate() {
         let arrays: Vec<&dyn Array> = batches.iter().map(|batch| batch.column(column).as_ref()).collect();
@@ -43,7 +43,7 @@ struct Partitioner<'a> {
 }
 
 impl Partitioner<'_> {
-    fn deal<T>(&self, batches: impl Iterator<Item = impl Iterator<Item = T>>) -> Vec<Vec<T>> {
+    fn distribute<T>(&self, batches: impl Iterator<Item = impl Iterator<Item = T>>) -> Vec<Vec<T>> {
         let mut parts: Vec<Vec<T>> = self.rows.iter().map(|rows| Vec::with_capacity(*rows)).collect();
         for (part_of, values) in self.part_of.iter().zip(batches) {
             part_of.iter().zip(values).for_each(|(part, value)| parts[*part as usize].push(value));
@@ -52,7 +52,7 @@ impl Partitioner<'_> {
     }
 
     fn bits(&self, batches: impl Iterator<Item = impl Iterator<Item = bool>>) -> Vec<BooleanBuffer> {
-        self.deal(batches)
+        self.distribute(batches)
             .iter()
             .map(|bits| BooleanBuffer::collect_bool(bits.len(), |row| bits[row]))
             .collect()
@@ -79,7 +79,7 @@ impl Partitioner<'_> {
 
     fn numbers<T: ArrowNativeType>(&self, arrays: &[&dyn Array], ty: &DataType) -> Result<Vec<ArrayRef>> {
         let data: Vec<ArrayData> = arrays.iter().map(|array| array.to_data()).collect();
-        let parts = self.deal(data.iter().map(|data| data.buffer::<T>(0).iter().copied()));
+        let parts = self.distribute(data.iter().map(|data| data.buffer::<T>(0).iter().copied()));
         let array = |(values, nulls): (Vec<T>, _)| {
             let data = ArrayData::builder(ty.clone()).len(values.len()).add_buffer(Buffer::from_vec(values));
             Ok(make_array(data.nulls(nulls).build()?))
@@ -97,7 +97,9 @@ impl Partitioner<'_> {
                 .for_each(|(part, length)| sizes[*part as usize] += length);
         }
         let room = |(bytes, rows): (&usize, &usize)| {
-            i32::try_from(*bytes).map_err(|_| Error::exhausted("a batch exceeds the limit of 2 GiB of string data in one column"))?;
+            i32::try_from(*bytes).map_err(|_| {
+                Error::exhausted("a batch exceeds the limit of 2 GiB of string data in one column")
+            })?;
             let mut offsets = Vec::with_capacity(rows + 1);
             offsets.push(0);
             Ok((Vec::with_capacity(*bytes), offsets))

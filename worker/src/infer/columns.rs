@@ -47,13 +47,13 @@ impl InferredColumn {
             name,
             ty,
             nullable: count < files,
-            filenames: shown_names(&names.join(", "), names.len(), count),
+            filenames: format_file_names(&names.join(", "), names.len(), count),
         }
     }
 }
 
 /// Formats the first file names, followed by the total if the list is incomplete.
-fn shown_names(names: &str, shown: usize, files: usize) -> String {
+fn format_file_names(names: &str, shown: usize, files: usize) -> String {
     if files > shown { format!("{names}, … ({files} files)") } else { names.to_owned() }
 }
 
@@ -93,7 +93,7 @@ impl Merge {
 
     /// Returns the index for a column of a file whose names are `of_file`. As in loads, an exact match is preferred. Two
     /// columns of one file never share an index.
-    fn place(&mut self, name: &str, of_file: &HashSet<&str>, used: &HashSet<usize>) -> usize {
+    fn column_index(&mut self, name: &str, of_file: &HashSet<&str>, used: &HashSet<usize>) -> usize {
         if let Some(place) = self.places.get(name) {
             return *place;
         }
@@ -120,7 +120,7 @@ impl Merge {
         let of_file: HashSet<&str> = names.iter().map(String::as_str).collect();
         let mut used = HashSet::new();
         for (place, column) in columns.into_iter().enumerate() {
-            let known = if self.by_place { place } else { self.place(&column.name, &of_file, &used) };
+            let known = if self.by_place { place } else { self.column_index(&column.name, &of_file, &used) };
             used.insert(known);
             match self.columns.get_mut(known) {
                 Some(merged_column) => {
@@ -146,7 +146,7 @@ impl Merge {
         self.columns
             .into_iter()
             .map(|merged| {
-                let filenames = shown_names(&merged.names.join(", "), merged.names.len(), merged.files);
+                let filenames = format_file_names(&merged.names.join(", "), merged.names.len(), merged.files);
                 InferredColumn {
                     name: merged.column.name,
                     ty: merged.column.ty.sql_type().unwrap_or(SqlType::String),

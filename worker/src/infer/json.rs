@@ -107,7 +107,7 @@ impl Objects {
                 "0.5" if has_float_words => Numbers::NOT_FINITE.into(),
                 value => self.type_of(value),
             };
-            let place = self.place_of(&name);
+            let place = self.spelling_index(&name);
             self.spellings[place].ty.add(ty);
             let first = self.spellings[place].first;
             let first = &mut self.spellings[first];
@@ -117,7 +117,7 @@ impl Objects {
         Ok(())
     }
 
-    fn place_of(&mut self, name: &str) -> usize {
+    fn spelling_index(&mut self, name: &str) -> usize {
         if let Some(place) = self.places.get(name) {
             return *place;
         }

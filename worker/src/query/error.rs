@@ -135,7 +135,9 @@ fn from_object_store(error: &object_store::Error) -> Error {
             Error::denied(format!("the object store denied access to '{path}'"))
                 .hint("check the credentials of the connection")
         }
-        E::Precondition { path, .. } => Error::conflict(format!("object '{path}' changed while it was being read")),
+        E::Precondition { path, .. } => {
+            Error::conflict(format!("object '{path}' changed while it was being read"))
+        }
         other => Error::storage(other.to_string()).retryable(true),
     }
 }
@@ -146,10 +148,8 @@ fn from_schema(error: &SchemaError) -> Error {
             if let Some(digits) = field.name.strip_prefix('$')
                 && digits.parse().is_ok_and(|number: u64| number > MAX_POSITION as u64)
             {
-                let text = format!(
-                    "column '{}' exceeds the limit of {MAX_POSITION} columns per file",
-                    field.name
-                );
+                let text =
+                    format!("column '{}' exceeds the limit of {MAX_POSITION} columns per file", field.name);
                 return Error::invalid(text).about(&field.name);
             }
             // Hide the generated column names of a MERGE target, which are not the user's.
@@ -162,7 +162,8 @@ fn from_schema(error: &SchemaError) -> Error {
             let error = Error::new(ErrorKind::NotFound, format!("column '{}' does not exist", field.name))
                 .about(&field.name);
             if names.is_empty() {
-                return error.hint("no columns are available here; the columns of CSV and TSV files are $1, $2, …");
+                return error
+                    .hint("no columns are available here; the columns of CSV and TSV files are $1, $2, …");
             }
             let more = if names.len() > 30 { ", …" } else { "" };
             names.truncate(30);
@@ -235,7 +236,9 @@ fn misplaced(text: &str) -> Option<Error> {
         "Unnest" => "set-returning functions",
         "ScalarSubquery" | "InSubquery" | "Exists" | "SetComparison" => return Some(unsupported_subquery()),
         "OuterReferenceColumn" => {
-            let error = Error::not_supported("a reference to a column of another table or an outer query in this position");
+            let error = Error::not_supported(
+                "a reference to a column of another table or an outer query in this position",
+            );
             return Some(error.hint("write UNNEST in the SELECT list: SELECT id, unnest(items) FROM t"));
         }
         _ => return Some(Error::not_supported("this expression in this position")),
@@ -246,8 +249,9 @@ fn misplaced(text: &str) -> Option<Error> {
 }
 
 fn unsupported_subquery() -> Error {
-    Error::not_supported("a subquery in this position, or with these references to the outer query")
-        .hint("correlate it with = in its WHERE clause, aggregate it (max(x)), or use a join or UPDATE … FROM")
+    Error::not_supported("a subquery in this position, or with these references to the outer query").hint(
+        "correlate it with = in its WHERE clause, aggregate it (max(x)), or use a join or UPDATE … FROM",
+    )
 }
 
 /// Translates the errors of DataFusion's subquery checks.

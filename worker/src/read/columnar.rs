@@ -160,7 +160,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     // With a filter, only rows that passed it may be stored.
     let target = target.filter(|_| job.filter.is_none());
     let row_by_row = Arc::new(AtomicUsize::new(0));
-    let most = most_held(&job.resources);
+    let most = max_held_bytes(&job.resources);
     let (spec, begun) = (Arc::clone(&job.spec), job.begun);
     let pieces = (0..).zip(plan).map(move |(place, task)| {
         // The first row groups of several files start together. They are written in order, so prefer to process them in order.
@@ -261,7 +261,7 @@ impl BlockingRanges for InStore {
 }
 
 /// A row group that needs more memory than this is read incrementally as it is decoded.
-fn most_held(resources: &WorkerResources) -> u64 {
+fn max_held_bytes(resources: &WorkerResources) -> u64 {
     resources.memory.bytes() / 2
 }
 
@@ -271,7 +271,7 @@ pub(crate) fn filters_in_memory(file: &ParquetFile, resources: &WorkerResources)
     let mut chunks = file.metadata().row_groups().iter().flat_map(|group| group.columns());
     file.can_filter()
         && chunks.all(|chunk| chunk.uncompressed_size().unsigned_abs() <= largest_page)
-        && file.plan(None).iter().all(|task| memory_of(file, task) <= most_held(resources))
+        && file.plan(None).iter().all(|task| memory_of(file, task) <= max_held_bytes(resources))
 }
 
 /// The memory that a row group needs while in flight: its stored bytes plus the decoded data.

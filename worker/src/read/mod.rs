@@ -256,7 +256,7 @@ impl Reader {
     /// Starts files until the read-ahead limit is reached.
     fn fill(&mut self) {
         let most_weight = ahead::max_size(&self.store, &self.resources);
-        while self.in_flight.len() < self.most_in_flight()
+        while self.in_flight.len() < self.max_in_flight()
             && self.in_flight.iter().map(|files| files.weight).sum::<u64>() < most_weight
         {
             let Some((index, task)) = self.waiting.next() else { return };
@@ -288,7 +288,7 @@ impl Reader {
     }
 
     /// Each group keeps a thread busy for a while, so fewer are needed in flight.
-    fn most_in_flight(&self) -> usize {
+    fn max_in_flight(&self) -> usize {
         let ahead = self.resources.settings.files_ahead.max(1);
         match self.in_flight.back() {
             Some(last) if last.files.len() > 1 => ahead.min(2 * self.resources.cpu.threads() + 2),

@@ -129,7 +129,7 @@ pub async fn run_session(
         if let Some(mut connection) = connected {
             session.config.token.set(std::mem::take(&mut connection.flight_token));
             session.config.standing.connected();
-            lease_ends = Some(session.converse(connection).await);
+            lease_ends = Some(session.exchange_messages(connection).await);
             session.config.standing.disconnected();
         }
     }
@@ -183,7 +183,7 @@ impl Session {
     }
 
     /// Exchanges messages until the connection or the worker ends. Returns the time at which the leases expire.
-    async fn converse(&self, connection: Connection) -> Instant {
+    async fn exchange_messages(&self, connection: Connection) -> Instant {
         let Connection { mut incoming, outgoing, heartbeat_interval, lease, .. } = connection;
         self.link.up(outgoing.clone());
         let mut heartbeat = interval(heartbeat_interval);
@@ -197,7 +197,7 @@ impl Session {
             tokio::select! {
                 // Notify the leader first, or it would reassign the returned slices to this worker.
                 () = self.end.cancelled(), if has_told => {
-                    self.farewell(&outgoing).await;
+                    self.stop_and_return_slices(&outgoing).await;
                     break;
                 }
                 () = self.shutdown.cancelled(), if !has_told => {
@@ -271,7 +271,7 @@ impl Session {
                     self.running.stop(&SliceId::from(&slice));
                 }
             }
-            FromCoordinator::ReportAnswer(answer) => self.running.answer(answer).await,
+            FromCoordinator::ReportAnswer(answer) => self.running.deliver_response(answer).await,
             FromCoordinator::HeartbeatAnswer(answer) => {
                 if has_told {
                     self.heard.cancel();
@@ -313,7 +313,7 @@ impl Session {
     }
 
     /// Stops all slices and briefly waits for them to report it, so that other workers can take them immediately.
-    async fn farewell(&self, outgoing: &mpsc::Sender<WorkerMessage>) {
+    async fn stop_and_return_slices(&self, outgoing: &mpsc::Sender<WorkerMessage>) {
         self.running.stop_all();
         let quiet = async {
             while !self.running.is_empty() || outgoing.capacity() < outgoing.max_capacity() {

@@ -110,7 +110,7 @@ impl Running {
     }
 
     /// Passes a response to the slice that is waiting for it.
-    pub(super) async fn answer(&self, answer: ReportAnswer) {
+    pub(super) async fn deliver_response(&self, answer: ReportAnswer) {
         let Some(id) = answer.slice.as_ref().map(SliceId::from) else { return };
         let waiting = self.held.lock().get(&id).map(|held| held.answers.clone());
         if let Some(waiting) = waiting {

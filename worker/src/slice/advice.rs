@@ -75,12 +75,12 @@ impl FormatAdvisor {
     }
 
     /// Advice is best effort. If detection fails, the file already has its own error.
-    async fn look(&self, task: &FileTask) -> Option<Detection> {
+    async fn detect_format(&self, task: &FileTask) -> Option<Detection> {
         detect_file(task, &self.store, None, &self.resources).await.ok()
     }
 
     async fn advice(&self, task: &FileTask) -> Option<String> {
-        let found = self.look(task).await?;
+        let found = self.detect_format(task).await?;
         match found.unfit {
             // A damaged Parquet file is binary data too.
             Some(_) if !self.format.kind.is_text() && found.look.likely_encoding.is_some() => None,
@@ -91,7 +91,7 @@ impl FormatAdvisor {
 
     /// Returns an error if the file contains records but none was decoded.
     async fn missed(&self, task: &FileTask) -> Option<Error> {
-        let look = self.look(task).await.map(|found| found.look).filter(|look| look.records > 0)?;
+        let look = self.detect_format(task).await.map(|found| found.look).filter(|look| look.records > 0)?;
         let no_data = |format: &FileFormat| format.skip_header + u64::from(format.parse_header);
         if no_data(&look.format) + look.records as u64 <= no_data(&self.format) {
             return None;

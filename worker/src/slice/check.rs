@@ -89,9 +89,7 @@ impl SliceRunner {
                 let target = check.target.as_ref().ok_or_else(|| missing("the target table"))?;
                 Ok(natural_schema(&parse_target(target)?.table.to_arrow()))
             }
-            CopyCheckKind::Unspecified => {
-                Err(Error::internal("unknown kind of COPY check"))
-            }
+            CopyCheckKind::Unspecified => Err(Error::internal("unknown kind of COPY check")),
         }
     }
 
@@ -432,8 +430,9 @@ fn match_columns(
         matched.push(row);
     }
     for (at, (source, _)) in inferred.iter().zip(&used).enumerate().filter(|(_, (_, used))| !**used) {
-        let problem = (by_place && !forgiving && at < names.in_files)
-            .then(|| format!("records have {} fields, but the target has {} columns", names.in_files, targets.len()));
+        let problem = (by_place && !forgiving && at < names.in_files).then(|| {
+            format!("records have {} fields, but the target has {} columns", names.in_files, targets.len())
+        });
         matched.push(Matched {
             source: Some(source_name(at, source)),
             source_type: Some(source.ty.to_string()),

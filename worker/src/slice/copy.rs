@@ -147,7 +147,7 @@ impl Input {
 
     /// Skips files that the WHERE excludes entirely, treating them as empty. They remain available to a later load that selects
     /// them.
-    fn leave_out_unwanted(&mut self) {
+    fn skip_unwanted_files(&mut self) {
         let Some(wanted) = self.transform.wanted_files(&self.names) else { return };
         let size = |file: &FileTask, wanted| if wanted { file.size } else { 0 };
         let files = self.files.iter().zip(wanted);
@@ -316,7 +316,9 @@ pub(super) fn try_again(file: &FileState, error: Error) -> SliceFailure {
 
 /// The state of the file that an event refers to.
 pub(super) fn state_of(states: &mut [FileState], index: usize) -> Result<&mut FileState> {
-    states.get_mut(index).ok_or_else(|| Error::internal("received an event for a file that is not being read"))
+    states
+        .get_mut(index)
+        .ok_or_else(|| Error::internal("received an event for a file that is not being read"))
 }
 
 /// The result of preparing to load a slice's files.
@@ -409,7 +411,7 @@ impl SliceRunner {
         };
         let mut input = self.input(scan, store, transform);
         if !source.takes_all {
-            input.leave_out_unwanted();
+            input.skip_unwanted_files();
         }
         Ok(Prepared::Input(Box::new(Input { transforms: Some(transforms), ..input })))
     }

@@ -150,7 +150,7 @@ impl FileState {
     }
 
     /// A fresh state for the same file task.
-    pub(super) fn anew(&self) -> Self {
+    pub(super) fn fresh_state(&self) -> Self {
         Self::new(&FileTask {
             file: self.number,
             part: self.part,
@@ -184,11 +184,11 @@ impl FileState {
     }
 
     /// Marks the file as skipped. None of its rows may have been sent to the writer.
-    pub(super) fn leave_out(&mut self) {
+    pub(super) fn mark_skipped(&mut self) {
         (self.left_out, self.rows) = (true, 0);
     }
 
-    pub(super) fn is_left_out(&self) -> bool {
+    pub(super) fn is_skipped(&self) -> bool {
         self.left_out
     }
 
@@ -341,11 +341,11 @@ mod tests {
         let mut state = file();
         (state.rows, state.whole, state.records) = (7, true, 8);
         state.count(5, "bad 5");
-        state.leave_out();
+        state.mark_skipped();
         let report = state.report();
         assert_eq!((report.outcome(), report.rows, report.errors), (FileOutcome::LeftOut, 0, 1));
         assert_eq!((report.first_error.as_str(), report.first_error_line), ("bad 5", 5));
-        let anew = state.anew().report();
+        let anew = state.fresh_state().report();
         assert_eq!((anew.file, anew.errors, anew.rows), (report.file, 0, 0));
     }
 }

@@ -403,7 +403,8 @@ impl Lane<'_> {
         while let Some(batch) = rows.try_next().await.map_err(|e| failure(e, "a portion's rows"))? {
             held.push(self.runner.resources.cpu.run(move || owned(&batch)).await?).await?;
         }
-        let end = completion.metadata().ok_or_else(|| Error::unavailable("the helper's stream ended early"))?;
+        let end =
+            completion.metadata().ok_or_else(|| Error::unavailable("the helper's stream ended early"))?;
         let end = PortionEnd::decode(end)
             .map_err(|e| Error::internal(format!("cannot parse the final message of a portion: {e}")))?;
         let files = self.portions.files(portion);

@@ -38,7 +38,7 @@ pub(super) async fn load(
     let mut held = Held::default();
     while let Some((index, event)) = ready.next().await {
         let file = state_of(states, index)?;
-        if file.is_left_out() {
+        if file.is_skipped() {
             // This event was already in flight when the file was skipped.
             continue;
         }
@@ -53,7 +53,7 @@ pub(super) async fn load(
                     }
                 }
                 if rule.is_out_already(file) {
-                    file.leave_out();
+                    file.mark_skipped();
                     held = Held::default();
                     given_up.give_up(index);
                     SliceCounters::add(&counters.files_done, 1);
@@ -65,9 +65,9 @@ pub(super) async fn load(
             Ready::Other(FileEvent::Finished(totals)) => {
                 file.finished(totals);
                 match std::mem::take(&mut held) {
-                    _ if rule.is_out(file) => file.leave_out(),
+                    _ if rule.is_out(file) => file.mark_skipped(),
                     Held { too_much: true, .. } => {
-                        *file = load_again(input, index, rule, file.anew(), sink, counters).await?;
+                        *file = load_again(input, index, rule, file.fresh_state(), sink, counters).await?;
                     }
                     Held { batches, .. } => {
                         for (batch, _memory) in batches {
@@ -85,7 +85,7 @@ pub(super) async fn load(
                 }
                 SliceCounters::add(&counters.errors, 1);
                 file.count(0, &error.to_string());
-                file.leave_out();
+                file.mark_skipped();
                 held = Held::default();
                 SliceCounters::add(&counters.files_done, 1);
             }
@@ -111,10 +111,8 @@ pub(super) async fn load_again(
     counters: &SliceCounters,
 ) -> Result<FileState, SliceFailure> {
     let otherwise = || {
-        Error::conflict(
-            "the file passed validation, but failed when it was read again for loading",
-        )
-        .hint("the file changed in between, or the transform has a non-deterministic expression")
+        Error::conflict("the file passed validation, but failed when it was read again for loading")
+            .hint("the file changed in between, or the transform has a non-deterministic expression")
     };
     let mut ready = input.read(index..index + 1, ReadOptions::default());
     while let Some((_, event)) = ready.next().await {

@@ -257,13 +257,13 @@ fn by_match(
         let names = request.table.columns.iter().map(|column| column.name.clone());
         spec.table = Some(Arc::new(names.collect()));
     }
-    stand_in(&mut spec, &stand_ins);
+    mark_path_fallbacks(&mut spec, &stand_ins);
     let decoded_for = decoded.into_iter().map(Some).collect();
     Ok(Compiled { spec, file_columns, stand_ins, input, filter: None, sources, decoded_for })
 }
 
 /// Makes the decoder mark rows that lack a column whose value can come from the path.
-fn stand_in(spec: &mut DecodeSpec, stand_ins: &[PathFallback]) {
+fn mark_path_fallbacks(spec: &mut DecodeSpec, stand_ins: &[PathFallback]) {
     for stand_in in stand_ins {
         if let Some(column) = spec.columns.get_mut(stand_in.column) {
             column.has_default = true;
@@ -435,7 +435,7 @@ async fn by_select(
     let by_own_types = own_types || has_star;
     let mut spec = DecodeSpec::new(request.format.clone(), columns);
     spec.numbers = column_numbers;
-    stand_in(&mut spec, &stand_ins);
+    mark_path_fallbacks(&mut spec, &stand_ins);
     if by_own_types && request.format.kind.says_columns() {
         spec.expected = Some(Arc::new(ExpectedColumns::Same(request.source_columns.to_vec())));
     }
@@ -551,9 +551,7 @@ fn star_refused(format: &FileFormat) -> Option<&'static str> {
     match (format.kind.is_delimited(), format.parse_header) {
         (false, _) => None,
         (true, false) => Some("CSV and TSV files have no named columns"),
-        (true, true) => {
-            Some("each CSV or TSV file has its own columns; without a SELECT they match by name")
-        }
+        (true, true) => Some("each CSV or TSV file has its own columns; without a SELECT they match by name"),
     }
 }
 

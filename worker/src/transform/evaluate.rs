@@ -40,7 +40,8 @@ pub(super) fn apply(transform: &Transform, decoded: DecodedBatch, file: &StageFi
     let mut input = input_batch(transform, &batch, &row_numbers, &mut defaulted, file, &mut rejects)?;
 
     if let Some(predicate) = &transform.filter {
-        let mask = evaluate(predicate, &input, &mut rejects, &|message| format!("{message}, in the WHERE clause"))?;
+        let mask =
+            evaluate(predicate, &input, &mut rejects, &|message| format!("{message}, in the WHERE clause"))?;
         let mask = mask
             .as_boolean_opt()
             .ok_or_else(|| Error::invalid("the WHERE clause of the COPY is not a boolean expression"))?
@@ -112,7 +113,10 @@ fn input_batch(
         });
     }
     if columns.len() != expected {
-        return Err(Error::internal(format!("a decoder returned {} columns, expected {expected}", columns.len())));
+        return Err(Error::internal(format!(
+            "a decoder returned {} columns, expected {expected}",
+            columns.len()
+        )));
     }
     let options = RecordBatchOptions::new().with_row_count(Some(row_numbers.len()));
     RecordBatch::try_new_with_options(Arc::clone(&transform.input), columns, &options)

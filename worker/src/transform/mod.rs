@@ -243,7 +243,7 @@ impl Transform {
         output.ok_or_else(|| Error::internal(format!("the table has no column {column}")))
     }
 
-    fn stand_in(&self, output: &Output) -> Option<&HivePartitionColumn> {
+    fn path_fallback(&self, output: &Output) -> Option<&HivePartitionColumn> {
         let OutputSource::Expression { direct: Some(column), .. } = output.source else { return None };
         self.stand_ins.iter().find(|stand_in| stand_in.column == column).map(|stand_in| &stand_in.folder)
     }
@@ -252,7 +252,7 @@ impl Transform {
 impl ColumnDefaults for Transform {
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef> {
         let output = self.output(column)?;
-        match self.stand_in(output) {
+        match self.path_fallback(output) {
             Some(_) => Err(Error::internal("the value of a Hive partition column depends on the file")),
             None => evaluate::default_values(output, rows),
         }
@@ -269,14 +269,17 @@ impl ColumnDefaults for OfFile {
     /// Fails if rows would be rejected, because that requires row-by-row loading.
     fn values(&self, column: usize, rows: usize) -> Result<ArrayRef> {
         let output = self.transform.output(column)?;
-        let Some(folder) = self.transform.stand_in(output) else {
+        let Some(folder) = self.transform.path_fallback(output) else {
             return evaluate::default_values(output, rows);
         };
         match folder.values(&self.file, rows, &self.transform.cast)? {
             HivePartitionValues::Said(values) if output.column.nullable || values.null_count() == 0 => {
                 Ok(values)
             }
-            _ => Err(Error::bad_data(format!("no directory in the path provides column '{}'", output.column.name))),
+            _ => Err(Error::bad_data(format!(
+                "no directory in the path provides column '{}'",
+                output.column.name
+            ))),
         }
     }
 }

@@ -99,7 +99,10 @@ impl Delimited {
         } else if self.begins_comment(null) {
             self.comment()
         } else {
-            format!("it is read differently when followed by FIELD_DELIMITER = '{}'", self.format.field_delimiter)
+            format!(
+                "it is read differently when followed by FIELD_DELIMITER = '{}'",
+                self.format.field_delimiter
+            )
         };
         Error::bad_data(format!(
             "NULL in column '{column}' could not be read back: NULL_DISPLAY is '{}', and {why}",

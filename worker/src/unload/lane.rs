@@ -8,7 +8,7 @@ use stevedore_types::Result;
 use tokio::sync::mpsc;
 
 use super::file::OpenFile;
-use super::{UnloadTarget, UnloadedFile, partition, weight};
+use super::{UnloadTarget, UnloadedFile, batch_bytes, partition};
 
 /// The maximum number of partitions with an open file. The largest file is closed to open another.
 const MAX_OPEN: usize = 16;
@@ -64,7 +64,7 @@ fn pieces(target: &UnloadTarget, batch: &RecordBatch) -> Vec<RecordBatch> {
     if target.single || rows == 0 {
         return vec![batch.clone()];
     }
-    let row_bytes = (weight(batch) / rows as u64).max(1);
+    let row_bytes = (batch_bytes(batch) / rows as u64).max(1);
     let step = usize::try_from(target.max_file_bytes / 4 / row_bytes).unwrap_or(rows).clamp(1, rows);
     (0..rows).step_by(step).map(|first| batch.slice(first, step.min(rows - first))).collect()
 }

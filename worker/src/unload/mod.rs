@@ -137,7 +137,7 @@ pub(crate) async fn run(
         resources: resources.clone(),
     });
     let rows = engine.execute(planned).await?;
-    let unloaded = deal(&target, rows, progress).await;
+    let unloaded = distribute_batches(&target, rows, progress).await;
     if unloaded.is_err() {
         target.clean().await;
     }
@@ -156,7 +156,7 @@ fn schema_of_files(schema: &Schema, columns: usize, kind: FormatKind) -> SchemaR
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
-async fn deal(
+async fn distribute_batches(
     target: &Arc<UnloadTarget>,
     mut rows: impl futures::Stream<Item = Result<RecordBatch>> + Unpin,
     progress: impl Fn(u64, u64),
@@ -171,7 +171,7 @@ async fn deal(
         if batch.num_rows() == 0 {
             continue;
         }
-        let bytes = weight(&batch);
+        let bytes = batch_bytes(&batch);
         unloaded.input_bytes += bytes;
         progress(batch.num_rows() as u64, bytes);
         let wanted = unloaded.input_bytes / LANE_BYTES;
@@ -197,7 +197,7 @@ async fn deal(
 }
 
 /// The size of a batch's rows, counting only their part of shared buffers.
-fn weight(batch: &RecordBatch) -> u64 {
+fn batch_bytes(batch: &RecordBatch) -> u64 {
     let bytes = |column: &arrow::array::ArrayRef| {
         column.to_data().get_slice_memory_size().unwrap_or_else(|_| column.get_array_memory_size())
     };

@@ -42,7 +42,10 @@ pub(super) fn split(target: &UnloadTarget, batch: &RecordBatch) -> Result<Vec<(S
     if let Some((_, message)) = text.rejects.first() {
         return Err(Error::bad_data(message.clone()).context("PARTITION BY"));
     }
-    let paths = text.values.as_string_opt::<i32>().ok_or_else(|| Error::internal("the partition path is not a string"))?;
+    let paths = text
+        .values
+        .as_string_opt::<i32>()
+        .ok_or_else(|| Error::internal("the partition path is not a string"))?;
     let mut groups: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for row in 0..paths.len() {
         let path = if paths.is_null(row) { NULL_PATH } else { paths.value(row) };

@@ -48,10 +48,7 @@ impl ColumnEncoder for TableColumn {
     fn encode(&mut self, values: &ArrayRef) -> Result<()> {
         let array = as_stored(values, &self.field)?;
         if !self.field.is_nullable() && array.null_count() > 0 {
-            return Err(Error::bad_data(format!(
-                "NULL value in NOT NULL column '{}'",
-                self.field.name()
-            )));
+            return Err(Error::bad_data(format!("NULL value in NOT NULL column '{}'", self.field.name())));
         }
         // A flat column's chunk reports its own NaN count.
         if self.field.data_type().is_nested() {

@@ -122,11 +122,11 @@ struct Chunk {
 impl Chunk {
     fn column_done(&self) {
         if self.left.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.answer(Ok(()));
+            self.send_result(Ok(()));
         }
     }
 
-    fn answer(&self, result: Result<()>) {
+    fn send_result(&self, result: Result<()>) {
         if let Some(answer) = self.answer.lock().take() {
             // The receiver is gone if the file was abandoned.
             let _ = answer.send(result);
@@ -248,7 +248,7 @@ impl Columns {
             {
                 // Discard the chunks queued after this one. A caller that awaits one of them sees this error first.
                 column.lock().waiting.clear();
-                return chunk.answer(Err(error));
+                return chunk.send_result(Err(error));
             }
             // Signal only now: the row group may end when its last chunk is done, and the column must be complete by then.
             chunk.column_done();

@@ -83,7 +83,7 @@ impl PartitionedFiles {
             return Ok(());
         }
         self.begin_split();
-        self.deal_out(SPLITS_AHEAD, names, written).await?;
+        self.distribute_splits(SPLITS_AHEAD, names, written).await?;
         self.free_memory(names, written).await?;
         self.limit_begun(written).await
     }
@@ -116,7 +116,7 @@ impl PartitionedFiles {
     }
 
     /// Passes split rows to their partitions until at most `rest` splits are in flight.
-    async fn deal_out(
+    async fn distribute_splits(
         &mut self,
         rest: usize,
         names: &mut FileNames,
@@ -125,7 +125,8 @@ impl PartitionedFiles {
         while self.splitting.len() > rest
             && let Some(Split { parts, account }) = self.splitting.pop_front()
         {
-            let parts = parts.await.map_err(|e| Error::internal(format!("partitioning rows failed: {e}")))??;
+            let parts =
+                parts.await.map_err(|e| Error::internal(format!("partitioning rows failed: {e}")))??;
             drop(account);
             for (partition, rows) in parts {
                 let has_begun = self.open.get(&partition).is_some_and(|file| file.begun_at().is_some());
@@ -284,7 +285,7 @@ impl PartitionedFiles {
         written: &mut Vec<WrittenFile>,
     ) -> Result<()> {
         self.begin_split();
-        self.deal_out(0, names, written).await?;
+        self.distribute_splits(0, names, written).await?;
         for partition in self.open.keys().cloned().collect::<Vec<_>>() {
             self.finish_file(&partition, written).await?;
         }

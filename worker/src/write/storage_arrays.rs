@@ -76,7 +76,8 @@ pub(crate) fn to_storage(array: &ArrayRef, target: &DataType) -> Result<ArrayRef
         (DataType::Utf8, DataType::FixedSizeBinary(width)) => {
             let uuid = |text: &str| {
                 let uuid = Uuid::try_parse(text);
-                uuid.map(Uuid::into_bytes).map_err(|_| Error::bad_data(format!("'{text}' is not a valid UUID")))
+                uuid.map(Uuid::into_bytes)
+                    .map_err(|_| Error::bad_data(format!("'{text}' is not a valid UUID")))
             };
             fixed(array.as_string::<i32>().iter().map(|text| text.map(uuid).transpose()), array.len(), *width)
         }
@@ -90,8 +91,9 @@ pub(crate) fn to_storage(array: &ArrayRef, target: &DataType) -> Result<ArrayRef
         }
         (DataType::Utf8, DataType::Time64(TimeUnit::Microsecond)) => {
             let time = |text: &str| {
-                Time64MicrosecondType::parse(text)
-                    .ok_or_else(|| Error::bad_data(format!("'{text}' is not a valid time of day, such as 10:11:12.5")))
+                Time64MicrosecondType::parse(text).ok_or_else(|| {
+                    Error::bad_data(format!("'{text}' is not a valid time of day, such as 10:11:12.5"))
+                })
             };
             let times = array.as_string::<i32>().iter().map(|text| text.map(time).transpose());
             Ok(Arc::new(times.collect::<Result<Time64MicrosecondArray>>()?))
@@ -163,7 +165,9 @@ fn vector(list: &FixedSizeListArray, item: &FieldRef) -> Result<ArrayRef> {
     };
     let total: usize = lengths.iter().sum();
     if i32::try_from(total).is_err() {
-        return Err(Error::exhausted(format!("a batch has {total} vector elements, more than one batch can hold")));
+        return Err(Error::exhausted(format!(
+            "a batch has {total} vector elements, more than one batch can hold"
+        )));
     }
     let values = to_storage(&values, item.data_type())?;
     if values.null_count() > 0 {

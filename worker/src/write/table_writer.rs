@@ -247,7 +247,9 @@ impl BatchSink for TableWriter {
                 }
                 Ok(())
             }
-            Files::Partitioned(_) => Err(Error::internal("a partitioned table does not accept encoded row groups")),
+            Files::Partitioned(_) => {
+                Err(Error::internal("a partitioned table does not accept encoded row groups"))
+            }
         }
     }
 

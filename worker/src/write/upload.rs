@@ -134,7 +134,7 @@ pub(super) fn start(
         let (answer, answered) = oneshot::channel();
         let target = std::path::Path::new("/").join(path.as_ref());
         let upload = LocalUpload { target, file: None, answer: Some(answer), runtime: Handle::current() };
-        (Destination::Local(upload), async { answered.await.map_err(|_| given_up())? }.boxed())
+        (Destination::Local(upload), async { answered.await.map_err(|_| abandoned_error())? }.boxed())
     } else {
         let (pieces, received) = mpsc::channel(WAITING_PARTS);
         (Destination::Store(pieces), async move { upload(store.as_ref(), &path, received).await }.boxed())
@@ -184,7 +184,7 @@ impl Drop for LocalUpload {
 
 async fn upload(store: &dyn ObjectStore, path: &Path, mut pieces: mpsc::Receiver<Piece>) -> Result<()> {
     let first = match pieces.recv().await {
-        None => return Err(given_up()),
+        None => return Err(abandoned_error()),
         Some(Piece::Last(whole)) => {
             store.put(path, PutPayload::from_bytes(whole)).await?;
             return Ok(());
@@ -212,7 +212,7 @@ async fn upload_parts(
     let mut last = false;
     while !last {
         let part = match pieces.recv().await {
-            None => return Err(given_up()),
+            None => return Err(abandoned_error()),
             Some(Piece::Part(part)) => part,
             Some(Piece::Last(part)) => {
                 last = true;
@@ -243,7 +243,7 @@ fn part_done(result: PartResult) -> Result<()> {
     }
 }
 
-fn given_up() -> Error {
+fn abandoned_error() -> Error {
     Error::cancelled("the file was abandoned")
 }
 

@@ -44,7 +44,7 @@ pub(super) struct Expected<'a> {
 }
 
 /// Fails for the first file that is not a table.
-pub(super) fn refuse_problems(files: &[FileReport]) -> Result<()> {
+pub(super) fn reject_non_tabular(files: &[FileReport]) -> Result<()> {
     let Some((file, problem)) = files.iter().find_map(|file| Some((file, file.problem.as_ref()?))) else {
         return Ok(());
     };
@@ -87,8 +87,10 @@ fn formats_differ(first: &FileReport, other: &FileReport) -> Error {
         other.name,
         other.format.shown()
     ))
-    .hint("load one kind at a time with a glob such as 'dir/*.csv', or specify the format with --format and \
-         --format-options")
+    .hint(
+        "load one kind at a time with a glob such as 'dir/*.csv', or specify the format with --format and \
+         --format-options",
+    )
 }
 
 fn lower_case(table: Option<&[String]>) -> HashSet<String> {
@@ -170,7 +172,7 @@ fn unrelated<'f>(
 }
 
 /// Fails with an error about the first of the `odd` files, if any. `describe` returns the finding and the remedy.
-fn refuse(odd: &[&FileReport], describe: impl Fn(&FileReport) -> (String, String)) -> Result<()> {
+fn reject_mismatched(odd: &[&FileReport], describe: impl Fn(&FileReport) -> (String, String)) -> Result<()> {
     let Some((file, others)) = odd.split_first() else { return Ok(()) };
     let (finding, remedy) = describe(file);
     let mut message = format!("the files differ: '{}' {finding}", file.name);
@@ -194,7 +196,7 @@ fn having<'f>(files: &[&'f FileReport], test: impl Fn(&FileReport) -> bool) -> V
 /// Returns the files that have records. Fails if a file has a self-describing format instead of a text format.
 fn text_files<'f>(files: &'f [FileReport], expected: &str) -> Result<Vec<&'f FileReport>> {
     let files: Vec<&FileReport> = files.iter().collect();
-    refuse(&having(&files, |file| !file.format.kind.is_text()), |file| {
+    reject_mismatched(&having(&files, |file| !file.format.kind.is_text()), |file| {
         (format!("is {}, not {expected}", file.format.kind), SELECT_FILES.to_owned())
     })?;
     Ok(having(&files, |file| file.field_count > 0))
@@ -207,7 +209,7 @@ pub(super) fn check_json(files: &[FileReport], accepts_other_text: bool) -> Resu
         false => text_files(files, "JSON")?,
     };
     if !accepts_other_text {
-        refuse(&having(&files, |file| !file.format.kind.is_json()), |file| {
+        reject_mismatched(&having(&files, |file| !file.format.kind.is_json()), |file| {
             let problem = file.problem.as_ref().map(|problem| format!(": {}", with_flags(problem)));
             (
                 format!("does not start with a JSON object{}", problem.unwrap_or_default()),
@@ -217,7 +219,7 @@ pub(super) fn check_json(files: &[FileReport], accepts_other_text: bool) -> Resu
     }
     let (files, no_table) = (having(&files, |file| file.format.kind.is_json()), HashSet::new());
     let Some(reference) = reference(&files, &no_table) else { return Ok(()) };
-    refuse(&unrelated(&files, reference, &no_table), |file| {
+    reject_mismatched(&unrelated(&files, reference, &no_table), |file| {
         (
             format!(
                 "has the keys {} and shares none with '{}' ({})",
@@ -242,7 +244,7 @@ pub(super) fn check_delimited(files: &[FileReport], expected: &Expected<'_>) -> 
 
 fn check_headers(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<String>) -> Result<()> {
     let Some(reference) = reference(files, table) else { return Ok(()) };
-    refuse(&unrelated(files, reference, table), |file| {
+    reject_mismatched(&unrelated(files, reference, table), |file| {
         let finding = format!(
             "has {} where '{}' has the header {}",
             file.display_record(),
@@ -272,34 +274,35 @@ fn check_rows(files: &[&FileReport], expected: &Expected<'_>, table: &HashSet<St
         return Ok(());
     };
     // If a file has several fields, the field count below shows whether its side-file name is a coincidence.
-    refuse(
+    reject_mismatched(
         &having(files, |file| file.is_side_file() && file.field_count == 1 && expected.same_width),
-        |_| {
-            (format!("does not look like a data file, unlike '{}'", reference.name), SELECT_FILES.to_owned())
-        },
+        |_| (format!("does not look like a data file, unlike '{}'", reference.name), SELECT_FILES.to_owned()),
     )?;
     let skipped = expected.format.skipped_lines();
-    refuse(&having(files, |file| file.format.skipped_lines() != skipped), |file| {
+    reject_mismatched(&having(files, |file| file.format.skipped_lines() != skipped), |file| {
         (
             format!("has {} title lines, the others have {skipped}", file.format.skipped_lines()),
             "load it separately".to_owned(),
         )
     })?;
     if !matches!(expected.header, HeaderChoice::Stated(_)) {
-        refuse(&having(files, |file| has_certain_header(file, table)), |file| {
+        reject_mismatched(&having(files, |file| has_certain_header(file, table)), |file| {
             (
                 format!("has the header {}, the first files have none", file.display_record()),
                 "load it separately, or use --header=no if that line is a row".to_owned(),
             )
         })?;
     }
-    refuse(&having(files, |file| expected.same_width && file.field_count != reference.field_count), |file| {
-        (
-            format!(
-                "has {} fields in its first row, '{}' has {}",
-                file.field_count, reference.name, reference.field_count
-            ),
-            SELECT_FILES.to_owned(),
-        )
-    })
+    reject_mismatched(
+        &having(files, |file| expected.same_width && file.field_count != reference.field_count),
+        |file| {
+            (
+                format!(
+                    "has {} fields in its first row, '{}' has {}",
+                    file.field_count, reference.name, reference.field_count
+                ),
+                SELECT_FILES.to_owned(),
+            )
+        },
+    )
 }

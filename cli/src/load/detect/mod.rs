@@ -58,7 +58,7 @@ impl Detector<'_> {
         let first = self.first_files(asked.clone()).await?;
         let is_stated = self.is_format_stated(asked.as_ref())?;
         if !is_stated {
-            compare::refuse_problems(&first)?;
+            compare::reject_non_tabular(&first)?;
         }
         let format = compare::common_format(&first)?.ok_or_else(|| self.files.not_found())?;
         self.check_header_flag(format.kind)?;
@@ -74,7 +74,7 @@ impl Detector<'_> {
         }
         let header = match asked.unwrap_or(FormatOptions::of_kind(format.kind)).with_header(self.load.header)
         {
-            stated if stated.says("PARSE_HEADER") => HeaderChoice::Stated(stated.has_header()),
+            stated if stated.has_option("PARSE_HEADER") => HeaderChoice::Stated(stated.has_header()),
             _ => compare::header(&first, self.known),
         };
         let format = match header {
@@ -111,7 +111,7 @@ impl Detector<'_> {
         let text = self.load.format_options.as_deref().unwrap_or_default();
         Ok(self.load.format.is_some()
             || FormatOptions::parse(text, None)?.is_some()
-            || asked.is_some_and(|asked| asked.says("FIELD_DELIMITER")))
+            || asked.is_some_and(|asked| asked.has_option("FIELD_DELIMITER")))
     }
 
     fn check_header_flag(&self, kind: FormatKind) -> Result<()> {
@@ -173,7 +173,7 @@ impl Detector<'_> {
         }
         if header.has_header() {
             fixed = fixed.or("SKIP_HEADER", "0");
-        } else if !self.asked()?.is_some_and(|asked| asked.says("SKIP_HEADER")) {
+        } else if !self.asked()?.is_some_and(|asked| asked.has_option("SKIP_HEADER")) {
             fixed = fixed.without("SKIP_HEADER");
         }
         let is_checked_by_copy = self.known.is_some() && header.has_header();
@@ -183,7 +183,7 @@ impl Detector<'_> {
             files => files?,
         };
         if !is_stated && !skips_bad_files {
-            compare::refuse_problems(&files)?;
+            compare::reject_non_tabular(&files)?;
         }
         let allows_ragged = format
             .get("ERROR_ON_COLUMN_COUNT_MISMATCH")

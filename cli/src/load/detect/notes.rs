@@ -54,7 +54,7 @@ pub(super) fn print(format: &FormatOptions, files: &[FileReport], header: Option
         let is_settled = !is_header_open && note.contains("PARSE_HEADER = ")
             || ["DATE_ORDER", "DECIMAL_SEPARATOR"]
                 .iter()
-                .any(|option| format.says(option) && note.contains(&format!("stay text; {option}")));
+                .any(|option| format.has_option(option) && note.contains(&format!("stay text; {option}")));
         if !notes.contains(note) && !is_settled {
             notes.push(note.clone());
         }

@@ -17,11 +17,11 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    fn most(&self) -> usize {
+    fn max_width(&self) -> usize {
         self.name.max(self.values)
     }
 
-    fn least(&self) -> usize {
+    fn min_width(&self) -> usize {
         let values = if self.whole { self.values } else { self.values.min(MIN_WIDTH) };
         values.max(self.name.min(MIN_WIDTH))
     }
@@ -29,12 +29,12 @@ impl Wanted {
 
 /// Returns the widths of the leading columns that fit in `room`.
 pub(super) fn fit(wanted: &[Wanted], room: Option<usize>) -> Vec<usize> {
-    let Some(room) = room else { return wanted.iter().map(Wanted::most).collect() };
+    let Some(room) = room else { return wanted.iter().map(Wanted::max_width).collect() };
     let room = room.saturating_sub(1);
     let mut taken = 0;
     let mut widths: Vec<usize> = wanted
         .iter()
-        .map(Wanted::least)
+        .map(Wanted::min_width)
         .take_while(|least| {
             taken += least + FRAME;
             taken <= room
@@ -42,12 +42,12 @@ pub(super) fn fit(wanted: &[Wanted], room: Option<usize>) -> Vec<usize> {
         .collect();
     let Some(first) = wanted.first() else { return widths };
     if widths.is_empty() {
-        return vec![first.least().min(room.saturating_sub(FRAME)).max(1)];
+        return vec![first.min_width().min(room.saturating_sub(FRAME)).max(1)];
     }
     // Spare width goes to the narrowest columns that need more, so that one wide column cannot starve the others.
     let mut left = room - widths.iter().map(|width| width + FRAME).sum::<usize>();
     while left > 0 {
-        let hungry = widths.iter_mut().zip(wanted).filter(|(width, wanted)| **width < wanted.most());
+        let hungry = widths.iter_mut().zip(wanted).filter(|(width, wanted)| **width < wanted.max_width());
         let Some((width, _)) = hungry.min_by_key(|(width, _)| **width) else { break };
         *width += 1;
         left -= 1;

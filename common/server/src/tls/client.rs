@@ -113,8 +113,7 @@ fn explain(reason: &rustls::Error, host: &str, is_of_cluster: bool) -> Error {
                 refused("its certificate has expired")
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                refused("its certificate is not valid yet")
-                    .hint("check the clocks of both machines")
+                refused("its certificate is not valid yet").hint("check the clocks of both machines")
             }
             CertificateError::Revoked => refused("its certificate was revoked"),
             CertificateError::Other(OtherError(ours)) => refused(&ours.to_string()),

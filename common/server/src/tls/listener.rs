@@ -123,7 +123,7 @@ async fn accept(listener: TcpListener, acceptor: Option<Acceptor>, taken: mpsc::
         handshakes.spawn(async move {
             match tokio::time::timeout(HANDSHAKE, secure(stream, acceptor)).await {
                 Ok(Ok(connection)) => drop(taken.send(connection).await),
-                Ok(Err(error)) => tell(&error, from, &said),
+                Ok(Err(error)) => log_handshake_error(&error, from, &said),
                 Err(_) => tracing::debug!("timed out waiting for a client's TLS handshake or first byte"),
             }
         });
@@ -131,7 +131,7 @@ async fn accept(listener: TcpListener, acceptor: Option<Acceptor>, taken: mpsc::
 }
 
 /// Logs why a client was rejected, only once if it keeps retrying.
-fn tell(error: &std::io::Error, from: SocketAddr, said: &Mutex<String>) {
+fn log_handshake_error(error: &std::io::Error, from: SocketAddr, said: &Mutex<String>) {
     let from = from.ip();
     let reason = format!("{from}: {error}");
     let is_of_certificates = matches!(

@@ -86,19 +86,18 @@ impl ClusterTls {
     pub fn new(certificates: Arc<Certificates>, role: Role, is_optional: bool) -> Result<Self> {
         let files = certificates.files();
         if files.authorities.is_none() {
-            return Err(Error::invalid("tls_cert is set, but tls_ca is not")
-                .hint("the processes of a cluster authenticate each other with the CA of their certificates"));
+            return Err(Error::invalid("tls_cert is set, but tls_ca is not").hint(
+                "the processes of a cluster authenticate each other with the CA of their certificates",
+            ));
         }
         let cluster = certificates.current().memberships.iter().find(|(_, known)| *known == role).cloned();
         let (cluster, _) = cluster.ok_or_else(|| {
             let path = files.certificate.display();
-            Error::invalid(format!("the certificate '{path}' is not valid for a {role}")).hint(
-                format!(
-                    "it needs the URI {} as a subject alternative name; 'stevedore certs' creates such \
+            Error::invalid(format!("the certificate '{path}' is not valid for a {role}")).hint(format!(
+                "it needs the URI {} as a subject alternative name; 'stevedore certs' creates such \
                      certificates",
-                    role.uri("CLUSTER_ID")
-                ),
-            )
+                role.uri("CLUSTER_ID")
+            ))
         })?;
         Ok(Self { certificates, cluster, is_optional })
     }

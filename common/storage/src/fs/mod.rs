@@ -64,9 +64,10 @@ impl FsBackend {
     }
 
     fn refused(&self, path: &str) -> Error {
-        Error::denied(format!("the local path '/{path}' is outside the allowed directories"))
-            .hint("an operator can allow directories with --allow-fs; the server's own files and its warehouse \
-                 must be allowed by their own path, not through a parent directory")
+        Error::denied(format!("the local path '/{path}' is outside the allowed directories")).hint(
+            "an operator can allow directories with --allow-fs; the server's own files and its warehouse \
+                 must be allowed by their own path, not through a parent directory",
+        )
     }
 
     /// Returns the canonical path of an existing file or directory.
@@ -164,11 +165,11 @@ fn explain(e: std::io::Error, path: &str) -> Error {
         IoKind::NotFound | IoKind::NotADirectory => {
             Error::not_found(format!("file '/{path}' does not exist"))
         }
-        IoKind::PermissionDenied => {
-            Error::denied(format!("the operating system denied access to '/{path}'"))
-                .hint("check that the user running this process has permission to access the file and its \
-                     directories")
-        }
+        IoKind::PermissionDenied => Error::denied(format!("the operating system denied access to '/{path}'"))
+            .hint(
+                "check that the user running this process has permission to access the file and its \
+                     directories",
+            ),
         IoKind::StorageFull => Error::exhausted(format!("no space left for '/{path}'")),
         _ => Error::storage(format!("'/{path}': {e}")).retryable(true),
     }

@@ -81,7 +81,8 @@ impl Node {
             kind => return Err(format!("has the unknown kind {kind}")),
         };
         let links = node.links.into_iter().map(|link| {
-            let cid = link.hash.as_deref().and_then(Cid::from_bytes).ok_or("has a link that is not a valid CID")?;
+            let cid =
+                link.hash.as_deref().and_then(Cid::from_bytes).ok_or("has a link that is not a valid CID")?;
             Ok(Link { name: link.name.unwrap_or_default(), cid, size: link.size.unwrap_or(0) })
         });
         Ok(Self::Folder { links: links.collect::<Result<_, String>>()?, shard_prefix })

@@ -38,7 +38,7 @@ pub(super) struct Role {
 
 impl Role {
     /// Returns the form-encoded body of the STS request.
-    fn question(&self) -> String {
+    fn request_body(&self) -> String {
         let mut form = Serializer::new(String::new());
         form.append_pair("Action", "AssumeRole")
             .append_pair("Version", "2011-06-15")
@@ -83,7 +83,7 @@ impl AssumedRole {
 
     async fn assume(&self) -> Result<(Arc<AwsCredential>, DateTime<Utc>)> {
         let place = self.endpoint.as_str().trim_end_matches('/');
-        let body = self.role.question();
+        let body = self.role.request_body();
         let (started, mut attempts) = (Instant::now(), Attempts::default());
         let (status, answer) = loop {
             let base = self.base.get_credential().await.map_err(|e| {
@@ -104,7 +104,7 @@ impl AssumedRole {
                     match response.into_body().bytes().await {
                         Ok(answer) => {
                             let answer = String::from_utf8_lossy(&answer).into_owned();
-                            if !is_passing(status, &answer) {
+                            if !is_transient(status, &answer) {
                                 break (status, answer);
                             }
                             Error::unavailable(format!("STS at '{place}' returned {status}"))
@@ -143,10 +143,9 @@ impl AssumedRole {
             .hint("check ROLE_ARN, EXTERNAL_ID, the keys of the connection, and the role's trust policy"));
         }
         let part = |name: &str| {
-            xml_text(&answer, name)
-                .and_then(|text| unescape(text).ok())
-                .map(Cow::into_owned)
-                .ok_or_else(|| Error::storage(format!("the response from STS at '{place}' is missing {name}")))
+            xml_text(&answer, name).and_then(|text| unescape(text).ok()).map(Cow::into_owned).ok_or_else(
+                || Error::storage(format!("the response from STS at '{place}' is missing {name}")),
+            )
         };
         let credential = AwsCredential {
             key_id: part("AccessKeyId")?,
@@ -193,7 +192,7 @@ impl AssumedRole {
 }
 
 /// Whether a failure is transient. STS reports throttling with status 400.
-fn is_passing(status: StatusCode, answer: &str) -> bool {
+fn is_transient(status: StatusCode, answer: &str) -> bool {
     let is_throttled = || {
         let codes = ["Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"];
         xml_text(answer, "Code").is_some_and(|code| codes.contains(&code))
@@ -228,7 +227,7 @@ mod tests {
             (200, "", false),
         ] {
             let status = StatusCode::from_u16(status).unwrap_or_default();
-            assert_eq!(is_passing(status, &answer(code)), passes, "{status} {code}");
+            assert_eq!(is_transient(status, &answer(code)), passes, "{status} {code}");
         }
     }
 }

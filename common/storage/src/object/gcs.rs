@@ -72,7 +72,8 @@ fn service_account(text: &str) -> Result<String> {
     let compact: String = text.split_ascii_whitespace().collect();
     let decoded =
         base64::engine::general_purpose::STANDARD.decode(compact).map_err(|_| wrong("is not base64"))?;
-    let key: serde_json::Value = serde_json::from_slice(&decoded).map_err(|_| wrong("does not contain valid JSON"))?;
+    let key: serde_json::Value =
+        serde_json::from_slice(&decoded).map_err(|_| wrong("does not contain valid JSON"))?;
     match key.get("type").and_then(|kind| kind.as_str()) {
         Some("service_account") | None => {}
         Some(kind) => {

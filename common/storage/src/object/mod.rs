@@ -89,7 +89,8 @@ impl fmt::Debug for ObjectBackend {
 
 impl ObjectBackend {
     fn path(&self, path: &str) -> Result<Path> {
-        listing::path(path).ok_or_else(|| Error::invalid(format!("the file name '{path}' cannot be used in a request")))
+        listing::path(path)
+            .ok_or_else(|| Error::invalid(format!("the file name '{path}' cannot be used in a request")))
     }
 
     fn version(&self, meta: &ObjectMeta) -> FileVersion {
@@ -141,8 +142,9 @@ pub(crate) fn endpoint_of(spec: &StorageSpec) -> Result<Option<url::Url>> {
 pub(crate) fn endpoint_url(option: &str, text: &str) -> Result<url::Url> {
     let text = text.trim();
     let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
-    let wrong =
-        |what: &str| Error::invalid(format!("invalid {option}: {what}")).hint("use the form https://host[:port]");
+    let wrong = |what: &str| {
+        Error::invalid(format!("invalid {option}: {what}")).hint("use the form https://host[:port]")
+    };
     let url = url::Url::parse(&full).map_err(|e| wrong(&e.to_string()))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(wrong("it must be http or https"));

@@ -42,10 +42,8 @@ pub(crate) fn s3_of_any_region(spec: &StorageSpec) -> Result<Arc<dyn Backend>> {
 
 fn s3_in(spec: &StorageSpec, region: &str) -> Result<ObjectBackend> {
     if spec.value("master_key").is_some() {
-        return Err(Error::not_supported(
-            "MASTER_KEY of an S3 connection: client-side encrypted files",
-        )
-        .hint("server-side encryption needs no key in the connection"));
+        return Err(Error::not_supported("MASTER_KEY of an S3 connection: client-side encrypted files")
+            .hint("server-side encryption needs no key in the connection"));
     }
     let endpoint = endpoint_of(spec)?;
     let bucket = spec.root.authority();

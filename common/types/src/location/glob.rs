@@ -74,8 +74,7 @@ fn choices(inside: &str) -> Result<Piece> {
 
 /// Expands a range such as `1-3`, `a-f` or `01-12`, which is padded like its first bound.
 fn range(inside: &str, limit: usize) -> Result<Piece> {
-    let wrong =
-        || Error::invalid(format!("'[{inside}]' is not a range")).hint("use [1-3], [01-12] or [a-f]");
+    let wrong = || Error::invalid(format!("'[{inside}]' is not a range")).hint("use [1-3], [01-12] or [a-f]");
     let (from, to) = inside.split_once('-').ok_or_else(wrong)?;
     let is_number =
         |text: &str| !text.is_empty() && text.len() <= 18 && text.bytes().all(|b| b.is_ascii_digit());

@@ -37,7 +37,7 @@ impl DurableDb {
     /// Builds the error for a failed operation on this store.
     pub(crate) fn failed(&self, doing: &str, error: &dyn std::fmt::Display) -> Error {
         Error::storage(format!("{doing} the store in '{}' failed: {error}", self.folder.display()))
-            .hint(way_back(&self.folder))
+            .hint(recovery_hint(&self.folder))
     }
 
     /// Builds the error for stored data that cannot be read back.
@@ -46,7 +46,7 @@ impl DurableDb {
     }
 }
 
-fn way_back(folder: &Path) -> String {
+fn recovery_hint(folder: &Path) -> String {
     format!(
         "if the disk is healthy, restart; otherwise move '{}' and its sibling directories away and join the \
          cluster again as a new member",
@@ -126,7 +126,7 @@ pub(crate) fn open_sled(folder: &Path, cache_bytes: u64) -> Result<DurableDb> {
         Ok(Err(sled::Error::Io(e))) => {
             return Err(Error::from(e)
                 .context(format!("opening the store in '{}'", folder.display()))
-                .hint(way_back(folder)));
+                .hint(recovery_hint(folder)));
         }
         Ok(Err(e)) => return Err(damaged(folder, e)),
         Err(_) => return Err(damaged(folder, "its file 'db' cannot be read")),

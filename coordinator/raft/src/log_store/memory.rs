@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use raft::eraftpb::{Entry, HardState};
 use stevedore_types::{Error, Result};
 
-use super::{LogStart, LogStore, LogWrite, check_continuity, entry_weight, outside};
+use super::{LogStart, LogStore, LogWrite, check_continuity, entry_size, outside};
 use crate::identity::Identity;
 
 #[derive(Debug, Default)]
@@ -92,7 +92,7 @@ impl LogStore for MemoryLogStore {
         let mut taken = Vec::new();
         let mut bytes = 0_u64;
         for entry in &content.entries[(low - first) as usize..(high - first) as usize] {
-            bytes = bytes.saturating_add(entry_weight(entry));
+            bytes = bytes.saturating_add(entry_size(entry));
             if bytes > max_bytes && !taken.is_empty() {
                 break;
             }

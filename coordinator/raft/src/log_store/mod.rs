@@ -141,6 +141,6 @@ fn outside(what: &str, index: u64, start: LogStart, last_index: u64) -> Error {
 }
 
 /// How much an entry counts against a size limit.
-fn entry_weight(entry: &Entry) -> u64 {
+fn entry_size(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len() + 32) as u64
 }

@@ -11,7 +11,7 @@ use raft::eraftpb::{Entry, HardState};
 use sled::Batch;
 use stevedore_types::{Error, Result};
 
-use super::{DurableDb, LogStart, LogStore, LogWrite, check_continuity, entry_weight, open_sled, outside};
+use super::{DurableDb, LogStart, LogStore, LogWrite, check_continuity, entry_size, open_sled, outside};
 use crate::MAX_VALUE_BYTES;
 use crate::identity::Identity;
 
@@ -172,7 +172,7 @@ impl LogStore for SledLogStore {
         let mut bytes = 0_u64;
         for index in low..high {
             let entry = self.entry(index)?;
-            bytes = bytes.saturating_add(entry_weight(&entry));
+            bytes = bytes.saturating_add(entry_size(&entry));
             if bytes > max_bytes && !taken.is_empty() {
                 break;
             }

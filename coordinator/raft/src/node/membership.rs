@@ -15,13 +15,9 @@ pub enum MembershipChange {
         note: String,
     },
     /// Promotes a learner that has caught up to a voter.
-    Promote {
-        node: NodeId,
-    },
+    Promote { node: NodeId },
     /// Removes a member. A leader must transfer leadership before it can be removed.
-    Remove {
-        node: NodeId,
-    },
+    Remove { node: NodeId },
 }
 
 impl<M: StateMachine> NodeCore<M> {

@@ -275,7 +275,7 @@ impl<M: StateMachine> NodeCore<M> {
     /// Proposes a command. The reply is sent when it is applied, or when its outcome can no longer be determined.
     pub(crate) fn propose(&mut self, proposal: Proposal) {
         let Proposal { command, reply, permit } = proposal;
-        if let Some(error) = self.refusal(command.len()) {
+        if let Some(error) = self.precheck_proposal(command.len()) {
             // The caller may be gone.
             let _ = reply.send(Err(error));
             return;
@@ -290,7 +290,7 @@ impl<M: StateMachine> NodeCore<M> {
         }
     }
 
-    fn refusal(&self, bytes: usize) -> Option<ProposeError> {
+    fn precheck_proposal(&self, bytes: usize) -> Option<ProposeError> {
         if bytes == 0 || bytes > MAX_COMMAND_BYTES {
             return Some(ProposeError::WrongSize { bytes, limit: MAX_COMMAND_BYTES });
         }
@@ -311,7 +311,9 @@ impl<M: StateMachine> NodeCore<M> {
         if self.raw.raft.prs().get(self.config.id.0).is_none() {
             return ProposeError::dropped("this node has been removed from the cluster");
         }
-        ProposeError::dropped("too much data is waiting to be committed; is a majority of the members keeping up?")
+        ProposeError::dropped(
+            "too much data is waiting to be committed; is a majority of the members keeping up?",
+        )
     }
 
     /// Requests an index at which a read is linearizable.
@@ -415,12 +417,12 @@ impl<M: StateMachine> NodeCore<M> {
     /// # Errors
     /// Every error is fatal: the node must stop.
     pub fn cycle(&mut self) -> Result<()> {
-        if let Some(context) = self.reads.question() {
+        if let Some(context) = self.reads.next_request() {
             self.raw.read_index(context);
         }
         self.process_ready()?;
         // Send a request for the reads that were queued behind the one that just completed.
-        if let Some(context) = self.reads.question() {
+        if let Some(context) = self.reads.next_request() {
             self.raw.read_index(context);
             self.process_ready()?;
         }

@@ -52,7 +52,7 @@ pub fn stored_identity(folder: &Path) -> Result<Option<Identity>> {
     SledLogStore::open(&log, MIN_CACHE)?.identity()
 }
 
-fn place(config: &NodeConfig) -> String {
+fn describe_location(config: &NodeConfig) -> String {
     match &config.data_dir {
         Some(folder) => format!("the data directory '{}'", folder.display()),
         None => "the in-memory store".to_owned(),
@@ -60,7 +60,7 @@ fn place(config: &NodeConfig) -> String {
 }
 
 fn no_store(config: &NodeConfig) -> Error {
-    Error::not_found(format!("{} contains no store for node {}", place(config), config.id)).hint(
+    Error::not_found(format!("{} contains no store for node {}", describe_location(config), config.id)).hint(
         "to create a new cluster, bootstrap it explicitly; a member that lost its disk must join again as a \
          new member, under a new id",
     )
@@ -75,10 +75,11 @@ pub(super) fn prepare(
 ) -> Result<Identity> {
     match (log.identity()?, start) {
         (None, Start::Open) => Err(no_store(config)),
-        (Some(_), Start::Bootstrap | Start::Join) => {
-            Err(Error::already_exists(format!("{} already contains a member's store", place(config)))
-                .hint("to use the existing store, start without bootstrapping or joining"))
-        }
+        (Some(_), Start::Bootstrap | Start::Join) => Err(Error::already_exists(format!(
+            "{} already contains a member's store",
+            describe_location(config)
+        ))
+        .hint("to use the existing store, start without bootstrapping or joining")),
         (None, Start::Bootstrap | Start::OpenOrBootstrap) => {
             let voters = config.founding_voters()?;
             let membership = Membership { voters: voters.clone(), ..Membership::default() };
@@ -105,7 +106,7 @@ fn create(
 ) -> Result<Identity> {
     let meta = state.meta();
     if meta.applied > 1 {
-        return Err(Error::conflict(format!("{} contains a state but no log", place(config))).hint(
+        return Err(Error::conflict(format!("{} contains a state but no log", describe_location(config))).hint(
             "the log was lost: move the remaining files away and join the cluster again as a new member, or \
              restore all of them from a backup",
         ));
@@ -133,7 +134,7 @@ fn check_identity(config: &NodeConfig, start: Start, identity: &Identity) -> Res
     if identity.cluster_id != config.cluster_id || identity.node_id != config.id.0 {
         return Err(Error::conflict(format!(
             "{} belongs to node {} of cluster '{}', not to node {} of cluster '{}'",
-            place(config),
+            describe_location(config),
             identity.node_id,
             identity.cluster_id,
             config.id,
@@ -147,7 +148,7 @@ fn check_identity(config: &NodeConfig, start: Start, identity: &Identity) -> Res
     {
         return Err(Error::conflict(format!(
             "{} was bootstrapped with the voters {:?}, not {:?}",
-            place(config),
+            describe_location(config),
             identity.bootstrap_voters,
             config.voters.iter().map(|v| v.0).collect::<Vec<_>>()
         ))
@@ -168,7 +169,7 @@ fn check_state(
 ) -> Result<()> {
     let meta = state.meta();
     let lost = |what: String| {
-        Err(Error::bad_data(format!("{} is damaged: {what}", place(config))).hint(
+        Err(Error::bad_data(format!("{} is damaged: {what}", describe_location(config))).hint(
             "it is not repaired automatically: move it away and join the cluster again as a new member, or \
              restore all of it from a backup",
         ))

@@ -36,7 +36,7 @@ impl<M: StateMachine> NodeCore<M> {
             }
             self.send(ready.take_persisted_messages())?;
             for read in ready.take_read_states() {
-                self.reads.answer(&read.request_ctx, read.index);
+                self.reads.on_read_index(&read.request_ctx, read.index);
             }
             self.apply(ready.take_committed_entries())?;
             let mut light = self.raw.advance(ready);
@@ -111,9 +111,7 @@ impl<M: StateMachine> NodeCore<M> {
                 EntryType::EntryNormal => self.apply_command(&entry)?,
                 EntryType::EntryConfChange => self.apply_membership(&entry)?,
                 EntryType::EntryConfChangeV2 => {
-                    return Err(Error::internal(
-                        "the log contains an unexpected joint membership change",
-                    ));
+                    return Err(Error::internal("the log contains an unexpected joint membership change"));
                 }
             }
             self.meta.applied = entry.index;

@@ -55,7 +55,7 @@ impl<S: KeyValue> WriteBehind<S> {
             loop {
                 let is_last = woken.recv_timeout(WAIT) == Err(RecvTimeoutError::Disconnected);
                 // A failure is reported by the next write.
-                if of_thread.hand_over(0).is_err() || is_last {
+                if of_thread.flush_buffer(0).is_err() || is_last {
                     return;
                 }
             }
@@ -66,7 +66,7 @@ impl<S: KeyValue> WriteBehind<S> {
 
 impl<S: KeyValue> Shared<S> {
     /// Flushes the buffer if its cost exceeds `kept`. Entries leave the buffer only after the store has them.
-    fn hand_over(&self, kept: usize) -> Result<()> {
+    fn flush_buffer(&self, kept: usize) -> Result<()> {
         let _leaving = self.leaving.lock();
         let waiting = self.waiting.read();
         waiting.check()?;
@@ -81,12 +81,12 @@ impl<S: KeyValue> Shared<S> {
         self.store.apply(writes).inspect_err(|error| self.waiting.write().failure = Some(error.clone()))?;
         let mut waiting = self.waiting.write();
         waiting.values.retain(|_, (batch, _)| *batch > last);
-        waiting.weight = waiting.values.values().map(|(_, value)| weight_of(value.as_deref())).sum();
+        waiting.weight = waiting.values.values().map(|(_, value)| cost_of(value.as_deref())).sum();
         Ok(())
     }
 }
 
-fn weight_of(value: Option<&[u8]>) -> usize {
+fn cost_of(value: Option<&[u8]>) -> usize {
     KEY_WEIGHT + value.map_or(0, <[u8]>::len)
 }
 
@@ -129,9 +129,9 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
         waiting.batches += 1;
         let batch = waiting.batches;
         for (key, value) in writes {
-            waiting.weight += weight_of(value.as_deref());
+            waiting.weight += cost_of(value.as_deref());
             if let Some((_, replaced)) = waiting.values.insert(key.into(), (batch, value.map(Bytes::from))) {
-                waiting.weight -= weight_of(replaced.as_deref());
+                waiting.weight -= cost_of(replaced.as_deref());
             }
         }
         let weight = waiting.weight;
@@ -140,11 +140,11 @@ impl<S: KeyValue> KeyValue for WriteBehind<S> {
             // The thread may already have been woken.
             let _ = wake.try_send(());
         }
-        if weight > MAX_COST { self.shared.hand_over(MAX_COST) } else { Ok(()) }
+        if weight > MAX_COST { self.shared.flush_buffer(MAX_COST) } else { Ok(()) }
     }
 
     fn sync(&self) -> Result<()> {
-        self.shared.hand_over(0)?;
+        self.shared.flush_buffer(0)?;
         self.shared.store.sync()
     }
 

@@ -42,10 +42,7 @@ pub enum RelationTarget {
     /// The table that a DELETE, UPDATE or MERGE INTO changes.
     Target(ObjectRef),
     /// An earlier version of a table (time travel).
-    TableAt {
-        table: ObjectRef,
-        at: TimeTravel,
-    },
+    TableAt { table: ObjectRef, at: TimeTravel },
     /// Files.
     Stage(StageSource),
     /// A table function that the coordinator evaluates.

@@ -12,10 +12,7 @@ pub enum TaskSchedule {
         ms: u64,
     },
     /// `USING CRON 'expression' 'time zone'`, as written.
-    Cron {
-        expression: String,
-        timezone: String,
-    },
+    Cron { expression: String, timezone: String },
 }
 
 /// The name of another object, as it was given.

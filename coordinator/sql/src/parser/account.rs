@@ -130,9 +130,10 @@ impl Parser<'_> {
         };
         let identified = if self.is_kw("IDENTIFIED") { Some(self.identified()?) } else { None };
         if ["ADD", "REMOVE", "MODIFY", "ROTATE"].iter().any(|word| self.is_kw(word)) {
-            let error = Error::not_supported("ALTER USER … PROGRAMMATIC ACCESS TOKEN")
-                .hint("use CREATE [OR REPLACE] TOKEN name [FOR USER …] to create a token and DROP TOKEN to \
-                     revoke it");
+            let error = Error::not_supported("ALTER USER … PROGRAMMATIC ACCESS TOKEN").hint(
+                "use CREATE [OR REPLACE] TOKEN name [FOR USER …] to create a token and DROP TOKEN to \
+                     revoke it",
+            );
             return Err(self.at_token(error, self.peek()));
         }
         if identified.is_none() && self.at_end() {

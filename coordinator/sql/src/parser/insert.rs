@@ -88,8 +88,7 @@ impl Parser<'_> {
             (copy.options.return_failed_only == Some(true), "RETURN_FAILED_ONLY"),
         ] {
             if is_there {
-                let error =
-                    Error::not_supported(format!("{option} in INSERT, which returns a row count"));
+                let error = Error::not_supported(format!("{option} in INSERT, which returns a row count"));
                 return Err(self.at_token(error.hint("write COPY INTO"), token));
             }
         }

@@ -89,8 +89,9 @@ impl<'a> Parser<'a> {
         }
         let table = self.object_ref("the name of a table")?;
         if self.is_kw("AT") && self.peek_at(1).is_some_and(|token| token.is_sym("(")) {
-            let error = Error::not_supported(format!("AT (…) on the table that {statement} changes"))
-                .hint("only the current version of a table can be changed; use a query to read an earlier one");
+            let error = Error::not_supported(format!("AT (…) on the table that {statement} changes")).hint(
+                "only the current version of a table can be changed; use a query to read an earlier one",
+            );
             return Err(self.at_token(error, self.peek()));
         }
         let named = self.eat_kw("AS") || (!self.at_end() && !before.iter().any(|word| self.is_kw(word)));

@@ -136,8 +136,10 @@ impl<'a> Parser<'a> {
         );
         if keeps {
             let error = Error::invalid(format!("SETTINGS (…) is not allowed before {}", statement.name()))
-                .hint("use it before a query, COPY INTO, INSERT, or another statement that does not just \
-                     change the session");
+                .hint(
+                    "use it before a query, COPY INTO, INSERT, or another statement that does not just \
+                     change the session",
+                );
             return Err(self.at_token(error, token));
         }
         self.skip_rest();

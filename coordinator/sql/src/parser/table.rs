@@ -271,8 +271,9 @@ impl<'a> Parser<'a> {
             }
             let known = |known: &&PartitionField| known.column == field.column && known.transform.is_time();
             if let Some(known) = fields.iter().find(known).filter(|_| field.transform.is_time()) {
-                let error = Error::invalid(format!("partition field '{field}' cannot be combined with '{known}'"))
-                    .hint("keep only the finer one, which implies the other");
+                let error =
+                    Error::invalid(format!("partition field '{field}' cannot be combined with '{known}'"))
+                        .hint("keep only the finer one, which implies the other");
                 return Err(self.at_token(error, token));
             }
             fields.push(field);

@@ -264,9 +264,10 @@ impl Parser<'_> {
         };
         match crate::parse(&question).map_err(wrong)? {
             Statement::Query(query) if query.parameters == 0 => Ok(Checked::Text(text.to_owned())),
-            Statement::Query(_) => {
-                Err(self.at_token(Error::invalid("parameters (?) are not allowed in a task's WHEN condition"), first))
-            }
+            Statement::Query(_) => Err(self.at_token(
+                Error::invalid("parameters (?) are not allowed in a task's WHEN condition"),
+                first,
+            )),
             other => Ok(Checked::Unsupported(other)),
         }
     }
@@ -294,9 +295,10 @@ impl Parser<'_> {
         for piece in pieces {
             let token = piece.first();
             if let Some(what) = statement_text::procedural(piece) {
-                let error = Error::not_supported(format!("{what} in the script of a task"))
-                    .hint("a script is a sequence of statements between BEGIN and END; use WHEN to run it \
-                         conditionally");
+                let error = Error::not_supported(format!("{what} in the script of a task")).hint(
+                    "a script is a sequence of statements between BEGIN and END; use WHEN to run it \
+                         conditionally",
+                );
                 return Err(self.at_token(error, token));
             }
             let is = |at: usize, word: &str| piece.get(at).is_some_and(|token| token.is_word(word));
@@ -308,10 +310,13 @@ impl Parser<'_> {
             }
             let statement = parse_statement(self.text, piece)?;
             if let (true, Statement::Transaction(_)) = (alone, &statement) {
-                let error = Error::invalid(format!("a task that contains only {} does nothing", statement.name()))
-                    .hint(
-                        "enclose multiple statements in BEGIN … END: AS BEGIN BEGIN TRANSACTION; …; COMMIT; END",
-                    );
+                let error = Error::invalid(format!(
+                    "a task that contains only {} does nothing",
+                    statement.name()
+                ))
+                .hint(
+                    "enclose multiple statements in BEGIN … END: AS BEGIN BEGIN TRANSACTION; …; COMMIT; END",
+                );
                 return Err(self.at_token(error, token));
             }
             if statement.unsupported().is_some() {

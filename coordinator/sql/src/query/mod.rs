@@ -37,7 +37,7 @@ pub(crate) use transform::analyze_transform;
 
 use crate::ast::AnalyzedQuery;
 use crate::lexer::{Tok, Token};
-use crate::syntax::shown;
+use crate::syntax::describe_token;
 
 /// The maximum nesting depth of queries and expressions. This is the library's default. Its parser backtracks at each level, so
 /// a higher limit would let short texts take a long time.
@@ -186,7 +186,7 @@ impl Visitor for ConstantCheck {
                 let parts: Vec<&str> = parts.iter().map(|part| part.value.as_str()).collect();
                 format!("the column '{}'", parts.join("."))
             }
-            Expr::Function(function) => match transform::refused_function(function) {
+            Expr::Function(function) => match transform::describe_non_scalar(function) {
                 Some(what) => format!("the {what}"),
                 None => return std::ops::ControlFlow::Continue(()),
             },
@@ -265,13 +265,14 @@ fn parse_with<T>(
 fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserError) -> Error {
     let message = match error {
         ParserError::RecursionLimitExceeded => {
-            let error = Error::exhausted(format!("the statement is nested more than {MAX_NESTING} levels deep"));
+            let error =
+                Error::exhausted(format!("the statement is nested more than {MAX_NESTING} levels deep"));
             return at_start(error, tokens);
         }
         ParserError::TokenizerError(message) | ParserError::ParserError(message) => message,
     };
     let (message, place) = match message.rsplit_once(" at Line: ") {
-        Some((message, place)) => (message, parse_place(place)),
+        Some((message, place)) => (message, parse_position(place)),
         None => (message.as_str(), None),
     };
     let known = place.and_then(|(line, column)| {
@@ -281,7 +282,8 @@ fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserE
     let what = match (expected, &known) {
         (Some(expected), Some(range)) => {
             let token = tokens.iter().find(|token| token.start == range.start);
-            let found = token.map_or_else(|| "something else".to_owned(), |token| shown(token, text));
+            let found =
+                token.map_or_else(|| "something else".to_owned(), |token| describe_token(token, text));
             format!("expected {expected}, found {found}")
         }
         (Some(expected), None) => format!("expected {expected}, found the end of the statement"),
@@ -293,8 +295,7 @@ fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserE
             }
         }
     };
-    let what =
-        if prepare::mentions_generated(&what) { "syntax error in the query".to_owned() } else { what };
+    let what = if prepare::mentions_generated(&what) { "syntax error in the query".to_owned() } else { what };
     let error = Error::invalid(what);
     match (place, tokens.last()) {
         (Some((line, column)), _) if line > 0 => {
@@ -312,7 +313,7 @@ fn user_error(text: &str, tokens: &[Token], prepared: &Prepared, error: &ParserE
 }
 
 /// `<line>, Column: <column>`.
-fn parse_place(text: &str) -> Option<(u64, u64)> {
+fn parse_position(text: &str) -> Option<(u64, u64)> {
     let (line, column) = text.split_once(", Column: ")?;
     Some((line.trim().parse().ok()?, column.trim().parse().ok()?))
 }

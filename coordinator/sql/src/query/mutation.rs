@@ -9,7 +9,7 @@ use sqlparser::ast::{
 use stevedore_types::{Error, Result};
 use stevedore_walk::{walk, walk_mut};
 
-use super::names::{is_rendered, number_repeats, place_of};
+use super::names::{is_rendered, line_and_column_of, number_repeats};
 use super::prepare::prepare;
 use super::repeatable::is_repeatable;
 use super::rewrite::Rewriter;
@@ -61,7 +61,7 @@ pub(crate) fn analyze_mutation(
     let prepared = prepare(text, tokens)?;
     let mut query = parse_query(text, tokens, &prepared)?;
     if let SetExpr::Select(select) = query.body.as_mut() {
-        refuse_aggregates(select, items)?;
+        reject_aggregates(select, items)?;
         // Only FROM is affected: the SELECT's own items are values, not named columns.
         number_repeats(&mut select.from);
     }
@@ -83,7 +83,8 @@ pub(crate) fn analyze_mutation(
     let join = join.and_then(|(source, on)| Some((source.to_string(), alias_of(source)?, on.to_string())));
     if let Some((_, source, _)) = &join {
         if source == alias {
-            let error = Error::invalid(format!("the source of {statement} has the same name as the target, {alias}"));
+            let error =
+                Error::invalid(format!("the source of {statement} has the same name as the target, {alias}"));
             return Err(at_start(error.hint("give it an alias: USING t AS s"), tokens));
         }
         of_source_alone(select, items, source, alias)?;
@@ -120,7 +121,7 @@ fn joined(select: &Select) -> Option<(&TableFactor, &Expr)> {
 
 /// Rejects aggregates over the changed rows, because they belong to no single row. A window function has a value per row, so it
 /// is allowed in values but not in ON or WHERE.
-fn refuse_aggregates(select: &Select, items: &[Item]) -> Result<()> {
+fn reject_aggregates(select: &Select, items: &[Item]) -> Result<()> {
     let search = |tree: &Expr, clause, windows| {
         let mut search = Aggregates { clause, windows, within: 0, found: None };
         let _ = walk(tree, &mut search);
@@ -175,7 +176,7 @@ impl Visitor for Aggregates {
         if self.within > 0 || !refused {
             return ControlFlow::Continue(());
         }
-        let (line, column) = place_of(name);
+        let (line, column) = line_and_column_of(name);
         let error = Error::invalid(format!("{kind} functions are not allowed in {}", self.clause))
             .hint("compute it in a subquery: (SELECT …)");
         self.found = Some(error.at(line, column));

@@ -33,7 +33,7 @@ pub(super) fn fold(ident: &mut Ident) {
 }
 
 /// The line and column of a name.
-pub(super) fn place_of(ident: &Ident) -> (u32, u32) {
+pub(super) fn line_and_column_of(ident: &Ident) -> (u32, u32) {
     let start = ident.span.start;
     (
         u32::try_from(start.line).unwrap_or(u32::MAX).max(1),

@@ -137,7 +137,7 @@ pub(super) fn prepare(text: &str, tokens: &[Token]) -> Result<Prepared> {
     Ok(walk.out)
 }
 
-fn place(error: Error, token: Option<&Token>) -> Error {
+fn error_at(error: Error, token: Option<&Token>) -> Error {
     match token {
         Some(token) => error.at(token.line, token.column),
         None => error,
@@ -167,7 +167,7 @@ impl<'a> Walk<'a> {
     fn too_deep(&self, token: Option<&Token>) -> Error {
         let error = Error::exhausted(format!("an expression chains more than {MAX_CHAIN} operators"))
             .hint("use IN (…) for long lists of alternatives");
-        place(error, token)
+        error_at(error, token)
     }
 
     fn emit(&mut self, token: &Token, lib: LibToken) {
@@ -222,7 +222,7 @@ impl<'a> Walk<'a> {
                 Ok(())
             }
             Tok::Variable(name) => {
-                Err(place(Error::not_found(format!("variable '{name}' is not set")), Some(token)))
+                Err(error_at(Error::not_found(format!("variable '{name}' is not set")), Some(token)))
             }
             Tok::Param => {
                 self.out.parameters += 1;
@@ -254,9 +254,10 @@ impl<'a> Walk<'a> {
                 if self.frame.expecting {
                     return self.stage(token);
                 }
-                let error =
-                    Error::invalid("a stage is allowed only after FROM or JOIN; elsewhere, write it as a string");
-                Err(place(error, Some(token)))
+                let error = Error::invalid(
+                    "a stage is allowed only after FROM or JOIN; elsewhere, write it as a string",
+                );
+                Err(error_at(error, Some(token)))
             }
             Tok::Sym(symbol) => self.symbol(token, symbol),
         }
@@ -273,7 +274,7 @@ impl<'a> Walk<'a> {
         let lower = name.to_ascii_lowercase();
         // Zero-length tokens are generated, not written by the user.
         if token.start < token.end && RESERVED.iter().any(|prefix| lower.starts_with(prefix)) {
-            return Err(place(Error::invalid(format!("the name '{name}' is reserved")), Some(token)));
+            return Err(error_at(Error::invalid(format!("the name '{name}' is reserved")), Some(token)));
         }
         Ok(())
     }
@@ -395,7 +396,7 @@ impl<'a> Walk<'a> {
     fn cast_type(&mut self) -> Result<()> {
         let rest = self.tokens.get(self.pos..).unwrap_or(&[]);
         let Some(first) = rest.first() else {
-            return Err(place(
+            return Err(error_at(
                 Error::invalid("expected a type, found the end of the statement"),
                 self.tokens.last(),
             ));
@@ -417,7 +418,7 @@ impl<'a> Walk<'a> {
                 Suffix::With(_) => ("WITH …", "a stream"),
             };
             let error = Error::invalid(format!("{what} is allowed only after the name of {name} in FROM"));
-            return Err(place(error, Some(token)));
+            return Err(error_at(error, Some(token)));
         };
         let after = (*line, *column);
         self.out.suffixes.push(FoundSuffix { after, place: (token.line, token.column), suffix });
@@ -474,9 +475,8 @@ impl<'a> Walk<'a> {
                     self.end_item();
                 }
                 let Some(parent) = self.frames.pop() else {
-                    let error =
-                        Error::invalid("expected the end of the statement, found an unmatched ')'");
-                    return Err(place(error, Some(token)));
+                    let error = Error::invalid("expected the end of the statement, found an unmatched ')'");
+                    return Err(error_at(error, Some(token)));
                 };
                 self.close(parent);
                 if self.frame.depth > MAX_CHAIN {
@@ -532,8 +532,9 @@ impl<'a> Walk<'a> {
                 self.operand = false;
             }
         }
-        let lib = library_symbol(symbol)
-            .ok_or_else(|| place(Error::invalid(format!("unexpected '{symbol}' in a query")), Some(token)))?;
+        let lib = library_symbol(symbol).ok_or_else(|| {
+            error_at(Error::invalid(format!("unexpected '{symbol}' in a query")), Some(token))
+        })?;
         self.emit(token, lib);
         self.pos += 1;
         Ok(())
@@ -618,7 +619,7 @@ impl<'a> Walk<'a> {
             self.pos += length;
             if elements.len() > MAX_PATH {
                 let error = Error::exhausted(format!("a path has more than {MAX_PATH} elements"));
-                return Err(place(error, Some(token)));
+                return Err(error_at(error, Some(token)));
             }
         }
         let name = format!("{PATH}{}", self.out.paths.len());

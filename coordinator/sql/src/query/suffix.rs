@@ -24,7 +24,7 @@ pub(super) enum Suffix {
 
 impl Suffix {
     /// The name to use in messages.
-    pub(super) fn shown(&self) -> &'static str {
+    pub(super) fn display_name(&self) -> &'static str {
         match self {
             Self::At(_) => "AT (…)",
             Self::With(_) => "WITH …",

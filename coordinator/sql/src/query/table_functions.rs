@@ -228,7 +228,10 @@ fn check_value(
             crate::parse_table_name(text).map(|_| ()).map_err(|e| {
                 let parts: Vec<String> = text.splitn(2, '.').map(in_quotes).collect();
                 Error::invalid(format!("{name} of {function} is not a valid {what} name: {}", e.message()))
-                    .hint(format!("put names with special characters in double quotes, as in '{}'", parts.join(".")))
+                    .hint(format!(
+                        "put names with special characters in double quotes, as in '{}'",
+                        parts.join(".")
+                    ))
             })
         }
         Holds::Pattern => crate::pattern::compile(text).map(|_| ()),

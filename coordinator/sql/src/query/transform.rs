@@ -120,14 +120,15 @@ const SET_RETURNING: &[&str] = &[
     "numbers",
 ];
 
-fn refuse(what: impl std::fmt::Display) -> Error {
-    Error::invalid(format!("COPY INTO cannot transform with {what}"))
-        .hint("a transform supports one location, per-row expressions and WHERE; for anything else, load into \
-             a table first")
+fn transform_error(what: impl std::fmt::Display) -> Error {
+    Error::invalid(format!("COPY INTO cannot transform with {what}")).hint(
+        "a transform supports one location, per-row expressions and WHERE; for anything else, load into \
+             a table first",
+    )
 }
 
 /// Describes the function for an error message if it is not a scalar function.
-pub(super) fn refused_function(function: &Function) -> Option<String> {
+pub(super) fn describe_non_scalar(function: &Function) -> Option<String> {
     let name = match function.name.0.last() {
         Some(ObjectNamePart::Identifier(ident)) => ident.value.to_lowercase(),
         _ => return None,
@@ -159,18 +160,18 @@ impl Visitor for TransformChecks {
     type Break = ();
 
     fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
-        self.found = Some(refuse("a subquery"));
+        self.found = Some(transform_error("a subquery"));
         ControlFlow::Break(())
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         let Expr::Function(function) = expr else { return ControlFlow::Continue(()) };
-        let Some(what) = refused_function(function) else { return ControlFlow::Continue(()) };
+        let Some(what) = describe_non_scalar(function) else { return ControlFlow::Continue(()) };
         let place = match function.name.0.first() {
             Some(ObjectNamePart::Identifier(ident)) => ident.span.start,
             _ => return ControlFlow::Continue(()),
         };
-        let error = refuse(format!("the {what}"));
+        let error = transform_error(format!("the {what}"));
         self.found = Some(match (u32::try_from(place.line), u32::try_from(place.column)) {
             (Ok(line), Ok(column)) if line > 0 => error.at(line, column),
             _ => error,
@@ -182,12 +183,12 @@ impl Visitor for TransformChecks {
 /// Rejects constructs that are not allowed in a transform, naming them in the error.
 fn check(query: &Query) -> Result<()> {
     if query.with.is_some() {
-        return Err(refuse("WITH (common table expressions)"));
+        return Err(transform_error("WITH (common table expressions)"));
     }
     let select = match query.body.as_ref() {
         SetExpr::Select(select) => select,
         SetExpr::SetOperation { op, .. } => {
-            return Err(refuse(format!(
+            return Err(transform_error(format!(
                 "the set operation {}",
                 match op {
                     SetOperator::Union => "UNION",
@@ -196,15 +197,15 @@ fn check(query: &Query) -> Result<()> {
                 }
             )));
         }
-        SetExpr::Query(_) => return Err(refuse("a query in parentheses")),
-        SetExpr::Values(_) => return Err(refuse("VALUES; use INSERT instead")),
-        _ => return Err(refuse("anything but SELECT")),
+        SetExpr::Query(_) => return Err(transform_error("a query in parentheses")),
+        SetExpr::Values(_) => return Err(transform_error("VALUES; use INSERT instead")),
+        _ => return Err(transform_error("anything but SELECT")),
     };
     if query.order_by.is_some() {
-        return Err(refuse("ORDER BY"));
+        return Err(transform_error("ORDER BY"));
     }
     if query.limit_clause.is_some() || query.fetch.is_some() {
-        return Err(refuse("LIMIT or OFFSET"));
+        return Err(transform_error("LIMIT or OFFSET"));
     }
     check_select(select)
 }
@@ -212,12 +213,12 @@ fn check(query: &Query) -> Result<()> {
 fn check_select(select: &Select) -> Result<()> {
     match &select.distinct {
         None | Some(Distinct::All) => {}
-        Some(_) => return Err(refuse("DISTINCT")),
+        Some(_) => return Err(transform_error("DISTINCT")),
     }
     match &select.group_by {
         GroupByExpr::Expressions(expressions, modifiers)
             if expressions.is_empty() && modifiers.is_empty() => {}
-        _ => return Err(refuse("GROUP BY")),
+        _ => return Err(transform_error("GROUP BY")),
     }
     for (is_there, what) in [
         (select.having.is_some(), "HAVING"),
@@ -227,15 +228,17 @@ fn check_select(select: &Select) -> Result<()> {
         (select.from.iter().any(|from| !from.joins.is_empty()), "a join"),
     ] {
         if is_there {
-            return Err(refuse(what));
+            return Err(transform_error(what));
         }
     }
     let Some(from) = select.from.first() else {
-        return Err(refuse("a SELECT that reads no location").hint("write SELECT … FROM @stage/path"));
+        return Err(
+            transform_error("a SELECT that reads no location").hint("write SELECT … FROM @stage/path")
+        );
     };
     match &from.relation {
         TableFactor::Table { args: Some(_), name, .. } => {
-            return Err(refuse(format!("the table function {}", name.to_string().to_lowercase())));
+            return Err(transform_error(format!("the table function {}", name.to_string().to_lowercase())));
         }
         TableFactor::Table { name, .. } if name.to_string().trim_matches('"').starts_with(STAGE) => {}
         TableFactor::Table { name, .. } => {
@@ -244,10 +247,10 @@ fn check_select(select: &Select) -> Result<()> {
             ))
             .hint(format!("INSERT INTO … SELECT … FROM {name} reads tables; a stage is written @{name}")));
         }
-        TableFactor::Derived { .. } => return Err(refuse("a subquery")),
-        TableFactor::NestedJoin { .. } => return Err(refuse("a join")),
-        TableFactor::UNNEST { .. } => return Err(refuse("the set-returning function unnest")),
-        _ => return Err(refuse("this kind of source")),
+        TableFactor::Derived { .. } => return Err(transform_error("a subquery")),
+        TableFactor::NestedJoin { .. } => return Err(transform_error("a join")),
+        TableFactor::UNNEST { .. } => return Err(transform_error("the set-returning function unnest")),
+        _ => return Err(transform_error("this kind of source")),
     }
     let mut refusals = TransformChecks { found: None };
     let _ = walk(&select.projection, &mut refusals);
@@ -279,7 +282,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
         .filter(|item| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)))
         .count();
     if wildcards > 0 && select.projection.len() > 1 {
-        return Err(at_start(refuse("'*' combined with other expressions"), tokens));
+        return Err(at_start(transform_error("'*' combined with other expressions"), tokens));
     }
     let mut pieces: Vec<(Option<ColumnRef>, Option<SqlType>, Option<String>)> = Vec::new();
     if wildcards == 0 {
@@ -302,7 +305,7 @@ pub(crate) fn analyze_transform(text: &str, tokens: &[Token]) -> Result<(Analyze
             || options.opt_rename.is_some()
             || options.opt_ilike.is_some())
     {
-        return Err(at_start(refuse("'*' with EXCLUDE, REPLACE or RENAME"), tokens));
+        return Err(at_start(transform_error("'*' with EXCLUDE, REPLACE or RENAME"), tokens));
     }
     let parameters = prepared.parameters;
     let (query, mut rewriter) = rewrite(query, prepared)?;

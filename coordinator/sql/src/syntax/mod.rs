@@ -38,7 +38,7 @@ impl Name {
 }
 
 /// Describes an unexpected token for an error message, without revealing anything that may be a secret.
-pub(crate) fn shown(token: &Token, text: &str) -> String {
+pub(crate) fn describe_token(token: &Token, text: &str) -> String {
     match &token.tok {
         Tok::Str(_) | Tok::Hex(_) => "a string".to_owned(),
         // A stray quote can turn a value into a quoted name.
@@ -127,7 +127,7 @@ impl<'a> Parser<'a> {
     pub(crate) fn expected_at(&self, what: &str, token: Option<&Token>) -> Error {
         let found = match token {
             None => "the end of the statement".to_owned(),
-            Some(token) => shown(token, self.text),
+            Some(token) => describe_token(token, self.text),
         };
         let (line, column) = self.place(token);
         Error::invalid(format!("expected {what}, found {found}")).at(line, column)
@@ -278,7 +278,8 @@ impl<'a> Parser<'a> {
         let if_not_exists = self.eat_kws(&["IF", "NOT", "EXISTS"]);
         match (or_replace, if_not_exists) {
             (true, true) => {
-                Err(self.at_token(Error::invalid("OR REPLACE and IF NOT EXISTS are mutually exclusive"), token))
+                Err(self
+                    .at_token(Error::invalid("OR REPLACE and IF NOT EXISTS are mutually exclusive"), token))
             }
             (true, false) => Ok(CreateMode::OrReplace),
             (false, true) => Ok(CreateMode::IfNotExists),

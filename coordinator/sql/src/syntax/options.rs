@@ -208,8 +208,10 @@ impl<'a> Parser<'a> {
         let pairs = self.option_list()?;
         if let Some(named) = pairs.iter().find(|pair| pair.name == "CONNECTION_NAME") {
             if let Some(other) = pairs.iter().find(|pair| pair.name != "CONNECTION_NAME") {
-                let error =
-                    Error::invalid(format!("options CONNECTION_NAME and {} are mutually exclusive", other.name));
+                let error = Error::invalid(format!(
+                    "options CONNECTION_NAME and {} are mutually exclusive",
+                    other.name
+                ));
                 return Err(self.at_token(error, Some(other.token)));
             }
             if pairs.len() > 1 {
@@ -327,7 +329,8 @@ impl<'a> Parser<'a> {
             return Err(self.at_token(Error::invalid("option FILES is an empty list"), token));
         }
         if let Some(file) = files.iter().find(|file| file.is_empty() || file.split('/').any(|s| s == "..")) {
-            let error = Error::invalid(format!("option FILES contains '{file}', which is not a relative path"));
+            let error =
+                Error::invalid(format!("option FILES contains '{file}', which is not a relative path"));
             return Err(self.at_token(error, token));
         }
         Ok(files)

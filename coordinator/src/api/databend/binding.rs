@@ -109,7 +109,9 @@ fn literal(json: &str, depth: usize) -> Result<String> {
         Some(b'"') => text_literal(&read::<String>(json)?),
         Some(b'{') => format!("parse_json({})", text_literal(json)),
         Some(b'[') if depth == MAX_DEPTH => {
-            return Err(Error::invalid(format!("a parameter has more than {MAX_DEPTH} levels of nested lists")));
+            return Err(Error::invalid(format!(
+                "a parameter has more than {MAX_DEPTH} levels of nested lists"
+            )));
         }
         Some(b'[') => {
             let items = read::<Vec<&RawValue>>(json)?.into_iter().map(|item| literal(item.get(), depth + 1));

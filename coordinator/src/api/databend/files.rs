@@ -218,8 +218,9 @@ fn missing(header: &str) -> Error {
 
 /// Parses JSON, either plain or base64-encoded.
 fn sent_session(header: &str) -> Result<SentSession> {
-    serde_json::from_slice(&URL_SAFE.decode(header).unwrap_or_else(|_| header.into()))
-        .map_err(|e| Error::invalid(format!("the header X-DATABEND-QUERY-CONTEXT does not contain a valid session: {e}")))
+    serde_json::from_slice(&URL_SAFE.decode(header).unwrap_or_else(|_| header.into())).map_err(|e| {
+        Error::invalid(format!("the header X-DATABEND-QUERY-CONTEXT does not contain a valid session: {e}"))
+    })
 }
 
 pub(super) async fn upload_to_stage(

@@ -108,7 +108,7 @@ impl PageRows {
             let (batch, row_bytes) = match self.rest.take() {
                 Some(rest) => rest,
                 None => match timeout_at(deadline, self.batches.next()).await {
-                    Ok(Some(batch)) => weighed(batch?)?,
+                    Ok(Some(batch)) => with_row_size(batch?)?,
                     Ok(None) => return Ok(true),
                     Err(_) => break,
                 },
@@ -126,7 +126,7 @@ impl PageRows {
     }
 }
 
-fn weighed(batch: RecordBatch) -> Result<(RecordBatch, usize)> {
+fn with_row_size(batch: RecordBatch) -> Result<(RecordBatch, usize)> {
     let mut bytes = 0;
     for column in batch.columns() {
         bytes += column.to_data().get_slice_memory_size()?;

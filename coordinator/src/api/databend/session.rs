@@ -73,9 +73,8 @@ impl Session {
     pub(super) fn of(call: &Call, sent: SentSession, new_id: &str) -> Result<Self> {
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         if let Some(catalog) = given(sent.catalog).filter(|name| name != DEFAULT && name != CATALOG) {
-            return Err(
-                Error::not_supported(format!("the catalog '{catalog}'")).hint("the only catalog is 'default'")
-            );
+            return Err(Error::not_supported(format!("the catalog '{catalog}'"))
+                .hint("the only catalog is 'default'"));
         }
         if sent.secondary_roles.as_ref().is_some_and(|roles| !roles.is_empty()) {
             return Err(

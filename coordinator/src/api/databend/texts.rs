@@ -133,8 +133,9 @@ impl TextStyle {
     }
 
     fn time(self, micros: i64) -> Result<String> {
-        let instant = DateTime::from_timestamp_micros(micros)
-            .ok_or_else(|| Error::bad_data(format!("the timestamp of {micros} microseconds is out of range")))?;
+        let instant = DateTime::from_timestamp_micros(micros).ok_or_else(|| {
+            Error::bad_data(format!("the timestamp of {micros} microseconds is out of range"))
+        })?;
         Ok(instant.with_timezone(&self.timezone).format("%Y-%m-%d %H:%M:%S%.6f").to_string())
     }
 }

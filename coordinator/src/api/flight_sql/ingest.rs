@@ -50,7 +50,9 @@ fn request_of(command: &CommandStatementIngest) -> Result<IngestRequest> {
             .hint(format!("the only catalog is {CATALOG}; databases are schemas in it")));
     }
     if let Some(option) = command.options.keys().min() {
-        return Err(Error::invalid(format!("unknown bulk ingestion option '{option}'; no options are supported")));
+        return Err(Error::invalid(format!(
+            "unknown bulk ingestion option '{option}'; no options are supported"
+        )));
     }
     if command.table.is_empty() {
         return Err(Error::invalid("a bulk ingestion requires a table name"));

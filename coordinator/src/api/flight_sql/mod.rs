@@ -160,9 +160,7 @@ fn named_transaction(id: Option<&[u8]>) -> Result<Option<TransactionRef>> {
     let known = Uuid::from_slice(id).ok().filter(|id| id.get_version_num() == 7);
     match known {
         Some(id) => Ok(Some(TransactionRef { id: TransactionId(id), named: true })),
-        None => {
-            Err(Error::invalid("invalid transaction id").hint("get one from BeginTransaction"))
-        }
+        None => Err(Error::invalid("invalid transaction id").hint("get one from BeginTransaction")),
     }
 }
 
@@ -290,7 +288,7 @@ fn unsupported<T>(what: &str) -> std::result::Result<T, Status> {
 
 impl FlightSql {
     /// The credential for a client that has just created the first user. Drivers take it from the response header.
-    async fn shown_by_first_user(&self, session: &str) -> Option<AsciiMetadataValue> {
+    async fn first_user_credential(&self, session: &str) -> Option<AsciiMetadataValue> {
         let mut user = None;
         self.sessions.update(session, |session| user = session.first_user.take());
         let token = self.sign_in.begin_session(&user?, Credential::Password).await.ok()?;

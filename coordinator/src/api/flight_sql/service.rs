@@ -64,7 +64,7 @@ fn unpack<M: Message + Default>(body: &[u8]) -> Result<M> {
     M::decode(body).map_err(|e| status_of(Error::invalid(format!("the action's body cannot be read: {e}"))))
 }
 
-fn action_answer(body: Vec<u8>) -> Response<<FlightSql as FlightService>::DoActionStream> {
+fn action_response(body: Vec<u8>) -> Response<<FlightSql as FlightService>::DoActionStream> {
     Response::new(Box::pin(futures::stream::iter([Ok(arrow_flight::Result { body: body.into() })])))
 }
 
@@ -632,7 +632,7 @@ impl FlightSqlService for FlightSql {
             }
             other => return Err(status_of(Error::invalid(format!("unknown action '{other}'")))),
         };
-        Ok(action_answer(answer))
+        Ok(action_response(answer))
     }
 
     async fn register_sql_info(&self, _id: i32, _result: &SqlInfo) {}
@@ -746,7 +746,7 @@ impl FlightService for FlightSqlServer {
         let info = FlightService::get_flight_info(&self.0, r).await?.map(|info| self.located(info));
         let mut answer = with_cookie(info, given);
         if let Some(session) = session
-            && let Some(shown) = self.0.shown_by_first_user(&session).await
+            && let Some(shown) = self.0.first_user_credential(&session).await
         {
             answer.metadata_mut().insert("authorization", shown);
         }

@@ -47,7 +47,9 @@ pub fn read_header(input: &mut impl BufRead) -> Result<(Header, Vec<u8>)> {
     let mut limited = input.take(MAX_HEADER);
     limited.read_until(b'\n', &mut head)?;
     if head != MAGIC.as_bytes() {
-        return Err(Error::bad_data("it is not a valid backup, or was created by a newer version of Stevedore"));
+        return Err(Error::bad_data(
+            "it is not a valid backup, or was created by a newer version of Stevedore",
+        ));
     }
     limited.read_until(b'\n', &mut head)?;
     let header = serde_json::from_slice(&head[MAGIC.len()..])

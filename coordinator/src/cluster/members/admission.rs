@@ -60,14 +60,16 @@ pub async fn admit(
             && member.description.incarnation != incarnation
     });
     if let Some(holder) = same_name
-        && still_answers(replica, &holder).await
+        && still_responds(replica, &holder).await
     {
         return Err(Error::already_exists(format!(
             "a coordinator named '{name}' is already a member, at {}",
             holder.description.cluster_address
         ))
         .about(name)
-        .hint("give each coordinator a unique name: name in its configuration file, --name or STEVEDORE_NAME"));
+        .hint(
+            "give each coordinator a unique name: name in its configuration file, --name or STEVEDORE_NAME",
+        ));
     }
     let status = replica.status().borrow().clone();
     let taken = status.membership.voters.iter().chain(&status.membership.learners).copied().max();
@@ -87,7 +89,7 @@ pub async fn admit(
 }
 
 /// Whether the coordinator that holds the name still responds, with the same incarnation.
-async fn still_answers(replica: &Replica, holder: &Member) -> bool {
+async fn still_responds(replica: &Replica, holder: &Member) -> bool {
     if holder.id == replica.id() {
         return true;
     }

@@ -54,7 +54,10 @@ async fn try_to_raise(replica: &Replica) -> Result<bool> {
     if level > current {
         let version = first_version(level).to_owned();
         replica.propose(Command::RaiseLevel { level, version }).await?;
-        tracing::info!(level, "every coordinator supports the feature level: the cluster has been raised to it");
+        tracing::info!(
+            level,
+            "every coordinator supports the feature level: the cluster has been raised to it"
+        );
     }
     Ok(level >= KNOWN_LEVEL)
 }

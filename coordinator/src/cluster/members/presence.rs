@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn keep(replica: Replica, addresses: Vec<String>, shutdown: CancellationToken) -> Result<()> {
     let work = async {
         loop {
-            look(&replica, &addresses).await?;
+            poll_membership(&replica, &addresses).await?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
@@ -40,7 +40,7 @@ pub fn follow(replica: &Replica) {
     }
 }
 
-async fn look(replica: &Replica, addresses: &[String]) -> Result<()> {
+async fn poll_membership(replica: &Replica, addresses: &[String]) -> Result<()> {
     let known = members::members(&*replica.local())?;
     let status = replica.status().borrow().clone();
     replica.peers().follow(&known, &status.membership);

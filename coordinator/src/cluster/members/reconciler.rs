@@ -36,10 +36,10 @@ enum Step {
 /// Reconciles the group whenever this node is the leader, until shutdown.
 pub async fn keep_in_line(replica: Replica, shutdown: CancellationToken) {
     let status = replica.status();
-    while_leading(status, shutdown, move |term| look_after(replica.clone(), term)).await;
+    while_leading(status, shutdown, move |term| reconcile_group(replica.clone(), term)).await;
 }
 
-async fn look_after(replica: Replica, term: CancellationToken) {
+async fn reconcile_group(replica: Replica, term: CancellationToken) {
     let mut events = replica.events();
     let work = async {
         loop {

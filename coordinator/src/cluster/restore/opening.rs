@@ -26,9 +26,13 @@ pub(super) async fn open(
     place: &Path,
 ) -> Result<(Seed, Header)> {
     let keys = sealing::existing_keys(config)?.ok_or_else(|| {
-        Error::invalid("the sealing key is not set: a backup can only be decrypted with the key of its cluster")
-            .hint("set sealing_key, --sealing-key or STEVEDORE_SEALING_KEY; a coordinator that generated its \
-                 own key stores it in 'sealing.key' in its data directory")
+        Error::invalid(
+            "the sealing key is not set: a backup can only be decrypted with the key of its cluster",
+        )
+        .hint(
+            "set sealing_key, --sealing-key or STEVEDORE_SEALING_KEY; a coordinator that generated its \
+                 own key stores it in 'sealing.key' in its data directory",
+        )
     })?;
     let name = name_of(source, warehouse).await?;
     let (file, copy) = match source {
@@ -85,7 +89,11 @@ fn plant(place: &Path, keys: &[SealingKey], file: File) -> Result<(Seed, Header)
     let (header, head) = read_header(&mut input)?;
     let key = keys.iter().find(|key| key.id() == header.key_id).ok_or_else(|| {
         let ids = Vec::from_iter(keys.iter().map(SealingKey::id)).join(", ");
-        Error::denied(format!("it is encrypted with sealing key {}, but the configured key is {ids}", header.key_id)).hint(
+        Error::denied(format!(
+            "it is encrypted with sealing key {}, but the configured key is {ids}",
+            header.key_id
+        ))
+        .hint(
             "set sealing_key to the key that the cluster used at the time, or to several keys: the matching \
              one is used",
         )

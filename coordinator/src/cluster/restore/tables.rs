@@ -188,8 +188,10 @@ impl Tables<'_> {
             let mut notes = BTreeMap::new();
             for known in &waiting {
                 if let Err(error) = self.rename(known) {
-                    let note =
-                        format!("it was renamed to {} after the backup, but the rename cannot be repeated: {error}", known.name());
+                    let note = format!(
+                        "it was renamed to {} after the backup, but the rename cannot be repeated: {error}",
+                        known.name()
+                    );
                     notes.insert(known.table.id, note);
                     refused.push(*known);
                 }

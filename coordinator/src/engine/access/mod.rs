@@ -407,8 +407,10 @@ impl Engine {
         }
         let found = find(view, handle, &On::of(on))?.into_iter().next();
         found.map(|found| found.object).ok_or_else(|| {
-            Error::denied("system and information_schema are built in: they show each user the objects that the user \
-                 may see")
+            Error::denied(
+                "system and information_schema are built in: they show each user the objects that the user \
+                 may see",
+            )
         })
     }
 }

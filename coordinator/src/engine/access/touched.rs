@@ -34,7 +34,7 @@ pub(super) fn touch(
             Need::Giving(on) => touch_object(entry, on),
             // The object and its owner are recorded separately.
             Need::ActingAs(..) => {}
-            Need::Operators { url, .. } => entry.touch("location", &place_of(url)),
+            Need::Operators { url, .. } => entry.touch("location", &redacted_url(url)),
             Need::GivingRole(role) => entry.touch("role", role),
             Need::Administration { of_user: Some(user) } | Need::DroppingUser(user) => {
                 entry.touch("user", user);
@@ -45,7 +45,7 @@ pub(super) fn touch(
 }
 
 /// A URL without the parts that may be secret: the user info and the query string.
-fn place_of(url: &str) -> String {
+fn redacted_url(url: &str) -> String {
     let url = url.split('?').next().unwrap_or_default();
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -128,7 +128,7 @@ pub(super) fn touch_named(entry: &mut Entry, statement: &Statement) {
 
 #[cfg(test)]
 mod tests {
-    use super::place_of;
+    use super::redacted_url;
 
     #[test]
     fn a_place_is_named_without_its_secrets() {
@@ -137,7 +137,7 @@ mod tests {
             ("s3://b/in/", "s3://b/in/"),
             ("https://me:pw@h", "https://h"),
         ] {
-            assert_eq!(place_of(url), place);
+            assert_eq!(redacted_url(url), place);
         }
     }
 }

@@ -29,7 +29,8 @@ pub(crate) fn pin_of(table: TableId, relation: &str) -> String {
 pub(crate) fn pinned_metadata(handle: &StatementHandle, table: &Table) -> Result<Option<String>> {
     let Some(pin) = handle.pin(&table.id.to_string()) else { return Ok(None) };
     if !is_metadata_beside(pin, &table.metadata_location) {
-        let message = format!("the ticket refers to a version that does not belong to table '{}'", table.name);
+        let message =
+            format!("the ticket refers to a version that does not belong to table '{}'", table.name);
         return Err(Error::denied(message).hint("run the statement again"));
     }
     Ok(Some(pin.clone()))

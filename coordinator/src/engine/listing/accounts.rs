@@ -85,7 +85,7 @@ fn id_of(object: &Object) -> Option<u64> {
     }
 }
 
-fn shown_grantee(grantee: &Grantee) -> String {
+fn display_grantee(grantee: &Grantee) -> String {
     format!("{} {}", grantee.kind(), quoted_name(grantee.name()))
 }
 
@@ -217,7 +217,7 @@ impl Engine {
             let Some(name) = names.of(object)?.filter(|name| is_asked && like.matches(name)) else {
                 return Ok(());
             };
-            let text = format!("GRANT {privileges} ON {} TO {}", on_text(object, &name), shown_grantee(of));
+            let text = format!("GRANT {privileges} ON {} TO {}", on_text(object, &name), display_grantee(of));
             rows.push(vec![
                 privileges.into(),
                 name.into(),

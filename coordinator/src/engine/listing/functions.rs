@@ -28,8 +28,9 @@ impl Engine {
                 [names, kinds] => names.as_string_opt::<i32>().zip(kinds.as_boolean_opt()),
                 _ => None,
             };
-            let (names, kinds) =
-                columns.ok_or_else(|| Error::internal("a worker returned its function list with unexpected columns"))?;
+            let (names, kinds) = columns.ok_or_else(|| {
+                Error::internal("a worker returned its function list with unexpected columns")
+            })?;
             all.extend(names.iter().zip(kinds).filter_map(|(name, kind)| Some((name?.to_owned(), kind?))));
         }
         Ok(all.into_iter().map(|(name, is_aggregate)| vec![name.into(), is_aggregate.into()]).collect())

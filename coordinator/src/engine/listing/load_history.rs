@@ -32,7 +32,7 @@ struct FileDetails {
     first_error_line: Option<u64>,
 }
 
-fn told(file: HistoryFile) -> FileDetails {
+fn file_details(file: HistoryFile) -> FileDetails {
     match file {
         HistoryFile::Taken(file) => {
             let FileStatus { name, version, status, rows, errors, first_error, first_error_line, .. } = *file;
@@ -79,7 +79,7 @@ fn withhold_error(entry: &mut HistoryEntry) {
 
 fn copy_history_row(_: &(String, Table), entry: HistoryEntry) -> Vec<Value> {
     let HistoryEntry { job, ended_on_ms, file, .. } = entry;
-    let file = told(file);
+    let file = file_details(file);
     let version = file.version.as_ref();
     vec![
         file.name.into(),
@@ -98,7 +98,7 @@ fn copy_history_row(_: &(String, Table), entry: HistoryEntry) -> Vec<Value> {
 
 fn load_history_row((database, table): &(String, Table), entry: HistoryEntry) -> Vec<Value> {
     let HistoryEntry { job, ended_on_ms, snapshot_id, file } = entry;
-    let file = told(file);
+    let file = file_details(file);
     let version = file.version.as_ref();
     vec![
         database.clone().into(),

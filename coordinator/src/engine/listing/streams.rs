@@ -16,7 +16,7 @@ use crate::engine::rows::RowBuffer;
 use crate::engine::session::handle::StatementHandle;
 
 impl StreamStatus {
-    fn shown_row(&self, database: &str) -> Vec<Value> {
+    fn display_row(&self, database: &str) -> Vec<Value> {
         let stream = &self.stream;
         vec![
             stream.created_on_ms.into(),
@@ -92,7 +92,7 @@ impl Engine {
         let name = database.unwrap_or(&handle.database);
         self.require_database(&*view, name)?;
         let like = Like::new(like)?;
-        let rows = self.shown_streams(&*view, name, |stream| like.matches(stream)).await?;
+        let rows = self.stream_listing(&*view, name, |stream| like.matches(stream)).await?;
         Execution::rows(SHOW_STREAMS, &rows)
     }
 
@@ -103,12 +103,12 @@ impl Engine {
     ) -> Result<Execution> {
         let view = self.replica.read().await?;
         let (database, stream) = self.require_stream(&*view, handle, stream)?;
-        let rows = self.shown_streams(&*view, &database, |name| name == stream.name).await?;
+        let rows = self.stream_listing(&*view, &database, |name| name == stream.name).await?;
         Execution::rows(SHOW_STREAMS, &rows)
     }
 
     /// The rows of SHOW STREAMS and DESC STREAM.
-    async fn shown_streams(
+    async fn stream_listing(
         &self,
         view: &dyn ReadView,
         database: &str,
@@ -118,7 +118,7 @@ impl Engine {
         let mut rows = Vec::new();
         for stream in streams::streams_of(view, found.id)? {
             if matches(&stream.name) {
-                rows.push(self.status_of_stream(view, stream, None).await?.shown_row(database));
+                rows.push(self.status_of_stream(view, stream, None).await?.display_row(database));
             }
         }
         Ok(rows)

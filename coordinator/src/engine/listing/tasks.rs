@@ -129,9 +129,10 @@ impl HistoryFilter {
 }
 
 fn too_long() -> Error {
-    Error::exhausted("the task history has more rows than one statement may read")
-        .hint("read the newest runs of one task: task_history('name', 1000); task_history_days sets how long \
-             runs are kept")
+    Error::exhausted("the task history has more rows than one statement may read").hint(
+        "read the newest runs of one task: task_history('name', 1000); task_history_days sets how long \
+             runs are kept",
+    )
 }
 
 /// The newest matching runs, at most `limit`. A result larger than one statement may read is an error, and is never silently

@@ -50,8 +50,10 @@ fn text_of(query: &AnalyzedQuery, explain: Explain) -> String {
 /// Checks that a statement's parameters are bound.
 pub(super) fn check_parameters(handle: &StatementHandle, parameters: usize) -> Result<()> {
     if parameters > 0 && handle.parameters.is_none() {
-        return Err(Error::invalid(format!("the statement has {parameters} parameters, but none were bound"))
-            .hint("prepare the statement and bind a value to each ?"));
+        return Err(Error::invalid(format!(
+            "the statement has {parameters} parameters, but none were bound"
+        ))
+        .hint("prepare the statement and bind a value to each ?"));
     }
     Ok(())
 }

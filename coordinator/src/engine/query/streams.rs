@@ -66,8 +66,8 @@ impl Engine {
     ) -> Result<RelationTarget> {
         let full_name = format!("{database}.{}", stream.name);
         let pinned = handle.pin(&pin_of(stream.id)).map(|pin| serde_json::from_str(pin)).transpose();
-        let pinned: Option<(Option<i64>, Option<i64>)> =
-            pinned.map_err(|_| Error::invalid(format!("the pinned version of stream '{full_name}' is corrupt")))?;
+        let pinned: Option<(Option<i64>, Option<i64>)> = pinned
+            .map_err(|_| Error::invalid(format!("the pinned version of stream '{full_name}' is corrupt")))?;
         let append_only = stream.append_only;
         let standing = self.status_of_stream(view, stream, handle.transaction_id()).await?;
         let (id, offset) = (standing.stream.id, standing.stream.offset);

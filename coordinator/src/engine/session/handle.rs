@@ -121,8 +121,7 @@ impl StatementHandle {
     /// # Errors
     /// Invalid input, if the bytes are not a valid handle.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes)
-            .map_err(|_| Error::invalid("not a valid Stevedore statement handle"))
+        serde_json::from_slice(bytes).map_err(|_| Error::invalid("not a valid Stevedore statement handle"))
     }
 
     /// The same statement with parameters.
@@ -140,7 +139,9 @@ impl StatementHandle {
         self.parameters
             .as_deref()
             .map(|text| {
-                BASE64.decode(text).map_err(|_| Error::invalid("the parameters of a statement handle are corrupt"))
+                BASE64
+                    .decode(text)
+                    .map_err(|_| Error::invalid("the parameters of a statement handle are corrupt"))
             })
             .transpose()
     }

@@ -36,8 +36,9 @@ pub(crate) fn literal(name: &str, field: &Field, array: &ArrayRef) -> Result<Str
         (SqlType::Date, _) => format!("to_date({})", text_literal(&shown()?)),
         (SqlType::Timestamp, _) => format!("to_timestamp({})", text_literal(&shown()?)),
         _ => {
-            return Err(Error::not_supported(format!("a value of type {ty} in variable '{name}'"))
-                .hint("variables can hold numbers, strings, booleans, dates, timestamps and VARIANT values"));
+            return Err(Error::not_supported(format!("a value of type {ty} in variable '{name}'")).hint(
+                "variables can hold numbers, strings, booleans, dates, timestamps and VARIANT values",
+            ));
         }
     })
 }

@@ -115,9 +115,8 @@ impl Engine {
             Some(name) => name.clone(),
             None => match self.rights(&handle.who).await?.name() {
                 "" => {
-                    return Err(
-                        Error::invalid("USER() is undefined: the cluster has no users").hint("specify the user name")
-                    );
+                    return Err(Error::invalid("USER() is undefined: the cluster has no users")
+                        .hint("specify the user name"));
                 }
                 name => name.to_owned(),
             },

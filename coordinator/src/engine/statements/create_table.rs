@@ -93,7 +93,7 @@ impl Engine {
             return Ok(Execution::nothing());
         }
         let alike = match &create.like {
-            Some(like) => Some(self.alike(&self.require_table(&*view, handle, like)?, create).await?),
+            Some(like) => Some(self.expand_like(&self.require_table(&*view, handle, like)?, create).await?),
             None => None,
         };
         let create = alike.as_ref().unwrap_or(create);
@@ -121,7 +121,7 @@ impl Engine {
     }
 
     /// Expands CREATE TABLE … LIKE with the definition of the other table.
-    async fn alike(&self, like: &Table, create: &CreateTable) -> Result<CreateTable> {
+    async fn expand_like(&self, like: &Table, create: &CreateTable) -> Result<CreateTable> {
         let metadata = self.committer.load(&like.metadata_location).await?;
         let columns = TableSchema::from_metadata(&metadata)?.columns;
         Ok(CreateTable {

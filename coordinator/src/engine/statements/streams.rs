@@ -30,13 +30,13 @@ fn check_hides_nothing(schema: &TableSchema, database: &str, stream: &str, table
     ));
     Err(error.about(&hidden.name).hint(format!(
         "rename it: ALTER TABLE {} RENAME COLUMN {} TO …",
-        shown_ref(table),
+        display_ref(table),
         quoted_name(&hidden.name)
     )))
 }
 
 /// A name as it is written in a statement.
-fn shown_ref(object: &ObjectRef) -> String {
+fn display_ref(object: &ObjectRef) -> String {
     let database = object.database.as_ref().map(|database| format!("{}.", quoted_name(database)));
     format!("{}{}", database.unwrap_or_default(), quoted_name(&object.name))
 }

@@ -56,8 +56,10 @@ fn check_no_secret(text: &str) -> Result<()> {
     if !stevedore_sql::has_secret(text) {
         return Ok(());
     }
-    Err(Error::invalid("the statements of a task may not contain a secret, because they are visible to other users")
-        .hint("put the secret in a connection (CREATE CONNECTION) or a stage, and refer to that in the task"))
+    Err(Error::invalid(
+        "the statements of a task may not contain a secret, because they are visible to other users",
+    )
+    .hint("put the secret in a connection (CREATE CONNECTION) or a stage, and refer to that in the task"))
 }
 
 fn check_body(body: &str) -> Result<()> {

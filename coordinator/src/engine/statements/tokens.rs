@@ -17,16 +17,19 @@ use crate::security::sign_in::access_tokens;
 /// The lifetime of a token whose statement specifies none.
 const USUAL_LIFE: Duration = Duration::from_secs(90 * 24 * 3_600);
 
-fn already_shown(create: &CreateToken) -> Error {
-    Error::conflict(format!("token '{}' was created, and its secret was returned to an earlier call", create.name))
-        .about(&create.name)
-        .hint("if the secret was lost, create another: CREATE OR REPLACE TOKEN")
+fn secret_already_returned(create: &CreateToken) -> Error {
+    Error::conflict(format!(
+        "token '{}' was created, and its secret was returned to an earlier call",
+        create.name
+    ))
+    .about(&create.name)
+    .hint("if the secret was lost, create another: CREATE OR REPLACE TOKEN")
 }
 
 /// What a retry of CREATE TOKEN returns. The secret is not stored, so it cannot be returned again.
 pub(crate) fn repeated_token(create: &CreateToken, first: &CommandResult) -> Result<Execution> {
     match first {
-        CommandResult::Created { created: true, .. } => Err(already_shown(create)),
+        CommandResult::Created { created: true, .. } => Err(secret_already_returned(create)),
         _ => Execution::rows(NEW_TOKEN, &[]),
     }
 }
@@ -64,7 +67,7 @@ impl Engine {
         };
         // A statement that runs twice creates one token, which has the first run's secret.
         let made = accounts::access_token(&*self.replica.read().await?, id)?;
-        let made = made.filter(|made| made.hash == hash).ok_or_else(|| already_shown(create))?;
+        let made = made.filter(|made| made.hash == hash).ok_or_else(|| secret_already_returned(create))?;
         let text = access_tokens::text_of(id, &secret);
         let row = vec![
             made.name.into(),

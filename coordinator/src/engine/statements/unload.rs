@@ -81,8 +81,11 @@ impl Engine {
         for (index, field) in schema.fields().iter().take(columns).enumerate() {
             let twin = schema.fields().iter().take(index).any(|other| other.name() == field.name());
             if twin && !format.kind.is_delimited() {
-                return Err(Error::invalid(format!("the query returns two columns named '{}'", field.name()))
-                    .hint("give them distinct names with AS"));
+                return Err(Error::invalid(format!(
+                    "the query returns two columns named '{}'",
+                    field.name()
+                ))
+                .hint("give them distinct names with AS"));
             }
         }
         let parts = match relations.as_slice() {

@@ -88,8 +88,11 @@ impl Engine {
 fn columns_of(schema: &Schema, names: Option<&[String]>) -> Result<Vec<ViewColumn>> {
     let given = schema.fields().len();
     if let Some(names) = names.filter(|names| names.len() != given) {
-        return Err(Error::invalid(format!("{} columns are listed, but the query returns {given}", names.len()))
-            .hint("list all columns or none"));
+        return Err(Error::invalid(format!(
+            "{} columns are listed, but the query returns {given}",
+            names.len()
+        ))
+        .hint("list all columns or none"));
     }
     let mut columns = Vec::with_capacity(given);
     for (index, field) in schema.fields().iter().enumerate() {

@@ -94,7 +94,10 @@ async fn one_try(engine: &Engine, stores: &Stores, notification: &Notification) 
         (Ok(Some(run)), Ok(Some(integration))) => (run, integration),
         (Err(error), _) | (_, Err(error)) => return Outcome::Failed(error),
         _ => {
-            tracing::warn!(integration = notification.integration, "a failure cannot be reported: its run or integration no longer exists");
+            tracing::warn!(
+                integration = notification.integration,
+                "a failure cannot be reported: its run or integration no longer exists"
+            );
             return Outcome::Done;
         }
     };

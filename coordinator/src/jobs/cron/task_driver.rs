@@ -88,7 +88,7 @@ impl CronDriver {
         let mut trimmed = Instant::now();
         loop {
             let look = async {
-                let wait = match self.look(&mut runs, &mut driven).await {
+                let wait = match self.run_pass(&mut runs, &mut driven).await {
                     Ok(wait) => wait,
                     Err(error) => {
                         tracing::error!(%error, "could not check scheduled tasks");
@@ -124,7 +124,7 @@ impl CronDriver {
     }
 
     /// One pass over the state. Starts the work that is due, and returns when the next pass should run.
-    async fn look(&self, runs: &mut JoinSet<TaskRun>, driven: &mut HashSet<TaskRun>) -> Result<Duration> {
+    async fn run_pass(&self, runs: &mut JoinSet<TaskRun>, driven: &mut HashSet<TaskRun>) -> Result<Duration> {
         pause_point("task-driver").await;
         let replica = self.engine.replica();
         let view = replica.local();

@@ -163,7 +163,8 @@ async fn claim(
         let spec = jobs::job_spec(&*view, job)?
             .ok_or_else(|| Error::internal(format!("job {job} has no specification")))?;
         let table = spec.table.map(|table| catalog::table_by_id(&*view, table)).transpose()?.flatten();
-        let table = table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
+        let table =
+            table.ok_or_else(|| Error::not_found(format!("the table of job {job} no longer exists")))?;
         (table, ClaimRule { force: spec.force, max_files: spec.max_files })
     };
     let mut screening = Screening::open(replica, &table, source, rule, fingerprint).await?;

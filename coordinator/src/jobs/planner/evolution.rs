@@ -156,7 +156,9 @@ async fn ask(
     for batch in &batches {
         let texts = |column: usize| {
             let texts = batch.columns().get(column).and_then(|column| column.as_string_opt::<i32>());
-            texts.ok_or_else(|| Error::internal("a worker returned the columns of files in an unexpected format"))
+            texts.ok_or_else(|| {
+                Error::internal("a worker returned the columns of files in an unexpected format")
+            })
         };
         let (names, types) = (texts(0)?, texts(1)?);
         for row in 0..batch.num_rows() {

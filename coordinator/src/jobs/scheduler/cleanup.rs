@@ -120,7 +120,7 @@ impl JobCleanup {
         pause_point("housekeeping").await;
         self.measure()?;
         for _ in 0..STEPS {
-            if self.settle().await? < SETTLED_JOBS {
+            if self.finalize_ledger().await? < SETTLED_JOBS {
                 break;
             }
         }
@@ -145,7 +145,7 @@ impl JobCleanup {
 
     /// Finalizes ledger entries (makes them explicit) and clears those left by a TRUNCATE, in small batches. Returns the
     /// number of jobs processed.
-    async fn settle(&self) -> Result<usize> {
+    async fn finalize_ledger(&self) -> Result<usize> {
         let replica = &self.context.replica;
         let (mut commands, mut entries) = (Vec::new(), 0);
         for id in jobs::unsettled_jobs(&*replica.local(), SETTLED_JOBS)? {

@@ -74,7 +74,8 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
         }
         let may_run_it = |worker: &WorkerView| worker.group == job.group && worker.level >= job.level;
         let has_capacity = |worker: &WorkerView| {
-            may_run_it(worker) && if job.is_small { room(worker) > 0 } else { worker.slots > worker.running }
+            may_run_it(worker)
+                && if job.is_small { small_slice_capacity(worker) > 0 } else { worker.slots > worker.running }
         };
         if !workers.iter().any(has_capacity) {
             continue;
@@ -87,7 +88,9 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
         let suited =
             workers.iter_mut().filter(|worker| has_capacity(worker) && Some(objections(worker)) == fewest);
         let best = suited.max_by(|a, b| {
-            (room(a) * u64::from(b.slots)).cmp(&(room(b) * u64::from(a.slots))).then_with(|| b.id.cmp(&a.id))
+            (small_slice_capacity(a) * u64::from(b.slots))
+                .cmp(&(small_slice_capacity(b) * u64::from(a.slots)))
+                .then_with(|| b.id.cmp(&a.id))
         });
         let Some(worker) = best else {
             // The job's next slice may be able to run where this one cannot.
@@ -105,7 +108,7 @@ pub fn assign(jobs: &[JobView], workers: &[WorkerView]) -> Vec<Assignment> {
 }
 
 /// How many more small slices a worker can take.
-fn room(worker: &WorkerView) -> u64 {
+fn small_slice_capacity(worker: &WorkerView) -> u64 {
     let free = worker.slots.saturating_sub(worker.running);
     free.saturating_mul(SMALL_A_SLOT).saturating_sub(worker.small).into()
 }

@@ -135,7 +135,7 @@ impl Driver {
             if is_due && next_look <= Instant::now() {
                 pause_point("scheduler").await;
                 let began = Instant::now();
-                if let Err(error) = self.look(led_since, &mut jobs, &mut driven, &mut small) {
+                if let Err(error) = self.scheduling_pass(led_since, &mut jobs, &mut driven, &mut small) {
                     tracing::error!(%error, "the state could not be read");
                 }
                 // A pass costs more with more jobs, so limit passes to a fraction of the time, however many events arrive.
@@ -177,7 +177,7 @@ impl Driver {
     }
 
     /// One scheduling pass over the state. Starts the work that is due.
-    fn look(
+    fn scheduling_pass(
         self: &Arc<Self>,
         led_since: i64,
         tasks: &mut JoinSet<JobId>,

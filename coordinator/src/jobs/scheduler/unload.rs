@@ -48,9 +48,10 @@ pub(super) async fn commit(context: &Context, job: &Job, plan: &UnloadPlan) -> R
             match store.rename(&hidden, &name).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => match store.head(&name).await {
                     Ok(there) if there.version.size == file.bytes => Ok(()),
-                    _ => {
-                        Err(error.context(format!("file '{}' was deleted before it could be given its final name", file.name)))
-                    }
+                    _ => Err(error.context(format!(
+                        "file '{}' was deleted before it could be given its final name",
+                        file.name
+                    ))),
                 },
                 other => other,
             }

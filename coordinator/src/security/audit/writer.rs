@@ -146,7 +146,10 @@ impl Writer {
         }
         match self.files.write(lines, self.clock.now_ms()) {
             Ok(()) if self.lost > 0 => {
-                tracing::warn!(lost = self.lost, "the audit log is writable again; records were lost in the meantime");
+                tracing::warn!(
+                    lost = self.lost,
+                    "the audit log is writable again; records were lost in the meantime"
+                );
                 self.lost = 0;
             }
             Ok(()) => {}

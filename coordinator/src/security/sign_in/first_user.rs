@@ -78,7 +78,7 @@ pub async fn settle(
     shutdown: CancellationToken,
 ) -> Result<()> {
     let settled = async {
-        while let Err(error) = settle_once(&replica, first.as_ref(), &config).await {
+        while let Err(error) = create_or_warn(&replica, first.as_ref(), &config).await {
             tracing::debug!(%error, "could not determine yet whether the cluster has users");
             tokio::time::sleep(TRY_AGAIN_AFTER).await;
         }
@@ -93,7 +93,11 @@ pub async fn settle(
     Ok(())
 }
 
-async fn settle_once(replica: &Replica, first: Option<&FirstUser>, config: &CoordinatorConfig) -> Result<()> {
+async fn create_or_warn(
+    replica: &Replica,
+    first: Option<&FirstUser>,
+    config: &CoordinatorConfig,
+) -> Result<()> {
     let Some(first) = first else {
         if let Some(listen) = config.sql_port_for_others()
             && !accounts::has_users(&*replica.read().await?)?

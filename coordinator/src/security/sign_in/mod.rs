@@ -142,8 +142,10 @@ impl SignIn {
         }
         // Without an account, the CLI sends a random session id as its bearer token.
         match shown.filter(|(scheme, token)| scheme != "bearer" || uuid::Uuid::try_parse(token).is_err()) {
-            None => Err(Error::unauthenticated("this cluster requires authentication, and no credentials were provided")
-                .hint("provide a user name and password; on the command line, use --user")),
+            None => Err(Error::unauthenticated(
+                "this cluster requires authentication, and no credentials were provided",
+            )
+            .hint("provide a user name and password; on the command line, use --user")),
             Some((scheme, token)) if scheme == "bearer" && is_access_token(token) => {
                 drop(view);
                 self.of_access_token(token, None, from).await
@@ -195,7 +197,9 @@ impl SignIn {
         let given = basic_text(basic);
         let given = given.as_deref().and_then(|text| text.split_once(':'));
         let Some((name, password)) = given else {
-            return Err(Error::unauthenticated("the authorization header does not contain a user name and password"));
+            return Err(Error::unauthenticated(
+                "the authorization header does not contain a user name and password",
+            ));
         };
         if is_access_token(password) {
             return self.of_access_token(password, Some(name), from).await;

@@ -49,7 +49,9 @@ pub async fn hash(password: &Secret<String>) -> Result<PasswordHash> {
         )));
     }
     if is_access_token(password.expose()) {
-        return Err(Error::invalid("the password is an access token").hint("choose a password that is not a token"));
+        return Err(
+            Error::invalid("the password is an access token").hint("choose a password that is not a token")
+        );
     }
     let password = password.clone();
     computed(move || {

@@ -166,8 +166,9 @@ impl TableMaintenance {
                 return;
             }
         };
-        let looks =
-            std::mem::take(changed).into_iter().map(|id| async move { (id, self.look(id, moment).await) });
+        let looks = std::mem::take(changed)
+            .into_iter()
+            .map(|id| async move { (id, self.check_table(id, moment).await) });
         let looks: Vec<_> = looks.collect();
         let mut looks = futures::stream::iter(looks).buffer_unordered(CONCURRENCY);
         while let Some((id, result)) = looks.next().await {
@@ -180,7 +181,7 @@ impl TableMaintenance {
     }
 
     /// Does the work that is due for a table. Returns whether more will be due soon.
-    async fn look(&self, id: TableId, moment: Moment) -> Result<bool> {
+    async fn check_table(&self, id: TableId, moment: Moment) -> Result<bool> {
         let view = self.context.replica.local();
         let Some(table) = catalog::table_by_id(&*view, id)? else {
             self.seen.lock().remove(&id);
@@ -190,14 +191,14 @@ impl TableMaintenance {
         let database = database.map(|database| database.name).unwrap_or_default();
         drop(view);
         let mut seen = self.seen.lock().remove(&id).unwrap_or_default();
-        let is_pending = self.look_after(&table, &database, &mut seen, moment).await;
+        let is_pending = self.maintain_table(&table, &database, &mut seen, moment).await;
         if table.dropped_on_ms.is_none() {
             self.seen.lock().insert(id, seen);
         }
         is_pending
     }
 
-    async fn look_after(
+    async fn maintain_table(
         &self,
         table: &Table,
         database: &str,
@@ -258,11 +259,7 @@ impl TableMaintenance {
         let orphans = history::orphans(&self.context, table).await?;
         history::delete_orphans(&self.context, table, &orphans).await?;
         if !orphans.is_empty() {
-            tracing::info!(
-                table = table.name,
-                files = orphans.len(),
-                "deleted orphan files"
-            );
+            tracing::info!(table = table.name, files = orphans.len(), "deleted orphan files");
         }
         Ok(())
     }

@@ -130,10 +130,7 @@ pub enum StageKind {
     /// In the cluster's own storage.
     Internal,
     /// Under a URL.
-    External {
-        url: String,
-        source: StageSource,
-    },
+    External { url: String, source: StageSource },
 }
 
 /// The connection settings of an external stage.

@@ -79,9 +79,7 @@ pub enum ViewChange {
         to: String,
     },
     /// DROP VIEW.
-    Drop {
-        if_exists: bool,
-    },
+    Drop { if_exists: bool },
 }
 
 impl ViewChange {

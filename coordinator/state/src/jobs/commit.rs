@@ -73,7 +73,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
             }
         }
     }
-    if let Some(error) = in_the_way(writes, &job)? {
+    if let Some(error) = compaction_conflict(writes, &job)? {
         abort(writes, &mut job, error.clone())?;
         return Ok(CommandResult::Commit(CommitOutcome::Aborted(error)));
     }
@@ -121,7 +121,7 @@ pub(crate) fn commit(writes: &mut WriteSet<'_>, commit: &JobCommit) -> Outcome<C
 }
 
 /// Returns the conflict if the job is a compaction that must yield to a statement that depends on the files it replaces.
-fn in_the_way(writes: &WriteSet<'_>, job: &Job) -> Outcome<Option<Error>> {
+fn compaction_conflict(writes: &WriteSet<'_>, job: &Job) -> Outcome<Option<Error>> {
     let Some(table) = job.table.filter(|_| job.kind == JobKind::Compact) else { return Ok(None) };
     let who = match jobs::row_change(writes.view(), table)? {
         Some(change) => Some(format!("job {}", change.id)),

@@ -32,12 +32,12 @@ pub(crate) fn plan(
     if first.0 > job.slices {
         // Several commands are in flight at once, and an earlier one was lost.
         let error = format!("slices from {first} of job {id} come before slice {}", job.slices);
-        return refuse(came_between(error));
+        return refuse(stale_plan_error(error));
     }
     for new in slices {
         let index = SliceIndex(job.slices);
         for file in &new.files {
-            place(writes, &mut job, index, file)?;
+            assign_to_slice(writes, &mut job, index, file)?;
         }
         if new.files.is_empty() && job.kind == JobKind::Copy {
             return refuse(Error::invalid(format!("slice {index} of job {id} has no files")));
@@ -49,7 +49,7 @@ pub(crate) fn plan(
 }
 
 /// The error for a command based on stale state. The proposer fixes it by reading the state again.
-fn came_between(what: String) -> Error {
+fn stale_plan_error(what: String) -> Error {
     Error::conflict(what).retryable(true)
 }
 
@@ -62,14 +62,19 @@ fn planned_before(
     for (index, new) in (first.0..).zip(slices) {
         let key = SliceKey { job: job.id, slice: SliceIndex(index) };
         if index >= job.slices || jobs::slice_files(writes.view(), key)? != new.files {
-            return refuse(came_between(format!("slice {key} was planned otherwise")));
+            return refuse(stale_plan_error(format!("slice {key} was planned otherwise")));
         }
     }
     Ok(CommandResult::Planned { slices: job.slices })
 }
 
 /// Assigns a file task to a slice. Each part of each file is assigned exactly once.
-fn place(writes: &mut WriteSet<'_>, job: &mut Job, slice: SliceIndex, file: &SliceFile) -> Outcome<()> {
+fn assign_to_slice(
+    writes: &mut WriteSet<'_>,
+    job: &mut Job,
+    slice: SliceIndex,
+    file: &SliceFile,
+) -> Outcome<()> {
     let bad = |what: &str| {
         let error = format!("part {} of file {} of job {} {what}", file.part, file.file, job.id);
         refuse(Error::invalid(error))
@@ -83,7 +88,7 @@ fn place(writes: &mut WriteSet<'_>, job: &mut Job, slice: SliceIndex, file: &Sli
     let key = keys::file_part(job.id, file.file, file.part);
     if writes.read::<FilePart>(&key)?.is_some() {
         let error = format!("part {} of file {} of job {} is planned twice", file.part, file.file, job.id);
-        return refuse(came_between(error));
+        return refuse(stale_plan_error(error));
     }
     if file.part > 0 {
         let first: Option<FilePart> = writes.read(&keys::file_part(job.id, file.file, 0))?;
@@ -167,13 +172,13 @@ pub(crate) fn seal(
         return refuse(wrong_phase(&job, "it cannot be sealed"));
     }
     if job.files != files || job.slices != slices {
-        return refuse(came_between(format!(
+        return refuse(stale_plan_error(format!(
             "job {id} has {} files claimed and {} slices planned, not {files} and {slices}",
             job.files, job.slices
         )));
     }
     if job.planned_files != job.files || job.planned_parts != job.expected_parts {
-        return refuse(came_between(format!(
+        return refuse(stale_plan_error(format!(
             "job {id} has {} files claimed and {} planned, {} of {} parts",
             job.files, job.planned_files, job.planned_parts, job.expected_parts
         )));

@@ -10,7 +10,7 @@ use crate::{catalog, jobs, keys};
 
 const MAX_LIMIT: u32 = 5000;
 
-pub(crate) fn settle(writes: &mut WriteSet<'_>, id: JobId, limit: u32) -> Outcome<CommandResult> {
+pub(crate) fn finalize_entries(writes: &mut WriteSet<'_>, id: JobId, limit: u32) -> Outcome<CommandResult> {
     let mut job = require(writes, id)?;
     if job.phase.is_loading() {
         return refuse(wrong_phase(&job, "its claims still hold"));

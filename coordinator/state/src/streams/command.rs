@@ -19,15 +19,9 @@ pub enum StreamCommand {
         or_replace: bool,
     },
     /// DROP STREAM.
-    Drop {
-        database: String,
-        name: String,
-        if_exists: bool,
-    },
+    Drop { database: String, name: String, if_exists: bool },
     /// Atomically advances the offsets of streams that were read.
-    Consume {
-        moves: Vec<StreamMove>,
-    },
+    Consume { moves: Vec<StreamMove> },
 }
 
 /// A stream to create.

@@ -49,10 +49,7 @@ pub enum TaskCommand {
         next_tick_ms: Option<UnixMillis>,
     },
     /// DROP TASK. Refused while another task runs after it.
-    Drop {
-        name: String,
-        if_exists: bool,
-    },
+    Drop { name: String, if_exists: bool },
     /// EXECUTE TASK.
     Execute {
         name: String,
@@ -104,10 +101,7 @@ pub enum TaskCommand {
         comment: String,
     },
     /// DROP NOTIFICATION INTEGRATION. Refused while a task uses it.
-    DropIntegration {
-        name: String,
-        if_exists: bool,
-    },
+    DropIntegration { name: String, if_exists: bool },
     /// Removes a failure notification that was delivered or is undeliverable.
     EndNotification {
         /// The run that failed.

@@ -28,14 +28,9 @@ pub enum TransactionCommand {
         idle_limit_ms: i64,
     },
     /// Records client activity.
-    Touch {
-        id: TransactionId,
-    },
+    Touch { id: TransactionId },
     /// Registers stream offsets to advance when the transaction commits.
-    Consume {
-        id: TransactionId,
-        moves: Vec<StreamMove>,
-    },
+    Consume { id: TransactionId, moves: Vec<StreamMove> },
     /// Puts a job's rows into the transaction's version of their table.
     Prepare(JobPreparation),
     /// COMMIT: atomically updates every table that the transaction has changed and ends all its jobs.
@@ -54,17 +49,11 @@ pub enum TransactionCommand {
         idle_since_ms: Option<UnixMillis>,
     },
     /// ROLLBACK, including that of a failed transaction.
-    RollBack {
-        id: TransactionId,
-    },
+    RollBack { id: TransactionId },
     /// Deletes a transaction that has changed nothing. The next statement that names it begins it again.
-    Renew {
-        id: TransactionId,
-    },
+    Renew { id: TransactionId },
     /// Records that the files of uncommitted table versions have been deleted.
-    Swept {
-        id: TransactionId,
-    },
+    Swept { id: TransactionId },
     /// Deletes transactions that ended before `before_ms`, oldest first.
     Trim {
         before_ms: UnixMillis,

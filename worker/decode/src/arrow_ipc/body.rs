@@ -187,7 +187,8 @@ fn decompress(codec: CompressionType, stored: &[u8], out: &mut [u8]) -> Result<(
         out.copy_from_slice(packed);
         return Ok(());
     }
-    let differs = || format!("a compressed buffer does not decompress to its declared size of {} bytes", out.len());
+    let differs =
+        || format!("a compressed buffer does not decompress to its declared size of {} bytes", out.len());
     if codec == CompressionType::ZSTD {
         let expected = out.len();
         let differs = differs();

@@ -108,7 +108,8 @@ pub fn read_tail(size: u64, tail: &[u8]) -> Result<Tail> {
     let schema = schema(footer.schema().ok_or_else(|| damaged(part, "it has no schema"))?)?;
     let end = size - needed;
     let places = |blocks: Option<_>, what: &str| {
-        places(blocks, end).ok_or_else(|| damaged(part, format!("a {what} extends beyond the end of the file")))
+        places(blocks, end)
+            .ok_or_else(|| damaged(part, format!("a {what} extends beyond the end of the file")))
     };
     let dictionaries =
         places(footer.dictionaries().map(|blocks| blocks.iter().copied().collect()), "dictionary")?;

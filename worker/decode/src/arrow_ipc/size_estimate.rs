@@ -37,7 +37,7 @@ pub(super) fn rows_within(batch: &RecordBatch, first: usize, rows: usize, bytes:
     for taken in 0..rows {
         let mut left = bytes.saturating_sub(sum);
         for column in &columns {
-            let weight = weigh(*column, first + taken, left);
+            let weight = estimate_size(*column, first + taken, left);
             sum = sum.saturating_add(weight);
             left = left.saturating_sub(weight);
         }
@@ -49,7 +49,7 @@ pub(super) fn rows_within(batch: &RecordBatch, first: usize, rows: usize, bytes:
 }
 
 /// Estimates the size of a value. Stops counting after `enough` bytes.
-fn weigh(array: &dyn Array, row: usize, enough: u64) -> u64 {
+fn estimate_size(array: &dyn Array, row: usize, enough: u64) -> u64 {
     if array.is_null(row) {
         return ENTRY_BYTES;
     }
@@ -59,7 +59,7 @@ fn weigh(array: &dyn Array, row: usize, enough: u64) -> u64 {
             if sum > enough {
                 break;
             }
-            sum = sum.saturating_add(weigh(values, item, enough - sum));
+            sum = sum.saturating_add(estimate_size(values, item, enough - sum));
         }
         sum
     };
@@ -75,7 +75,7 @@ fn weigh(array: &dyn Array, row: usize, enough: u64) -> u64 {
             let dictionary = array.as_any_dictionary();
             match key(dictionary.keys(), row) {
                 Some(key) if key < dictionary.values().len() => {
-                    weigh(dictionary.values().as_ref(), key, enough)
+                    estimate_size(dictionary.values().as_ref(), key, enough)
                 }
                 _ => ENTRY_BYTES,
             }
@@ -110,20 +110,20 @@ fn weigh(array: &dyn Array, row: usize, enough: u64) -> u64 {
             let start = list.value_offset(row) as usize;
             items(list.values().as_ref(), start..start + length.unsigned_abs() as usize)
         }
-        DataType::Struct(_) => array
-            .as_struct()
-            .columns()
-            .iter()
-            .fold(ENTRY_BYTES, |sum, column| sum.saturating_add(weigh(column.as_ref(), row, enough))),
+        DataType::Struct(_) => {
+            array.as_struct().columns().iter().fold(ENTRY_BYTES, |sum, column| {
+                sum.saturating_add(estimate_size(column.as_ref(), row, enough))
+            })
+        }
         DataType::RunEndEncoded(..) => {
             let Some((values, place)) = run(array, row) else { return ENTRY_BYTES };
-            weigh(values.as_ref(), place, enough)
+            estimate_size(values.as_ref(), place, enough)
         }
         DataType::Union(..) => {
             let Some(union) = array.as_any().downcast_ref::<arrow::array::UnionArray>() else {
                 return ENTRY_BYTES;
             };
-            weigh(union.child(union.type_id(row)).as_ref(), union.value_offset(row), enough)
+            estimate_size(union.child(union.type_id(row)).as_ref(), union.value_offset(row), enough)
         }
         _ => ENTRY_BYTES,
     }

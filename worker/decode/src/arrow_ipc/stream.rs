@@ -98,7 +98,9 @@ impl StreamSplitter {
         let there = self.buffer.len() as u64 + self.to_come;
         let claims = |bytes: u64| {
             if bytes > there && self.messages == 0 {
-                return Err(Error::bad_data("not an Arrow stream: it does not begin with a complete message"));
+                return Err(Error::bad_data(
+                    "not an Arrow stream: it does not begin with a complete message",
+                ));
             }
             if bytes > there {
                 return Err(damaged(&part, format!("it claims {bytes} bytes, but only {there} remain")));
@@ -168,8 +170,10 @@ impl StreamSplitter {
                     first_row: self.rows,
                     input_bytes,
                 });
-                self.rows =
-                    self.rows.checked_add(rows).ok_or_else(|| damaged(&batch(self.batches), "invalid row count"))?;
+                self.rows = self
+                    .rows
+                    .checked_add(rows)
+                    .ok_or_else(|| damaged(&batch(self.batches), "invalid row count"))?;
             }
         }
         Ok(())

@@ -136,7 +136,8 @@ impl<'a> Walk<'a> {
             }
             "array" | "map" => {
                 let key = if kind == "array" { "items" } else { "values" };
-                let inner = object.get(key).ok_or_else(|| invalid(&format!("a type of kind {kind} has no {key}")))?;
+                let inner =
+                    object.get(key).ok_or_else(|| invalid(&format!("a type of kind {kind} has no {key}")))?;
                 let inner = self.visit(inner, namespace, depth + 1)?;
                 if inner.may_be_empty && kind == "array" {
                     return Err(Error::not_supported("Avro arrays of zero-size items"));

@@ -217,9 +217,11 @@ impl ElementSplitter {
                 }
                 (Between::First | Between::Comma, b']') => self.between = Between::Values,
                 (Between::Comma, b',') => self.between = Between::Element,
-                (Between::Comma, _) => return Err(format!("expected ',' or ']', found {}", shown(byte))),
+                (Between::Comma, _) => {
+                    return Err(format!("expected ',' or ']', found {}", display_byte(byte)));
+                }
                 (_, b',' | b']' | b'}') => {
-                    return Err(format!("expected an element, found {}", shown(byte)));
+                    return Err(format!("expected an element, found {}", display_byte(byte)));
                 }
                 (_, byte) => {
                     self.start = self.at;
@@ -393,7 +395,7 @@ fn lines(bytes: &[u8]) -> u64 {
     memchr::memchr_iter(b'\n', bytes).count() as u64
 }
 
-fn shown(byte: u8) -> String {
+fn display_byte(byte: u8) -> String {
     if byte.is_ascii_graphic() { format!("'{}'", char::from(byte)) } else { format!("byte {byte:#04x}") }
 }
 

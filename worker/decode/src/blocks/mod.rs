@@ -409,7 +409,9 @@ impl BlockSplitter {
         error = match self.dialect.walk(text, unfinished, |_| ()).ending {
             Ending::Quoted(open) => {
                 let line = line + self.dialect.count_lines(&text[unfinished..open]);
-                error.hint(format!("the quoted field that starts on line {line} may be missing its closing quote"))
+                error.hint(format!(
+                    "the quoted field that starts on line {line} may be missing its closing quote"
+                ))
             }
             _ => error.hint("check RECORD_DELIMITER, or raise max_record_bytes"),
         };

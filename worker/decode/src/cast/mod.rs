@@ -74,7 +74,7 @@ pub fn cast(
     if rejects.is_empty() {
         return Ok(CastResult { values, rejects: None });
     }
-    settle(&mut rejects);
+    sort_and_dedup_rejects(&mut rejects);
     let mask = mask_of(array.len(), &rejects);
     let messages = rejects
         .into_iter()
@@ -128,7 +128,7 @@ impl<'a> Env<'a> {
     }
 }
 
-/// The recursive core of casting. Rejects may be unordered and repeat a row; [`settle`] sorts and deduplicates them.
+/// The recursive core of casting. Rejects may be unordered and repeat a row; [`sort_and_dedup_rejects`] sorts and deduplicates them.
 fn convert(
     array: &ArrayRef,
     from: &Field,
@@ -210,7 +210,7 @@ pub(crate) fn plain_or_null(
 }
 
 /// Orders rejects by row and keeps the first of each row.
-fn settle(rejects: &mut Vec<Reject>) {
+fn sort_and_dedup_rejects(rejects: &mut Vec<Reject>) {
     rejects.sort_by_key(|reject| reject.row);
     rejects.dedup_by_key(|reject| reject.row);
 }

@@ -13,7 +13,7 @@ use stevedore_types::sql_type::SqlType;
 
 use super::matrix::tuple_plan;
 use super::source::tuple_fields;
-use super::{Env, Reject, arrow_error, convert, nulls_with, settle, show, wrong_layout};
+use super::{Env, Reject, arrow_error, convert, nulls_with, show, sort_and_dedup_rejects, wrong_layout};
 use crate::parse::WRONG_SIZE;
 
 pub(super) fn convert_nested(
@@ -61,7 +61,7 @@ fn lift(
     what: &str,
     rejects: &mut Vec<Reject>,
 ) {
-    settle(&mut inner);
+    sort_and_dedup_rejects(&mut inner);
     let mut row = 0;
     let rows = offsets.len().saturating_sub(1);
     for reject in inner {
@@ -124,7 +124,7 @@ fn list_to_vector(
     let children = children.as_primitive::<Float32Type>();
     let mut lifted = Vec::new();
     lift(inner, list.offsets(), base, list.nulls(), "element", &mut lifted);
-    settle(&mut lifted);
+    sort_and_dedup_rejects(&mut lifted);
     let bad: Vec<usize> = lifted.iter().map(|reject| reject.row).collect();
     rejects.append(&mut lifted);
 
@@ -188,7 +188,7 @@ fn map_to_map(
     let mut inner = Vec::new();
     let keys = convert(&keys, key_field, key, env, &mut inner)?;
     for row in (0..keys.len()).filter(|row| keys.is_null(*row)) {
-        // Pushed after any reject that made the key NULL, because `settle` keeps the first.
+        // Pushed after any reject that made the key NULL, because `sort_and_dedup_rejects` keeps the first.
         inner.push(Reject { row, value: String::new(), reason: "it is NULL".into() });
     }
     lift(inner, map.offsets(), base, map.nulls(), "key", rejects);
@@ -241,7 +241,7 @@ fn struct_to_tuple(
         };
         let mut inner = Vec::new();
         columns.push(convert(array.column(source), &fields[source], ty, env, &mut inner)?);
-        settle(&mut inner);
+        sort_and_dedup_rejects(&mut inner);
         for reject in inner.into_iter().filter(|reject| array.is_valid(reject.row)) {
             let reason = format!("field {name}: {}", reject.reason).into();
             rejects.push(Reject { reason, ..reject });

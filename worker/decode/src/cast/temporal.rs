@@ -21,7 +21,8 @@ use crate::parse::decimal::power_of_ten;
 use crate::parse::epoch::{NO_DAY, NO_TIME, date_from_integer};
 use crate::parse::epoch_unit::Epochs;
 
-const INEXACT: &str = "TIMESTAMP cannot store it exactly: it has nanoseconds, or is a local time that does not exist";
+const INEXACT: &str =
+    "TIMESTAMP cannot store it exactly: it has nanoseconds, or is a local time that does not exist";
 
 pub const MICROS_PER_DAY: i64 = 86_400_000_000;
 /// Converts a local time in a zone to an instant. Returns `None` on overflow.

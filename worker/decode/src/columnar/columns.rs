@@ -7,7 +7,7 @@ use stevedore_types::error::Result;
 use stevedore_types::sql_type::{EXTENSION_NAME, JSON_EXTENSION, SqlType};
 
 use super::calendar::hybrid_leaves;
-use super::settled_field;
+use super::normalized_field;
 use crate::cast;
 use crate::names::name_unnamed;
 
@@ -42,7 +42,7 @@ impl FileColumn {
 
     /// Creates a column from a library that has its own representation of unions and wide timestamps.
     pub(crate) fn settled(raw: Field) -> Self {
-        let field = settled_field(&raw);
+        let field = normalized_field(&raw);
         Self {
             name: raw.name().clone(),
             source: field.clone(),
@@ -63,9 +63,9 @@ impl FileColumn {
 
     /// Creates a column whose strings may be declared as JSON, from a library that has its own representation of unions.
     pub(crate) fn foreign(raw: Field) -> Self {
-        let field = settled_field(&raw);
+        let field = normalized_field(&raw);
         let raw = without_json(&raw);
-        let source = settled_field(&raw);
+        let source = normalized_field(&raw);
         let raw = (source.data_type() != raw.data_type()).then_some(raw);
         Self { name: field.name().clone(), source, field, physical: None, raw, hybrid: None }
     }

@@ -19,8 +19,8 @@ use crate::variant;
 pub(crate) const NANOSECONDS_AS: DataType = DataType::Decimal128(38, 9);
 
 /// Returns the field that [`settle`] produces from a file's field: unions become JSON, at any depth.
-pub(crate) fn settled_field(field: &Field) -> Field {
-    let walk = |field: &FieldRef| Arc::new(settled_field(field));
+pub(crate) fn normalized_field(field: &Field) -> Field {
+    let walk = |field: &FieldRef| Arc::new(normalized_field(field));
     let data_type = match field.data_type() {
         DataType::List(item) => DataType::List(walk(item)),
         DataType::Map(entries, sorted) => DataType::Map(walk(entries), *sorted),
@@ -35,7 +35,7 @@ pub(crate) fn settled_field(field: &Field) -> Field {
     field.clone().with_data_type(data_type)
 }
 
-/// Converts a library's array to the layout of [`settled_field`]. `field` is the file's declared field.
+/// Converts a library's array to the layout of [`normalized_field`]. `field` is the file's declared field.
 ///
 /// # Errors
 /// Bad data if a timestamp does not fit in 64-bit microseconds.
@@ -58,7 +58,7 @@ pub(crate) fn settle(array: &ArrayRef, field: &Field, options: &CastOptions) -> 
         (DataType::List(_), DataType::List(item)) => {
             let (_, offsets, values, nulls) = array.as_list::<i32>().clone().into_parts();
             let values = settle(&values, item, options)?;
-            let item = Arc::new(settled_field(item));
+            let item = Arc::new(normalized_field(item));
             Arc::new(ListArray::try_new(item, offsets, values, nulls).map_err(broken)?)
         }
         (DataType::Struct(_), DataType::Struct(fields)) if !fields.is_empty() => {
@@ -68,14 +68,14 @@ pub(crate) fn settle(array: &ArrayRef, field: &Field, options: &CastOptions) -> 
                 .zip(fields)
                 .map(|(column, field)| settle(column, field, options))
                 .collect::<Result<Vec<_>>>()?;
-            let fields = fields.iter().map(|field| settled_field(field)).collect();
+            let fields = fields.iter().map(|field| normalized_field(field)).collect();
             Arc::new(StructArray::try_new(fields, columns, nulls).map_err(broken)?)
         }
         (DataType::Map(..), DataType::Map(entries, _)) => {
             let (_, offsets, values, nulls, sorted) = array.as_map().clone().into_parts();
             let values: ArrayRef = Arc::new(values);
             let values = settle(&values, entries, options)?.as_struct().clone();
-            let entries = Arc::new(settled_field(entries));
+            let entries = Arc::new(normalized_field(entries));
             Arc::new(MapArray::try_new(entries, offsets, values, nulls, sorted).map_err(broken)?)
         }
         _ => array.clone(),
@@ -87,7 +87,7 @@ fn json_of_union(array: &UnionArray, fields: &UnionFields, options: &CastOptions
     let mut members = Vec::with_capacity(fields.len());
     for (id, field) in fields.iter() {
         let child = settle(array.child(id), field, options)?;
-        members.push((id, variant::to_json(&child, &settled_field(field), options)?));
+        members.push((id, variant::to_json(&child, &normalized_field(field), options)?));
     }
     let mut builder = StringBuilder::with_capacity(array.len(), array.len() * 8);
     for row in 0..array.len() {
@@ -145,8 +145,9 @@ mod tests {
         let whole: ArrayRef = Arc::new(StructArray::from(vec![(list_field.clone(), list)]));
         let whole_field = Field::new("w", DataType::Struct(vec![list_field].into()), true);
         let settled = settle(&whole, &whole_field, &CastOptions::default()).unwrap();
-        assert_eq!(settled.data_type(), settled_field(&whole_field).data_type());
-        let json = variant::to_json(&settled, &settled_field(&whole_field), &CastOptions::default()).unwrap();
+        assert_eq!(settled.data_type(), normalized_field(&whole_field).data_type());
+        let json =
+            variant::to_json(&settled, &normalized_field(&whole_field), &CastOptions::default()).unwrap();
         let rows: Vec<&str> = json.iter().flatten().collect();
         assert_eq!(rows, [r#"{"l":["a\""]}"#, r#"{"l":[null,7,"b"]}"#]);
     }

@@ -106,7 +106,7 @@ impl ColumnPlan {
 
     /// Returns a file column's array from a batch, prepared for casting.
     fn source(&self, batch: &RecordBatch, column: usize) -> Result<(ArrayRef, Field)> {
-        self.settled(self.raw(batch, column)?, column)
+        self.prepare_for_cast(self.raw(batch, column)?, column)
     }
 
     /// Returns the rows of a file's column that LOSSLESS rejects because they have nanoseconds. Without LOSSLESS, the lost
@@ -154,7 +154,7 @@ impl ColumnPlan {
     }
 
     /// Prepares an array of a file's column for casting.
-    fn settled(&self, array: &ArrayRef, column: usize) -> Result<(ArrayRef, Field)> {
+    fn prepare_for_cast(&self, array: &ArrayRef, column: usize) -> Result<(ArrayRef, Field)> {
         let column = &self.columns[column];
         let mut field = column.source.clone();
         let gregorian = column.hybrid.as_ref().map(|hybrid| to_gregorian(array, hybrid)).transpose()?;
@@ -200,7 +200,7 @@ impl ColumnPlan {
             return Ok(None);
         }
         let (options, output) = (self.spec.cast_of(output), &self.outputs[output]);
-        let (array, from) = self.settled(array, column)?;
+        let (array, from) = self.prepare_for_cast(array, column)?;
         let context = CastContext { column_number: 0, column_name: String::new() };
         let cast = cast::cast(&array, &from, &output.ty, options, &context)?;
         let refused = !output.column.nullable && cast.values.logical_null_count() > 0;

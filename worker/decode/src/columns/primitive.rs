@@ -63,7 +63,7 @@ impl<P: ValueText> PrimitiveColumn<P> {
                 let Some(text) = text_of(cells, peek(row), row, &mut self.scratch, marks) else { continue };
                 match self.parser.parse_padded(text) {
                     Ok(parsed) => (*value, valid) = (parsed, valid | 1 << bit),
-                    Err(reason) => refuse::<C, P>(&self.parser, row, text.bytes(), reason, marks),
+                    Err(reason) => reject_field::<C, P>(&self.parser, row, text.bytes(), reason, marks),
                 }
             }
             self.valid.push_word(valid, values.len());
@@ -74,7 +74,7 @@ impl<P: ValueText> PrimitiveColumn<P> {
 /// Rejects the row of a field that failed to parse. For delimited files, the reason names an option that would read the field,
 /// if there is one.
 #[cold]
-fn refuse<C: Cells, P: ValueText>(
+fn reject_field<C: Cells, P: ValueText>(
     parser: &P,
     row: usize,
     text: &[u8],

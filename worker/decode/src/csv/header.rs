@@ -223,10 +223,10 @@ fn left_out(header: &Header, names: &Names<'_>, spec: &DecodeSpec) -> Result<Vec
     let unknown = is_known.iter().zip(&names.all).filter(|(known, _)| !**known);
     let unknown: Vec<String> = unknown.map(|(_, name)| name.clone()).collect();
     match (of, unknown.first()) {
-        (Some(of), Some(new)) => {
-            Err(Error::bad_data(format!("column '{new}' is not in file '{of}', which defines the columns of *"))
-                .hint(MERGE_HINT))
-        }
+        (Some(of), Some(new)) => Err(Error::bad_data(format!(
+            "column '{new}' is not in file '{of}', which defines the columns of *"
+        ))
+        .hint(MERGE_HINT)),
         (None, Some(new)) if spec.evolves => Err(Error::invalid(format!(
             "column '{new}' is not in the table, and was not in any of the files when the load started"
         ))

@@ -44,7 +44,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 }
 
 /// Whether a local header belongs to a directory.
-fn is_folder(header: &[u8]) -> bool {
+fn is_directory(header: &[u8]) -> bool {
     let name = u16_at(header, 26).and_then(|length| header.get(30..30 + usize::from(length)));
     name.is_some_and(|name| name.ends_with(b"/"))
 }
@@ -92,8 +92,7 @@ impl ZipEnvelope {
                 {
                     bad("it contains no files")
                 } else {
-                    bad("it does not begin with a file entry")
-                        .hint("check that COMPRESSION matches the file")
+                    bad("it does not begin with a file entry").hint("check that COMPRESSION matches the file")
                 },
             );
         }
@@ -123,9 +122,9 @@ impl ZipEnvelope {
                 Ok(true)
             }
             0 => Err(bad("its file is stored uncompressed without a size in the local header")),
-            other => {
-                Err(bad(&format!("its file uses compression method {other}; only deflate and no compression are supported")))
-            }
+            other => Err(bad(&format!(
+                "its file uses compression method {other}; only deflate and no compression are supported"
+            ))),
         }
     }
 
@@ -160,10 +159,9 @@ impl ZipEnvelope {
         let tail = &self.tail[..];
         let find = |what: &[u8]| memchr::memmem::find(tail, what);
         let entries = &tail[..find(&DIRECTORY_ENTRY).unwrap_or(tail.len())];
-        if memchr::memmem::find_iter(entries, &LOCAL_HEADER).any(|at| !is_folder(&entries[at..])) {
-            return Err(
-                bad("it contains more than one file").hint("compress each file separately, or use gzip or zstd")
-            );
+        if memchr::memmem::find_iter(entries, &LOCAL_HEADER).any(|at| !is_directory(&entries[at..])) {
+            return Err(bad("it contains more than one file")
+                .hint("compress each file separately, or use gzip or zstd"));
         }
         let (Some(mut at), Some(end)) = (find(&DIRECTORY_ENTRY), memchr::memmem::rfind(tail, &DIRECTORY_END))
         else {

@@ -92,7 +92,10 @@ impl Names {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Problem {
     /// A syntax error. `column` is the 1-based byte position in the line or element.
-    Invalid { column: usize, reason: Reason },
+    Invalid {
+        column: usize,
+        reason: Reason,
+    },
     NotAnObject,
     /// A required field is missing.
     Missing(usize),
@@ -267,7 +270,7 @@ impl<'a> Records<'a> {
         while self.lines.len() < rows {
             if let Some(shape) = shape.as_ref().filter(|_| others < OTHER_SHAPES) {
                 let before = self.lines.len();
-                self.fill_alike(shape, rows);
+                self.fill_same_shape(shape, rows);
                 others = if self.lines.len() > before { 1 } else { others + 1 };
                 if self.lines.len() == rows {
                     break;
@@ -335,7 +338,7 @@ impl<'a> Records<'a> {
 
     /// Consumes lines while they match `shape`, up to `rows` records.
     #[inline(never)]
-    fn fill_alike(&mut self, shape: &Shape<'_>, rows: usize) {
+    fn fill_same_shape(&mut self, shape: &Shape<'_>, rows: usize) {
         let slots = self.names.len();
         while self.lines.len() < rows {
             let row = self.spans.len();
@@ -476,7 +479,7 @@ impl<'a> Records<'a> {
             }
         }
         if !self.inexact.is_empty() {
-            missing -= self.settle_inexact(row);
+            missing -= self.resolve_inexact(row);
         }
         at = skip_space(bytes, at);
         if at == line_end { Ok(missing) } else { Err(trailing(at)) }
@@ -484,7 +487,7 @@ impl<'a> Records<'a> {
 
     /// Assigns fields to numbered columns, and finds the fields that lost their column to one that differs in case. Returns the
     /// number of slots that got their first value.
-    fn settle_inexact(&mut self, row: usize) -> usize {
+    fn resolve_inexact(&mut self, row: usize) -> usize {
         let mut filled = 0;
         for (index, start, end) in &self.inexact {
             if let FieldTarget::Numbered(own, others) = &self.order[*index].target {

@@ -146,7 +146,10 @@ impl OrcFile {
         let mut ranges = reader.streams();
         ranges.retain(|range| !range.is_empty() && range.start >= data.start);
         if ranges.iter().any(|range| range.end > data.end) {
-            return Err(Error::bad_data(format!("{} is damaged (a stream extends beyond its end)", part(task))));
+            return Err(Error::bad_data(format!(
+                "{} is damaged (a stream extends beyond its end)",
+                part(task)
+            )));
         }
         ranges.sort_by_key(|range| range.start);
         ranges.dedup_by(|next, last| {

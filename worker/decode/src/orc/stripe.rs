@@ -181,7 +181,7 @@ fn rows_of_batch(
             in_row,
             stream: &stream,
         };
-        let items = claims.weigh(rows, spec.max_block_bytes, &mut weight)?;
+        let items = claims.estimate_size(rows, spec.max_block_bytes, &mut weight)?;
         let is_old =
             matches!(column.data_type(), OrcType::Decimal { precision: OLD_PRECISION, scale: OLD_SCALE, .. });
         if has_old_decimals && is_old {
@@ -229,7 +229,7 @@ struct Claims<'a> {
 
 impl Claims<'_> {
     /// Adds the size of the values to the estimate. Returns the average number of child values per row.
-    fn weigh(&self, rows: u64, largest: usize, weight: &mut SizeEstimate<'_>) -> Result<u64, String> {
+    fn estimate_size(&self, rows: u64, largest: usize, weight: &mut SizeEstimate<'_>) -> Result<u64, String> {
         let Self { name, encoding, entries, in_row, stream, .. } = *self;
         if entries > MAX_DICTIONARY {
             return Err(format!("column '{name}' claims a dictionary of {entries} entries"));

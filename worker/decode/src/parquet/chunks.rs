@@ -79,7 +79,7 @@ impl GroupBytes {
     }
 
     /// Returns a repaired header for the page at `start`, if it needs repair.
-    fn mended_header(&self, start: u64) -> Option<Bytes> {
+    fn repaired_header(&self, start: u64) -> Option<Bytes> {
         let head = match &self.place {
             ChunkLocation::Memory(_) => self.from(start, 0).ok()?,
             ChunkLocation::Store(windows) => windows.head(start)?,
@@ -212,7 +212,7 @@ impl ChunkReader for GroupBytes {
     fn get_read(&self, start: u64) -> Result<Self::T> {
         // The library reads headers through this method, and page bodies by length.
         if self.quirks.always_compressed
-            && let Some(header) = self.mended_header(start)
+            && let Some(header) = self.repaired_header(start)
         {
             return Ok(ChunkRead(ChunkSource::Memory(header.reader())));
         }

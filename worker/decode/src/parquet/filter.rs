@@ -470,11 +470,11 @@ fn index_range(offset: Option<i64>, length: Option<i32>) -> Option<Range<u64>> {
 /// Whether a cast from a field to a type succeeds for every value.
 fn always_casts(from: &Field, to: &SqlType, utc: bool) -> bool {
     let same = cast::natural_type(from).is_ok_and(|natural| natural == *to);
-    same && always_settles(from.data_type(), utc)
+    same && always_fits_natural_type(from.data_type(), utc)
 }
 
 /// Whether every value of an Arrow type fits its natural SQL type, provided that its year is in range.
-fn always_settles(data_type: &DataType, utc: bool) -> bool {
+fn always_fits_natural_type(data_type: &DataType, utc: bool) -> bool {
     match data_type {
         integer if integer.is_integer() => true,
         DataType::Boolean
@@ -493,9 +493,11 @@ fn always_settles(data_type: &DataType, utc: bool) -> bool {
         // Nanosecond timestamps have a much smaller range than microsecond ones.
         DataType::Timestamp(TimeUnit::Nanosecond, _) => true,
         DataType::Timestamp(TimeUnit::Microsecond, zone) => zone.is_some() || utc,
-        DataType::Dictionary(_, values) => always_settles(values, utc),
-        DataType::List(item) | DataType::Map(item, _) => always_settles(item.data_type(), utc),
-        DataType::Struct(fields) => fields.iter().all(|field| always_settles(field.data_type(), utc)),
+        DataType::Dictionary(_, values) => always_fits_natural_type(values, utc),
+        DataType::List(item) | DataType::Map(item, _) => always_fits_natural_type(item.data_type(), utc),
+        DataType::Struct(fields) => {
+            fields.iter().all(|field| always_fits_natural_type(field.data_type(), utc))
+        }
         _ => false,
     }
 }

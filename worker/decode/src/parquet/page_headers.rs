@@ -71,7 +71,7 @@ impl PageLimits {
 }
 
 /// A codec's maximum compression ratio, or `None` if the library writes its output incrementally.
-fn most(codec: Compression) -> Option<i64> {
+fn max_compression_ratio(codec: Compression) -> Option<i64> {
     match codec {
         // Three bytes expand to at most 64.
         Compression::SNAPPY => Some(22),
@@ -182,7 +182,7 @@ impl PageHeader {
         if self.kind == PageKind::Dictionary && values.checked_mul(value_bytes).is_none_or(is_full) {
             return Err(format!("a dictionary of {uncompressed} bytes claims to have {values} values"));
         }
-        match most(codec) {
+        match max_compression_ratio(codec) {
             Some(most) if *uncompressed > SMALL && uncompressed / most > *compressed => {
                 Err(format!("a page of {compressed} bytes claims an uncompressed size of {uncompressed}"))
             }

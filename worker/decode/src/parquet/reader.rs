@@ -228,8 +228,9 @@ impl CheckedPages {
             Some(page) => rows_of(page, self.column.max_rep_level()).and_then(|rows| left.checked_sub(rows)),
             None => Some(*left).filter(|left| *left == 0),
         };
-        *left =
-            rest.ok_or_else(|| ParquetError::General("a column's row count does not match its row group".into()))?;
+        *left = rest.ok_or_else(|| {
+            ParquetError::General("a column's row count does not match its row group".into())
+        })?;
         Ok(())
     }
 

@@ -35,7 +35,9 @@ pub(super) fn check(page: &Page, column: &ColumnDescriptor) -> Result<(), String
         let values = u64::from(page.num_values());
         if header.count > values || (header.count > FEW && header.count / VALUES_PER_BYTE > bytes) {
             let count = header.count;
-            return Err(format!("a page of {bytes} bytes and {values} values claims to have {count} lengths"));
+            return Err(format!(
+                "a page of {bytes} bytes and {values} values claims to have {count} lengths"
+            ));
         }
         if list < lists && header.skip(&mut walk).is_none() {
             return Ok(());

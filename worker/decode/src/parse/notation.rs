@@ -86,7 +86,9 @@ pub(crate) fn hint(text: &[u8], ty: &SqlType, reason: Reason) -> Option<String> 
     }
     let reads = |order: DateOrder| is_date(text, order).is_some();
     match (reads(DateOrder::Dmy), reads(DateOrder::Mdy)) {
-        (true, true) => Some("use DATE_ORDER = DMY or DATE_ORDER = MDY to specify which number is the day".to_owned()),
+        (true, true) => {
+            Some("use DATE_ORDER = DMY or DATE_ORDER = MDY to specify which number is the day".to_owned())
+        }
         (true, false) => Some("use DATE_ORDER = DMY to read it".to_owned()),
         (false, true) => Some("use DATE_ORDER = MDY to read it".to_owned()),
         (false, false) => None,

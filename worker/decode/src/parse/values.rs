@@ -318,7 +318,9 @@ impl<P: ValueText> ValueText for Lossless<P> {
         match self.parser.parse(text) {
             Ok(value) => match self.parser.loss(text) {
                 Some(loss) => loss.into(),
-                None => would_change(&self.ty, &shown::<P::Arrow>(value, &self.ty), self.inferred).into(),
+                None => {
+                    would_change(&self.ty, &display_value::<P::Arrow>(value, &self.ty), self.inferred).into()
+                }
             },
             Err(_) => self.parser.in_words(text, reason),
         }
@@ -326,7 +328,7 @@ impl<P: ValueText> ValueText for Lossless<P> {
 }
 
 /// Formats a value for a message.
-fn shown<T: ArrowPrimitiveType>(value: T::Native, ty: &SqlType) -> String {
+fn display_value<T: ArrowPrimitiveType>(value: T::Native, ty: &SqlType) -> String {
     let one = PrimitiveArray::<T>::from_value(value, 1).with_data_type(ty.to_arrow());
     crate::cast::show(&(Arc::new(one) as ArrayRef), 0)
 }

@@ -8,19 +8,19 @@ use super::records::{self, Record};
 use super::separators::{self, Separation};
 use super::table_top::{self, FirstRecord};
 use super::{
-    Confidence, Detection, FoundHeader, MAX_RECORDS, SniffResult, cells, escapes, guesses, non_tabular, says,
-    set, spaces, title, values,
+    Confidence, Detection, FoundHeader, MAX_RECORDS, SniffResult, cells, escapes, guesses, is_explicit,
+    non_tabular, set, spaces, title, values,
 };
 
 /// Detects the options that are not set in `asked`.
 pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let mut format = asked.cloned().unwrap_or_else(|| FileFormat::defaults(FormatKind::Csv));
     let (mut reasons, mut notes) = (Vec::new(), Vec::new());
-    let is_asked = |option: &str| asked.is_some_and(|asked| says(asked, option));
+    let is_asked = |option: &str| asked.is_some_and(|asked| is_explicit(asked, option));
     let is_whole = sample.is_whole;
     let above = first_lines(&mut format, &sample.text, &mut reasons);
     let text = after_lines(&sample.text, &format, above);
-    if !says(&format, "FIELD_DELIMITER") && is_column_of_decimals(text) {
+    if !is_explicit(&format, "FIELD_DELIMITER") && is_column_of_decimals(text) {
         format.field_delimiter = ";".to_owned();
         set(&mut format, "FIELD_DELIMITER");
         notes.push(
@@ -28,7 +28,7 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
                 .to_owned(),
         );
     }
-    let is_delimiter_known = says(&format, "FIELD_DELIMITER");
+    let is_delimiter_known = is_explicit(&format, "FIELD_DELIMITER");
     let separation = separate(&mut format, text, is_whole);
     comments(&mut format, text, is_whole);
     if !format.comment_prefix.is_empty() && !is_asked("COMMENT_PREFIX") {
@@ -60,7 +60,8 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
     let (width, share) = separators::usual_width(table);
     if width > 1 {
         let shown = format.field_delimiter.escape_debug().to_string();
-        reasons.push(format!("{:.0}% of the lines have {width} fields separated by '{shown}'", 100.0 * share));
+        reasons
+            .push(format!("{:.0}% of the lines have {width} fields separated by '{shown}'", 100.0 * share));
     }
     if !is_delimiter_known {
         notes.extend(guesses::delimiter(&format, &separation, table));
@@ -86,7 +87,8 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
                 _ if is_asked("SKIP_HEADER") && skips_header(&format, &sample.text, width) => FoundHeader::No,
                 FirstRecord::NamesByForm => {
                     confidence = confidence.min(Confidence::Likely);
-                    reasons.push("all values are text, and the first line has short, distinct names".to_owned());
+                    reasons
+                        .push("all values are text, and the first line has short, distinct names".to_owned());
                     notes.push(guesses::header(top, above));
                     FoundHeader::Likely
                 }
@@ -137,16 +139,16 @@ pub(super) fn detect(sample: &Text, asked: Option<&FileFormat>) -> Detection {
 
 /// Detects the line endings and a `sep=;` line. Returns the number of lines that are known to precede the table.
 fn first_lines(format: &mut FileFormat, text: &str, reasons: &mut Vec<String>) -> u64 {
-    if !says(format, "RECORD_DELIMITER") && ends_with_returns(text) {
+    if !is_explicit(format, "RECORD_DELIMITER") && ends_with_returns(text) {
         format.record_delimiter = "\r".to_owned();
         set(format, "RECORD_DELIMITER");
         reasons.push("lines end with a carriage return only".to_owned());
     }
-    if says(format, "SKIP_HEADER") {
+    if is_explicit(format, "SKIP_HEADER") {
         return format.skip_header;
     }
     let Some(separator) = named_separator(text) else { return 0 };
-    if !says(format, "FIELD_DELIMITER") {
+    if !is_explicit(format, "FIELD_DELIMITER") {
         reasons.push(format!("the first line declares the delimiter {separator:?}"));
         format.field_delimiter = separator;
         set(format, "FIELD_DELIMITER");
@@ -225,7 +227,7 @@ fn without_comments(text: &str) -> std::borrow::Cow<'_, str> {
 /// Detects whether lines that start with `#` are comments. They are records if they have the usual number of fields. Some tools
 /// also start the header with `#` (`#chrom`), below comments that start with `##`.
 fn comments(format: &mut FileFormat, text: &str, is_whole: bool) {
-    if says(format, "COMMENT_PREFIX") || !text.lines().any(|line| line.starts_with('#')) {
+    if is_explicit(format, "COMMENT_PREFIX") || !text.lines().any(|line| line.starts_with('#')) {
         return;
     }
     let found = records::records(format, text, is_whole, MAX_RECORDS);
@@ -264,7 +266,7 @@ fn comments(format: &mut FileFormat, text: &str, is_whole: bool) {
 /// Whether a space follows every delimiter, and some values are text.
 fn texts_begin_with_spaces(format: &FileFormat, text: &str, table: &[records::Record<'_>]) -> bool {
     let separator = format.field_delimiter.as_str();
-    if format.trim_space || says(format, "TRIM_SPACE") || separator.trim().is_empty() {
+    if format.trim_space || is_explicit(format, "TRIM_SPACE") || separator.trim().is_empty() {
         return false;
     }
     let spaced = text.matches(&format!("{separator} ")).count();

@@ -3,8 +3,8 @@
 
 use stevedore_types::file_format::{FileFormat, FormatKind};
 
+use super::is_explicit;
 use super::records::Record;
-use super::says;
 
 /// The character after each backslash that is not itself escaped.
 fn escaped(text: &str) -> impl Iterator<Item = char> {
@@ -48,7 +48,7 @@ pub(super) fn prefer_tsv(format: &mut FileFormat, records: &[Record<'_>]) {
 
 /// A note for CSV whose backslashes are loaded as data, although each of them could be an escape.
 pub(super) fn note(format: &FileFormat, text: &str) -> Option<String> {
-    if format.escape.is_some() || says(format, "ESCAPE") || !format.has_fields() {
+    if format.escape.is_some() || is_explicit(format, "ESCAPE") || !format.has_fields() {
         return None;
     }
     let mut others = escaped(text).filter(|c| *c != 'N').peekable();

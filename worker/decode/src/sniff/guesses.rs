@@ -30,7 +30,9 @@ pub(super) fn title(records: &[Record<'_>], skipped: usize, above: u64) -> Optio
         return Some(match lines_before(skipped)? {
             1 => format!("line 1{shown} is skipped as a title; use SKIP_HEADER = {above} to read it"),
             lines => {
-                format!("lines 1 to {lines}{shown} are skipped as a title; use SKIP_HEADER = {above} to read them")
+                format!(
+                    "lines 1 to {lines}{shown} are skipped as a title; use SKIP_HEADER = {above} to read them"
+                )
             }
         });
     }
@@ -115,10 +117,7 @@ pub(super) fn delimiter(
             true => stray_delimiter(table).filter(|(_, share)| *share >= 0.2)?.0,
             false => &separation.format.field_delimiter,
         };
-        return Some(format!(
-            "each line is assumed to be a single value; use {} to split it",
-            option(other)
-        ));
+        return Some(format!("each line is assumed to be a single value; use {} to split it", option(other)));
     }
     // Empty fields lower a delimiter's score, but the same count on every line is not a coincidence.
     let is_regular =

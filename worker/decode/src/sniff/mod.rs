@@ -151,12 +151,12 @@ fn option_text(format: &FileFormat, option: &str) -> String {
 
 /// Marks an option as set.
 fn set(format: &mut FileFormat, option: &str) {
-    if !says(format, option) {
+    if !is_explicit(format, option) {
         format.explicit.push(option.to_owned());
     }
 }
 
-fn says(format: &FileFormat, option: &str) -> bool {
+fn is_explicit(format: &FileFormat, option: &str) -> bool {
     format.explicit.iter().any(|set| set == option)
 }
 
@@ -235,7 +235,7 @@ fn of_text(head: &Head<'_>, text: &Text, asked: Option<&FileFormat>) -> Detectio
 
 /// Sets the codec and encoding if the defaults would not find them.
 fn packing(look: &mut SniffResult, head: &Head<'_>, text: &Text) {
-    if text.codec != Compression::Auto.resolve(head.name) && !says(&look.format, "COMPRESSION") {
+    if text.codec != Compression::Auto.resolve(head.name) && !is_explicit(&look.format, "COMPRESSION") {
         look.format.compression = text.codec;
         set(&mut look.format, "COMPRESSION");
     }
@@ -261,7 +261,7 @@ fn packing(look: &mut SniffResult, head: &Head<'_>, text: &Text) {
         }
         look.notes.push(format!(
             "line {line} is not valid {}; try ENCODING = '{likely}' and check that non-ASCII text is correct",
-            if says(&look.format, "ENCODING") { look.format.encoding.as_str() } else { "UTF-8" }
+            if is_explicit(&look.format, "ENCODING") { look.format.encoding.as_str() } else { "UTF-8" }
         ));
     }
 }

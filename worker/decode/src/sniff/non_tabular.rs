@@ -104,10 +104,7 @@ pub(super) fn unfit(
         return Some(NonTabular::lines("fixed-width text", EXPORT));
     }
     stray_delimiter(table).filter(|(_, share)| *share >= 0.8 && table.len() > 2).map(|_| {
-        NonTabular::lines(
-            "delimited text with a varying number of fields per line",
-            "set FIELD_DELIMITER",
-        )
+        NonTabular::lines("delimited text with a varying number of fields per line", "set FIELD_DELIMITER")
     })
 }
 

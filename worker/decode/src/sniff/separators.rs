@@ -41,7 +41,7 @@ pub(super) fn usual_width(records: &[Record<'_>]) -> (usize, f64) {
 }
 
 /// Scores how plausible a cell is, from 0 to 1.
-fn looks(cell: Cell<'_>, separator: &str) -> f64 {
+fn cell_score(cell: Cell<'_>, separator: &str) -> f64 {
     if cell.is_quoted() {
         return 1.0;
     }
@@ -117,7 +117,7 @@ fn score(found: &Records<'_>, separator: &str) -> f64 {
     for record in records {
         for cell in &record.cells {
             cells += 1.0;
-            good += looks(*cell, separator);
+            good += cell_score(*cell, separator);
         }
     }
     let unclosed = if found.is_unclosed { 0.3 } else { 1.0 };

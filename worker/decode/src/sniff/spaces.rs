@@ -8,7 +8,7 @@ use super::table_top::{FirstRecord, first_record};
 /// A line with at least this many fields is unlikely to be a phrase that happens to contain numbers.
 const LOG_FIELDS: usize = 6;
 
-fn most<'a>(records: &[Record<'a>], test: impl Fn(&Record<'a>) -> bool) -> bool {
+fn is_majority<'a>(records: &[Record<'a>], test: impl Fn(&Record<'a>) -> bool) -> bool {
     2 * records.iter().filter(|record| test(record)).count() > records.len()
 }
 
@@ -36,12 +36,12 @@ pub(super) fn separate_fields(records: &[Record<'_>]) -> bool {
     let is_padded = |record: &Record<'_>| {
         record.cells.iter().take(record.width()).any(|cell| cell.text().is_empty() && !cell.is_quoted())
     };
-    if most(records, is_padded) || most(records, is_one_value) {
+    if is_majority(records, is_padded) || is_majority(records, is_one_value) {
         return false;
     }
     // Access logs quote the request and the user agent, and gain fields over time.
     let has_quoted = |record: &Record<'_>| record.cells.iter().skip(1).any(|cell| cell.is_quoted());
-    if width >= LOG_FIELDS && most(records, has_quoted) && has_values(records, 4) {
+    if width >= LOG_FIELDS && is_majority(records, has_quoted) && has_values(records, 4) {
         return true;
     }
     if share < 0.95 {
@@ -55,7 +55,7 @@ pub(super) fn separate_fields(records: &[Record<'_>]) -> bool {
 
 /// Whether most records were split inside a quoted field of a space-separated line: `200 "Mozilla/5.0 (X11`.
 pub(super) fn is_cut_inside_quotes(records: &[Record<'_>]) -> bool {
-    most(records, |record| {
+    is_majority(records, |record| {
         let first = record.cells.first().filter(|cell| !cell.is_quoted()).map(|cell| cell.text());
         first.is_some_and(|text| text.contains(" \"") && text.matches('"').count() % 2 == 1)
     })
@@ -75,7 +75,9 @@ pub(super) fn are_sentences(records: &[Record<'_>], text: &str, delimiter: &str)
         |record: &Record<'_>| record.cells.last().is_some_and(|cell| cell.text().ends_with(['.', '!', '?']));
     match records.first() {
         Some(first) if first.cells.len() == 1 => true,
-        Some(first) => usual_width(records).0 == 1 || ends_sentence(first) && most(records, ends_sentence),
+        Some(first) => {
+            usual_width(records).0 == 1 || ends_sentence(first) && is_majority(records, ends_sentence)
+        }
         None => false,
     }
 }

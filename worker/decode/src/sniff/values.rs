@@ -7,7 +7,7 @@ use stevedore_types::file_format::{DateOrder, DecimalSeparator, FileFormat};
 
 use super::cells::{Class, class, day_and_month, decimal_comma};
 use super::records::Record;
-use super::{says, set};
+use super::{is_explicit, set};
 use crate::parse::notation::{self, Notation};
 
 /// Statistics of a column's values.
@@ -120,7 +120,7 @@ pub(super) fn number_and_date_options(
     let with_commas = columns.iter().any(Column::is_of_numbers_with_commas) || with_thousands;
     let with_points =
         columns.iter().any(|column| column.texts == 0 && column.decimal_points > 0 && column.dates == 0);
-    if !says(format, "DECIMAL_SEPARATOR") && with_commas {
+    if !is_explicit(format, "DECIMAL_SEPARATOR") && with_commas {
         if with_points {
             notes.push(
                 "some numbers have a decimal comma and others a decimal point; those with a comma are loaded \
@@ -138,7 +138,7 @@ pub(super) fn number_and_date_options(
                 );
             }
         }
-    } else if !says(format, "DECIMAL_SEPARATOR")
+    } else if !is_explicit(format, "DECIMAL_SEPARATOR")
         && columns.iter().any(|column| column.texts == 0 && column.either_commas > 0)
     {
         notes.push(
@@ -151,7 +151,7 @@ pub(super) fn number_and_date_options(
     if format.field_delimiter == ";"
         && has_either_points
         && !with_points
-        && !says(format, "DECIMAL_SEPARATOR")
+        && !is_explicit(format, "DECIMAL_SEPARATOR")
     {
         notes.push(
             "the point in numbers like 1.840 is read as a decimal point; use DECIMAL_SEPARATOR = ',' to read \
@@ -209,7 +209,7 @@ fn date_order(
     reasons: &mut Vec<String>,
     notes: &mut Vec<String>,
 ) {
-    if says(format, "DATE_ORDER") {
+    if is_explicit(format, "DATE_ORDER") {
         return;
     }
     let dates: Vec<&Column> = columns.iter().filter(|column| column.is_of_dates()).collect();
@@ -245,7 +245,9 @@ fn date_order(
     set(format, "DATE_ORDER");
     reasons.push(said.to_owned());
     notes.extend(short_year.map(|date| {
-        format!("values like {date} are assumed to be dates from 1970 to 2069; use DATE_ORDER = YMD to keep them \
-             as text")
+        format!(
+            "values like {date} are assumed to be dates from 1970 to 2069; use DATE_ORDER = YMD to keep them \
+             as text"
+        )
     }));
 }

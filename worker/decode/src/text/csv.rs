@@ -89,7 +89,7 @@ impl BlockDecoder for CsvDecoder {
         let mut tokens = Tokens::new(width, layout.expected, rows_at_once);
         let mut batches = BatchAssembler::new(&self.plan, &block, width)?;
         loop {
-            tokeniser.fill(&mut tokens, rows_at_once.min(batches.room()));
+            tokeniser.fill(&mut tokens, rows_at_once.min(batches.remaining_rows()));
             if let Some(comment) = tokens.comment_like_row.take() {
                 let comment = String::from_utf8_lossy(&bytes[comment]);
                 self.plan.spec.report(Finding::CommentLikeRow, &format!("'{}'", comment.trim_end()));
@@ -104,7 +104,9 @@ impl BlockDecoder for CsvDecoder {
                         let plural = if expected == 1 { "" } else { "s" };
                         let (start, _) = tokens.field(*row, 0, self.dialect.delimiter.len());
                         let hint = match self.dialect.has_quote_after_space(bytes, start) {
-                            true => "; a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE",
+                            true => {
+                                "; a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE"
+                            }
                             false => "",
                         };
                         format!("expected {expected} column{plural}, found {found}{hint}")
@@ -126,7 +128,7 @@ impl BlockDecoder for CsvDecoder {
                 };
                 builder.append_csv(&cells, marks);
             });
-            if batches.room() == 0 {
+            if batches.remaining_rows() == 0 {
                 let position = tokeniser.position();
                 if each(batches.finish(position)?)?.is_break() {
                     return Ok(block.rest(position, tokeniser.line(), batches.input_left(), None));

@@ -127,7 +127,7 @@ impl BlockDecoder for NdjsonDecoder {
         records.tell_unknown = spec.evolves || spec.of_table && spec.format.error_on_unknown_field;
         let mut batches = BatchAssembler::new(&self.plan, &block, self.names.len() * 4)?;
         loop {
-            records.fill(rows_at_once.min(batches.room()));
+            records.fill(rows_at_once.min(batches.remaining_rows()));
             if let Some((row, name)) = records.unknown().first().filter(|_| spec.evolves) {
                 let place = records.lines().get(*row).map_or(String::new(), |line| format!("line {line}: "));
                 return Err(unknown_field(name, &place));
@@ -163,7 +163,7 @@ impl BlockDecoder for NdjsonDecoder {
             batches.append(records.lines(), |i, builder, marks: &mut Marks<'_>| {
                 builder.append_json(&cells(i), marks);
             });
-            if batches.room() == 0 {
+            if batches.remaining_rows() == 0 {
                 let position = records.position();
                 if each(batches.finish(position)?)?.is_break() {
                     report_unmatched(&records, spec);

@@ -136,9 +136,9 @@ impl BlockDecoder for RecordDecoder {
                 let wrong =
                     counts.problems.iter().filter(|(at, _)| *at == row).find_map(
                         |(_, problem)| match problem {
-                            Problem::FieldCount(fields) if *fields > MAX_FIELDS => Some(format!(
-                                "the record has {fields} fields; the maximum is {MAX_FIELDS}"
-                            )),
+                            Problem::FieldCount(fields) if *fields > MAX_FIELDS => {
+                                Some(format!("the record has {fields} fields; the maximum is {MAX_FIELDS}"))
+                            }
                             Problem::FieldCount(_) => None,
                             other => Some(other.describe()),
                         },

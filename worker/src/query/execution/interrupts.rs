@@ -130,7 +130,9 @@ impl PhysicalExpr for Checked {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn PhysicalExpr>>,
     ) -> DfResult<Arc<dyn PhysicalExpr>> {
-        let Some(condition) = children.pop() else { return internal_err!("a join must have exactly one condition") };
+        let Some(condition) = children.pop() else {
+            return internal_err!("a join must have exactly one condition");
+        };
         Ok(Arc::new(Self { condition, control: Arc::clone(&self.control) }))
     }
 

@@ -45,8 +45,9 @@ fn steps(mut expr: &Expr) -> (&Expr, Vec<(Arithmetic, &Expr)>) {
 
 fn result_type(operation: Arithmetic, left: DataType, right: DataType) -> DfResult<DataType> {
     let types = [left, right];
-    let error =
-        || plan_datafusion_err!("operator {} cannot be applied to these types: {types:?}", operation.symbol());
+    let error = || {
+        plan_datafusion_err!("operator {} cannot be applied to these types: {types:?}", operation.symbol())
+    };
     operation.result(&types).ok_or_else(error)
 }
 
@@ -100,7 +101,9 @@ impl Chain {
         arguments: impl IntoIterator<Item = T>,
     ) -> DfResult<(T, impl Iterator<Item = (Arithmetic, T)>)> {
         let mut arguments = arguments.into_iter();
-        let first = arguments.next().ok_or_else(|| internal_datafusion_err!("an arithmetic chain has no operands"))?;
+        let first = arguments
+            .next()
+            .ok_or_else(|| internal_datafusion_err!("an arithmetic chain has no operands"))?;
         Ok((first, self.operations.iter().copied().zip(arguments)))
     }
 }

@@ -243,7 +243,9 @@ impl Checked {
             [operand] => self.negate(operand, ty),
             [left, right] if ty.is_integer() => self.integers(left, right, ty),
             [left, right] => self.decimals(left, right, ty),
-            _ => Err(ArrowError::InvalidArgumentError("an operation must have one or two operands".to_owned())),
+            _ => {
+                Err(ArrowError::InvalidArgumentError("an operation must have one or two operands".to_owned()))
+            }
         }
     }
 
@@ -398,7 +400,9 @@ impl ScalarUDFImpl for Checked {
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
         match self.operation.result(types) {
             Some(ty) => Ok(ty),
-            None => plan_err!("operator {} cannot be applied to these types: {types:?}", self.operation.symbol()),
+            None => {
+                plan_err!("operator {} cannot be applied to these types: {types:?}", self.operation.symbol())
+            }
         }
     }
 

@@ -284,7 +284,10 @@ impl Function {
         let values = (self.definition.body)(&call)?;
         if values.data_type() != args.return_field.data_type() {
             let (found, wanted) = (values.data_type(), args.return_field.data_type());
-            return Err(Error::internal(format!("{} returned {found}, expected {wanted}", self.definition.name)));
+            return Err(Error::internal(format!(
+                "{} returned {found}, expected {wanted}",
+                self.definition.name
+            )));
         }
         Ok((values, constant))
     }

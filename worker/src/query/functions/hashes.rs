@@ -118,7 +118,9 @@ fn sha2_of(call: &Call<'_>) -> Result<ArrayRef> {
             384 => push_hex(&Sha384::digest(bytes), out),
             512 => push_hex(&Sha512::digest(bytes), out),
             other => {
-                return Err(Error::invalid(format!("invalid sha2 length {other}; valid lengths are 224, 256, 384 and 512 bits")));
+                return Err(Error::invalid(format!(
+                    "invalid sha2 length {other}; valid lengths are 224, 256, 384 and 512 bits"
+                )));
             }
         }
         Ok(true)

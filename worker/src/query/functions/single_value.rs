@@ -54,7 +54,9 @@ impl AggregateUDFImpl for SingleValue {
 
     /// The struct field keeps the metadata that marks a string as a VARIANT.
     fn return_field(&self, arguments: &[FieldRef]) -> DfResult<FieldRef> {
-        let [argument] = arguments else { return internal_err!("the single-value aggregate takes one argument") };
+        let [argument] = arguments else {
+            return internal_err!("the single-value aggregate takes one argument");
+        };
         let value = argument.as_ref().clone().with_name("value").with_nullable(true);
         let fields = Fields::from(vec![value, Field::new("more", DataType::Boolean, false)]);
         Ok(Arc::new(Field::new(self.name(), DataType::Struct(fields), true)))

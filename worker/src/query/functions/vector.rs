@@ -61,10 +61,10 @@ fn vectors(value: &ColumnarValue) -> Result<ArrayRef> {
     let text = crate::query::planning::normalize::natural_array(&array, &DataType::Utf8)?;
     let strings = text.as_string::<i32>();
     let dimension = strings.iter().flatten().next().map_or(1, |first| first.matches(',').count() + 1);
-    let dimension = u16::try_from(dimension)
-        .ok()
-        .filter(|n| *n <= MAX_VECTOR_DIMENSION)
-        .ok_or_else(|| Error::invalid(format!("a vector can have at most {MAX_VECTOR_DIMENSION} dimensions")))?;
+    let dimension =
+        u16::try_from(dimension).ok().filter(|n| *n <= MAX_VECTOR_DIMENSION).ok_or_else(|| {
+            Error::invalid(format!("a vector can have at most {MAX_VECTOR_DIMENSION} dimensions"))
+        })?;
     let field = Field::new("value", DataType::Utf8, true);
     let cast = kernel::cast(&text, &field, &SqlType::Vector(dimension), &CastOptions::default())?;
     match cast.rejects.first() {

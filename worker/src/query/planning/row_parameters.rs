@@ -34,7 +34,10 @@ pub(crate) fn bound(plan: LogicalPlan, rows: RecordBatch) -> Result<LogicalPlan>
     }
     let wanted = types(&plan)?.len();
     if wanted > rows.num_columns() {
-        return plan_err!("{} values are bound, but the statement has {wanted} parameters", rows.num_columns());
+        return plan_err!(
+            "{} values are bound, but the statement has {wanted} parameters",
+            rows.num_columns()
+        );
     }
     let fields = rows.schema_ref().fields().iter().zip(1..);
     let fields: Vec<Field> =

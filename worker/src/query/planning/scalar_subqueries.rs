@@ -198,7 +198,9 @@ impl ScalarUDFImpl for OfSingleRow {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let [found] = args.args.as_slice() else { return internal_err!("the single-value function takes one argument") };
+        let [found] = args.args.as_slice() else {
+            return internal_err!("the single-value function takes one argument");
+        };
         match found {
             ColumnarValue::Array(found) => Ok(ColumnarValue::Array(values(found.as_struct())?)),
             ColumnarValue::Scalar(found) => {

@@ -309,8 +309,10 @@ impl ExprPlanner for VariantCoercion {
         match path {
             Some(path) => Ok(PlannerResult::Planned(self.get.call(vec![value, path]))),
             None => Err(to_datafusion(
-                Error::not_supported("subscripting a VARIANT or TUPLE with anything but a literal position or name")
-                    .hint("write value[0] or value['name']; get(value, index) takes an expression"),
+                Error::not_supported(
+                    "subscripting a VARIANT or TUPLE with anything but a literal position or name",
+                )
+                .hint("write value[0] or value['name']; get(value, index) takes an expression"),
             )),
         }
     }

@@ -226,8 +226,7 @@ impl RowsByOrigin {
         since: i64,
         context: Arc<TaskContext>,
     ) -> DfResult<Arc<Self>> {
-        let memory =
-            MemoryConsumer::new("stream rows held for comparison").register(context.memory_pool());
+        let memory = MemoryConsumer::new("stream rows held for comparison").register(context.memory_pool());
         let standing = Arc::new(Mutex::new(Self { origins: HashMap::new(), bytes: 0, memory }));
         let mut readers = JoinSet::new();
         for partition in 0..files.properties().output_partitioning().partition_count() {

@@ -118,7 +118,7 @@ impl PartitionStream for LazyRows {
         let (question, max_records) = (self.question, self.max_records);
         let task = AbortOnDropHandle::new(self.io.spawn(async move {
             match question {
-                SchemaQuestion::InspectParquet => facts_batch(&reader.inspect_parquet(&files).await?),
+                SchemaQuestion::InspectParquet => parquet_info_batch(&reader.inspect_parquet(&files).await?),
                 SchemaQuestion::InferFormat => formats_batch(&reader.detect(&files, usize::MAX).await?),
                 _ => {
                     let files = with_format(&files, reader.as_ref()).await?;
@@ -169,7 +169,7 @@ fn formats_batch(looks: &[FileDetection]) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new(Arc::clone(&FORMATS), arrays)?)
 }
 
-fn facts_batch(facts: &[ParquetInfo]) -> Result<RecordBatch> {
+fn parquet_info_batch(facts: &[ParquetInfo]) -> Result<RecordBatch> {
     let numbers = |number: &dyn Fn(&ParquetInfo) -> u64| -> ArrayRef {
         let number = |facts| i64::try_from(number(facts)).unwrap_or(i64::MAX);
         Arc::new(Int64Array::from_iter_values(facts.iter().map(number)))

@@ -140,7 +140,9 @@ fn element_type(list: &DataType) -> Option<&DataType> {
 /// # Errors
 /// Returns an internal error if `parts` describes a different type.
 pub(crate) fn arranged(array: &ArrayRef, parts: &Parts, sql: &DataType) -> Result<ArrayRef> {
-    let other = || Error::internal(format!("a stored {} does not have the expected nested fields", array.data_type()));
+    let other = || {
+        Error::internal(format!("a stored {} does not have the expected nested fields", array.data_type()))
+    };
     match (parts, sql) {
         (Parts::None, _) => Ok(Arc::clone(array)),
         (Parts::Fields(parts), DataType::Struct(fields)) => {

@@ -151,7 +151,7 @@ impl AsyncFileReader for TableFileReader {
                 .load_and_finish(self, size)
                 .await?;
             Ok(Arc::new(match place {
-                Some(place) => with_place(metadata, place),
+                Some(place) => with_file_index(metadata, place),
                 None => metadata,
             }))
         }
@@ -163,7 +163,7 @@ impl AsyncFileReader for TableFileReader {
 /// when it resolves the file's columns.
 const FILE_PLACE: &str = "stevedore.file-place";
 
-fn with_place(metadata: ParquetMetaData, place: usize) -> ParquetMetaData {
+fn with_file_index(metadata: ParquetMetaData, place: usize) -> ParquetMetaData {
     let file = metadata.file_metadata();
     let mut pairs = file.key_value_metadata().cloned().unwrap_or_default();
     pairs.retain(|pair| pair.key != FILE_PLACE);

@@ -16,7 +16,7 @@ use stevedore_types::{Error, Result};
 use super::relations::STREAM_STATUS;
 use super::{Rewriter, functions};
 use crate::ast::{RelationRef, RelationTarget, TableFunction};
-use crate::query::names::{fold, is_rendered, place_of, quoted};
+use crate::query::names::{fold, is_rendered, line_and_column_of, quoted};
 use crate::query::prepare::{PATH, TYPE};
 use crate::query::{numbers, table_functions};
 
@@ -135,7 +135,7 @@ impl Rewriter {
     fn column(&mut self, qualifier: Option<&Ident>, ident: &Ident) {
         if let Some(number) = position_of(&ident.value) {
             let qualifier = qualifier.map(|ident| ident.value.to_lowercase());
-            self.positions.push((qualifier, number, place_of(ident)));
+            self.positions.push((qualifier, number, line_and_column_of(ident)));
             return;
         }
         let name = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };

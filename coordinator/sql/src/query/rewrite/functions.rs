@@ -14,7 +14,7 @@ use stevedore_types::{Error, Result};
 
 use super::expressions::{call, string};
 use crate::lexer::is_name_part;
-use crate::query::names::place_of;
+use crate::query::names::line_and_column_of;
 
 /// Functions that the engine knows under another name.
 const OTHER_NAMES: &[(&str, &str)] = &[
@@ -97,7 +97,7 @@ pub(super) fn check_name(function: &Function) -> Result<()> {
     else {
         return Ok(());
     };
-    let (line, column) = place_of(odd);
+    let (line, column) = line_and_column_of(odd);
     let error = Error::invalid("a function name can contain only letters, digits and '_'");
     Err(error.hint("system.functions lists them").at(line, column))
 }
@@ -121,7 +121,7 @@ pub(super) fn count_copies(function: &Function, bytes: &mut usize) -> Result<()>
     if *bytes <= crate::MAX_STATEMENT_BYTES {
         return Ok(());
     }
-    let (line, column) = place_of(name);
+    let (line, column) = line_and_column_of(name);
     let error =
         Error::exhausted("decode repeats its first argument for each search, and the copies exceed 1 MiB");
     Err(error.hint("compute that value in a subquery").at(line, column))
@@ -133,7 +133,7 @@ pub(super) fn count_copies(function: &Function, bytes: &mut usize) -> Result<()>
 /// Invalid input, for a wrong number of arguments.
 pub(super) fn replacement(function: &mut Function) -> Result<Option<Expr>> {
     let [ObjectNamePart::Identifier(ident)] = function.name.0.as_mut_slice() else { return Ok(None) };
-    let place = place_of(ident);
+    let place = line_and_column_of(ident);
     let name = ident.value.to_lowercase();
     let replaced = match name.as_str() {
         "if" | "iff" => conditional(&name, arguments(function)).map(Some),

@@ -114,7 +114,7 @@ impl Rewriter {
         };
         let error = Error::invalid(format!(
             "{} must directly follow the name of {of}, before its alias",
-            found.suffix.shown()
+            found.suffix.display_name()
         ));
         Err(error.at(found.place.0, found.place.1))
     }

@@ -10,7 +10,7 @@ use stevedore_types::{Error, Result};
 use super::Rewriter;
 use crate::ast::{FunctionArg, ObjectRef, RelationRef, RelationTarget, TableFunction};
 use crate::query::mutation::TARGET;
-use crate::query::names::{fold, fold_alias, place_of, quoted};
+use crate::query::names::{fold, fold_alias, line_and_column_of, quoted};
 use crate::query::prepare::STAGE;
 use crate::query::suffix::{FoundSuffix, Suffix};
 use crate::query::{read_by, table_functions};
@@ -129,13 +129,15 @@ impl Rewriter {
         for part in &name.0 {
             match part {
                 ObjectNamePart::Identifier(ident) => parts.push(ident),
-                ObjectNamePart::Function(_) => return Err(Error::invalid("a function cannot be used as a table name")),
+                ObjectNamePart::Function(_) => {
+                    return Err(Error::invalid("a function cannot be used as a table name"));
+                }
             }
         }
         let Some(last) = parts.last().copied().cloned() else {
             return Err(Error::invalid("a table has no name"));
         };
-        let place = place_of(&last);
+        let place = line_and_column_of(&last);
         let suffix = self.suffix_of(&last);
         let no_suffix = |what: &str| match &suffix {
             Some(FoundSuffix { suffix, place: (line, column), .. }) => {
@@ -143,7 +145,7 @@ impl Rewriter {
                     Suffix::At(_) => ("it has no snapshots", "AT (…) must follow the name of a table"),
                     Suffix::With(_) => ("it cannot be consumed", "WITH … must follow the name of a stream"),
                 };
-                let error = Error::not_supported(format!("{} on {what}: {why}", suffix.shown()));
+                let error = Error::not_supported(format!("{} on {what}: {why}", suffix.display_name()));
                 Err(error.hint(hint).at(*line, *column))
             }
             None => Ok(()),
@@ -211,7 +213,7 @@ impl Rewriter {
         };
         let known = OTHER_NAMES.iter().find(|(other, _)| *other == function);
         let function = known.map_or(function, |(_, known)| (*known).to_owned());
-        let (line, column) = place_of(&ident);
+        let (line, column) = line_and_column_of(&ident);
         if LATER_FUNCTIONS.contains(&function.as_str()) {
             return Err(Error::not_supported_yet(format!("the table function {function}")).at(line, column));
         }
@@ -287,9 +289,12 @@ impl Rewriter {
         match read_by(&expr) {
             None => Ok(FunctionArg::Time(expr.to_string())),
             // All names are quoted by now, whether or not the user quoted them.
-            Some(what) => Err(Error::invalid(format!("{key} of {function} contains {}", what.replace('"', "")))
-                .hint("use only constants, and functions and arithmetic on constants, as in now() - INTERVAL \
-                     '1 hour'")),
+            Some(what) => {
+                Err(Error::invalid(format!("{key} of {function} contains {}", what.replace('"', ""))).hint(
+                    "use only constants, and functions and arithmetic on constants, as in now() - INTERVAL \
+                     '1 hour'",
+                ))
+            }
         }
     }
 

@@ -77,8 +77,10 @@ impl Engine {
         if options.purge() {
             let root = self.stores.resolve(&*view, &source)?.spec.root;
             if root.storage_type().traits().is_read_only {
-                return Err(Error::not_supported(format!("PURGE in '{root}', where files cannot be deleted"))
-                    .hint("omit PURGE: a table loads each file only once"));
+                return Err(Error::not_supported(format!(
+                    "PURGE in '{root}', where files cannot be deleted"
+                ))
+                .hint("omit PURGE: a table loads each file only once"));
             }
         }
         self.require_known_options(&options)?;

@@ -20,12 +20,12 @@ pub(crate) fn evolution_plan(
 ) -> Result<Option<EvolutionPlan>> {
     let by_place = format.kind.is_delimited() && !format.parse_header;
     let obstacle = if matches!(copy.source, CopySource::Transform(_)) {
-        Some(("a transform already determines which columns are loaded".to_owned(), "load the files without a SELECT"))
-    } else if copy.columns.is_some() {
         Some((
-            "the statement has a column list".to_owned(),
-            "omit the column list to load all columns",
+            "a transform already determines which columns are loaded".to_owned(),
+            "load the files without a SELECT",
         ))
+    } else if copy.columns.is_some() {
+        Some(("the statement has a column list".to_owned(), "omit the column list to load all columns"))
     } else if by_place {
         Some((
             format!("the columns of {} files have no names", format.kind),
@@ -42,8 +42,10 @@ pub(crate) fn evolution_plan(
     let is_said = copy.options.schema_evolution.is_some();
     if let Some((obstacle, hint)) = obstacle {
         return match is_said {
-            true => Err(Error::invalid(format!("the option SCHEMA_EVOLUTION is not allowed here: {obstacle}"))
-                .hint(hint)),
+            true => {
+                Err(Error::invalid(format!("the option SCHEMA_EVOLUTION is not allowed here: {obstacle}"))
+                    .hint(hint))
+            }
             false => Ok(None),
         };
     }

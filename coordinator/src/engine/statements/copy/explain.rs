@@ -137,7 +137,7 @@ impl Engine {
         let (database, _) = self.qualify(handle, &copy.table);
         report.fact("table", None, Some(format!("{database}.{}", copy.table.name)));
         if let Some((source, _)) = &planned {
-            report.fact("location", None, Some(place_text(source)));
+            report.fact("location", None, Some(location_text(source)));
         }
         // The format of a missing stage is unknown.
         let is_said = planned.is_some() || copy.file_format.is_some();
@@ -410,7 +410,7 @@ fn default_of(column: &Column) -> String {
     column.default.clone().unwrap_or_else(|| "NULL".to_owned())
 }
 
-fn place_text(source: &SourcePlan) -> String {
+fn location_text(source: &SourcePlan) -> String {
     let place = match &source.place {
         LocationPlan::Internal(_) => "internal stage: ".to_owned(),
         LocationPlan::User(user) | LocationPlan::LaterUser { user, .. } => format!("stage of user {user}: "),

@@ -46,8 +46,10 @@ impl Engine {
 
     pub(crate) async fn bind_copy(&self, handle: &StatementHandle, copy: &CopyInto) -> Result<JobSpec> {
         if copy.validation.is_some() {
-            return Err(Error::invalid("COPY INTO with VALIDATION_MODE loads nothing, so it does not run as a job")
-                .hint("run it through Flight SQL"));
+            return Err(Error::invalid(
+                "COPY INTO with VALIDATION_MODE loads nothing, so it does not run as a job",
+            )
+            .hint("run it through Flight SQL"));
         }
         let BoundCopy { table_name, table, options, plan } = self.bind_copy_plan(handle, copy).await?;
         let source = self.stores.resolve(&*self.replica.local(), &plan.source)?;

@@ -88,7 +88,7 @@ impl Engine {
     /// Waits until no other statement is changing the table's rows, so that each sees the result of the previous one. The lock
     /// is held until the returned value is dropped. Statements in transactions need no lock, since they change their own
     /// versions.
-    async fn turn(&self, handle: &StatementHandle, table: &ObjectRef) -> Result<Option<TableLock>> {
+    async fn lock_table(&self, handle: &StatementHandle, table: &ObjectRef) -> Result<Option<TableLock>> {
         if handle.transaction_id().is_some() {
             return Ok(None);
         }
@@ -106,7 +106,7 @@ impl Engine {
         // A retried statement finds its existing job.
         let _turn = match self.job_exists(handle).await? {
             true => None,
-            false => self.turn(handle, &mutation.table).await?,
+            false => self.lock_table(handle, &mutation.table).await?,
         };
         let mut run = 0;
         let job = loop {

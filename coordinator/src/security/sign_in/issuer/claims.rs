@@ -43,7 +43,9 @@ fn genuine(error: Error) -> TokenError {
 }
 
 fn unreadable() -> Error {
-    Error::unauthenticated("the token cannot be read: it is not a JWT with an algorithm such as RS256 or ES256")
+    Error::unauthenticated(
+        "the token cannot be read: it is not a JWT with an algorithm such as RS256 or ES256",
+    )
 }
 
 /// Looks up a claim by its exact name, or by a path such as `realm_access.roles`.
@@ -104,14 +106,14 @@ pub(super) fn signed(
             Ok(found) => return read(&found.claims, config).map_err(genuine),
             Err(error) => match error.into_kind() {
                 ErrorKind::InvalidSignature => {}
-                kind => return Err(refusal(&kind, config)),
+                kind => return Err(token_error(&kind, config)),
             },
         }
     }
     Err(Error::unauthenticated("the token's signature is invalid").into())
 }
 
-fn refusal(kind: &ErrorKind, config: &IssuerConfig) -> TokenError {
+fn token_error(kind: &ErrorKind, config: &IssuerConfig) -> TokenError {
     let audience = &config.audience;
     genuine(match kind {
         ErrorKind::ExpiredSignature => {
@@ -133,9 +135,7 @@ fn read(claims: &Map<String, Value>, config: &IssuerConfig) -> Result<Claims, Er
     let name = &config.user_claim;
     let user =
         claim(claims, name).and_then(Value::as_str).filter(|user| !user.is_empty()).ok_or_else(|| {
-            Error::unauthenticated(format!(
-                "the token names no user: it has no string claim '{name}'"
-            ))
+            Error::unauthenticated(format!("the token names no user: it has no string claim '{name}'"))
         })?;
     // Some issuers send this claim as a string, and some omit it.
     let is_unverified = claims

@@ -150,7 +150,8 @@ fn keys_in(text: &[u8]) -> Result<Vec<PublicKey>> {
 }
 
 async fn get(client: &reqwest::Client, url: &Url) -> Result<Vec<u8>> {
-    let failed = |e: reqwest::Error| Error::unavailable(format!("{url} does not respond: {}", root_cause(&e)));
+    let failed =
+        |e: reqwest::Error| Error::unavailable(format!("{url} does not respond: {}", root_cause(&e)));
     let mut answer = client.get(url.clone()).timeout(RESPONSE_TIMEOUT).send().await.map_err(failed)?;
     if !answer.status().is_success() {
         return Err(Error::unavailable(format!("{url} answers {}", answer.status())));

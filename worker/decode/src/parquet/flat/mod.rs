@@ -133,7 +133,7 @@ impl FlatReader {
         }
         if let Some(wanted) = &mut self.wanted {
             let later = wanted.len().checked_sub(rows)?;
-            let picked = set_places(&wanted.slice(0, rows));
+            let picked = set_bit_positions(&wanted.slice(0, rows));
             *wanted = wanted.slice(rows, later);
             places = Some(match places {
                 Some(places) => take(&places, &picked, None).ok()?.as_primitive().clone(),
@@ -194,7 +194,7 @@ fn with_nulls(places: Option<UInt32Array>, valid: BooleanBuffer) -> UInt32Array 
 }
 
 /// Returns the positions of the set bits. Each byte writes eight positions, and the next byte overwrites the surplus.
-fn set_places(bits: &BooleanBuffer) -> UInt32Array {
+fn set_bit_positions(bits: &BooleanBuffer) -> UInt32Array {
     static OF_BYTE: LazyLock<[([u32; 8], usize); 256]> = LazyLock::new(|| {
         std::array::from_fn(|byte| {
             let mut set = (0..8).filter(|bit| byte >> bit & 1 == 1);

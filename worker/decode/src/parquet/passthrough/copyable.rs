@@ -74,9 +74,9 @@ pub(super) fn copyable_column(
         (chunks, target.leaves.as_slice(), source.field.is_primitive(), target.field.is_primitive())
     {
         let mut allowed =
-            values_alike(chunk.column_descr(), leaf, column.source.data_type(), &from, ty, spec)?;
+            identity_cast_range(chunk.column_descr(), leaf, column.source.data_type(), &from, ty, spec)?;
         if let Some((first, _)) = allowed.as_mut().filter(|_| column.hybrid.is_some()) {
-            *first = first_alike(column.source.data_type())?;
+            *first = first_gregorian_value(column.source.data_type())?;
         }
         return (leaf.max_rep_level() == 0).then_some(CopyableColumn {
             allowed,
@@ -217,7 +217,7 @@ impl Meaning {
 
 /// Checks that casting a flat column leaves its values bit-for-bit identical, and returns the range that the cast allows.
 /// Returns `None` if the cast changes them.
-fn values_alike(
+fn identity_cast_range(
     source: &ColumnDescriptor,
     target: &ColumnDescriptor,
     array: &DataType,
@@ -262,7 +262,7 @@ fn values_alike(
 }
 
 /// The first value that is the same in the hybrid calendar and in the Gregorian one.
-fn first_alike(data_type: &DataType) -> Option<i128> {
+fn first_gregorian_value(data_type: &DataType) -> Option<i128> {
     let first = i128::from(FIRST_GREGORIAN);
     match data_type {
         DataType::Date32 => Some(first),

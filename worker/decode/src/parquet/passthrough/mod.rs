@@ -59,7 +59,7 @@ pub struct ParquetLayout {
 
 impl fmt::Debug for ParquetLayout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "StoredLayout({} columns)", self.columns.len())
+        write!(f, "ParquetLayout({} columns)", self.columns.len())
     }
 }
 
@@ -161,7 +161,7 @@ pub struct PassthroughTarget {
 
 impl fmt::Debug for PassthroughTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StoredTarget").field("columns", &self.columns).finish_non_exhaustive()
+        f.debug_struct("PassthroughTarget").field("columns", &self.columns).finish_non_exhaustive()
     }
 }
 
@@ -445,9 +445,9 @@ impl ParquetFile {
             Verified::Pages => {
                 let (chunk, leaf) = (chunks.first()?, table.leaves.first()?);
                 let largest = self.columns.spec.max_block_bytes;
-                vec![Some(pages::look(chunk, bytes, leaf, task.rows, largest, encoders)?)]
+                vec![Some(pages::verify_pages(chunk, bytes, leaf, task.rows, largest, encoders)?)]
             }
-            Verified::Library => self.facts(task, bytes, column, output, table.leaves.len())?,
+            Verified::Library => self.leaf_stats(task, bytes, column, output, table.leaves.len())?,
         };
         let mut copied = Vec::with_capacity(facts.len());
         for ((facts, chunk), leaf) in facts.into_iter().zip(chunks).zip(&table.leaves) {
@@ -479,7 +479,7 @@ impl ParquetFile {
     }
 
     /// Computes the statistics of each leaf by decoding with the library. Leaves inside lists get none.
-    fn facts(
+    fn leaf_stats(
         &self,
         task: &RowGroupTask,
         bytes: &GroupBytes,
@@ -517,7 +517,7 @@ fn as_chunk_of(leaf: &ColumnDescPtr, chunk: &ColumnChunkMetaData) -> ColumnChunk
         .set_dictionary_page_offset(chunk.dictionary_page_offset())
 }
 
-/// Adds an array's values to the statistics of its leaves, and advances `facts` past them. Leaves inside lists get no
+/// Adds an array's values to the statistics of its leaves, and advances `leaf_stats` past them. Leaves inside lists get no
 /// statistics.
 fn add_leaves(
     array: &ArrayRef,

@@ -60,7 +60,7 @@ impl Kind {
 }
 
 /// Verifies a chunk's pages and returns their statistics, or `None` if the chunk must not be copied.
-pub(super) fn look(
+pub(super) fn verify_pages(
     chunk: &ColumnChunkMetaData,
     bytes: &GroupBytes,
     target: &ColumnDescriptor,
@@ -81,7 +81,7 @@ pub(super) fn look(
     }
     let Column { mut facts, dictionary, .. } = column;
     if let Some(dictionary) = dictionary {
-        dictionary.tell(&mut facts)?;
+        dictionary.add_to_stats(&mut facts)?;
     }
     Some(facts)
 }
@@ -212,7 +212,7 @@ impl Dictionary {
     }
 
     /// Adds the used values to the statistics.
-    fn tell(self, facts: &mut ColumnStats) -> Option<()> {
+    fn add_to_stats(self, facts: &mut ColumnStats) -> Option<()> {
         let count = self.uses.len();
         let used = |place: &usize| self.uses.get(*place).is_some_and(|uses| *uses > 0);
         let places = || (0..count).filter(used);

@@ -36,7 +36,7 @@ impl ParquetFile {
         let chunks = self.chunks_of(task.row_group, column)?;
         let mut most_levels = 0;
         for chunk in chunks {
-            most_levels = most_levels.max(most_levels_of(chunk, bytes)?);
+            most_levels = most_levels.max(max_page_levels(chunk, bytes)?);
         }
         let (ty, wanted) = (self.reader.schema().fields().get(column)?.data_type(), wanted.cloned());
         let arrays: Values<'_> = match chunks {
@@ -128,7 +128,7 @@ pub(super) fn encoded(
 /// Returns the largest level count of any page in a chunk, or `None` if the total differs from the chunk's metadata. When the
 /// library reads a single column, it accepts whatever the pages hold. It detects the damage only by comparison with other
 /// columns.
-fn most_levels_of(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Option<usize> {
+fn max_page_levels(chunk: &ColumnChunkMetaData, bytes: &GroupBytes) -> Option<usize> {
     let mut pages = SerializedPageReader::new(Arc::new(bytes.clone()), chunk, 0, None).ok()?;
     let (mut levels, mut most) = (0, 0);
     while let Some(page) = pages.peek_next_page().ok()? {

@@ -54,8 +54,10 @@ pub(super) fn functions(casts: &[ScalarUDF], options: &CastOptions) -> Vec<Scala
         "to_string",
         &[Kind::Moment, Kind::Text],
         |inputs| match inputs.ty(0) {
-            ty if ty.is_numeric() => Err(Error::not_supported_yet("formatting a number with a format string")
-                .hint("use to_string(n) to convert it, and round(n, d) to round it")),
+            ty if ty.is_numeric() => {
+                Err(Error::not_supported_yet("formatting a number with a format string")
+                    .hint("use to_string(n) to convert it, and round(n, d) to round it"))
+            }
             _ => Ok(SqlType::String),
         },
         write_texts,

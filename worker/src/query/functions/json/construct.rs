@@ -38,16 +38,16 @@ impl Value {
     }
 
     fn is_null(&self, row: usize) -> bool {
-        self.writer.is_none() || self.array.is_null(self.place(row))
+        self.writer.is_none() || self.array.is_null(self.value_index(row))
     }
 
-    fn place(&self, row: usize) -> usize {
+    fn value_index(&self, row: usize) -> usize {
         if self.constant { 0 } else { row }
     }
 
     fn write(&self, row: usize, out: &mut String) {
         match &self.writer {
-            Some(writer) => writer.write(self.place(row), out),
+            Some(writer) => writer.write(self.value_index(row), out),
             None => out.push_str("null"),
         }
     }
