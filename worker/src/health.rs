@@ -235,7 +235,7 @@ mod tests {
         let WorkerHealth { disk_free, trouble, .. } = folder.condition();
         assert_eq!(disk_free, None);
         let trouble = trouble.unwrap();
-        let named = format!("folder '{}' cannot be used", folder.path().display());
+        let named = format!("cannot use spill directory '{}'", folder.path().display());
         assert!(trouble.starts_with(&named) && trouble.contains("data_dir"), "{trouble}");
     }
 
@@ -265,7 +265,7 @@ mod tests {
         assert_eq!(trouble(MIN_DISK, Some(MIN_MEMORY)), None);
         assert_eq!(trouble(MIN_DISK, None), None);
         let disk = trouble(12 << 20, Some(0)).unwrap();
-        assert!(disk.starts_with("folder '/data/spill' has 12 MiB left, less than 256; "), "{disk}");
+        assert!(disk.starts_with("directory '/data/spill' has 12 MiB left, less than 256; "), "{disk}");
         let memory = trouble(MIN_DISK, Some(3 << 20)).unwrap();
         assert!(memory.starts_with("the machine has 3 MiB of memory left, less than 64; "), "{memory}");
     }
@@ -273,8 +273,8 @@ mod tests {
     #[test]
     fn a_full_disk_is_said_with_its_folder_and_the_way_out() {
         let error = unwritable(Path::new("/data/spill"), &IoError::from(IoKind::StorageFull));
-        let text = "no space left in folder '/data/spill' for rows that the memory does not hold; free space there, \
-                    or set data_dir of the worker to a larger disk";
+        let text = "no space left in spill directory '/data/spill'; free space there, \
+                    or set the worker's data_dir to a larger disk";
         assert_eq!(error.to_string(), text);
     }
 

@@ -158,7 +158,7 @@ mod tests {
     fn names_that_no_request_can_have_are_told() {
         let (names, notes) = taken(prefix(""), &["a//b.csv", "/a.csv", "a/../b.csv", "a/", "b.csv"]);
         assert_eq!(names, ["a//b.csv", "b.csv"]);
-        assert!(notes[0].starts_with("3 files left out, '/a.csv', 'a/../b.csv', 'a/': "), "{notes:?}");
+        assert!(notes[0].starts_with("3 files skipped, '/a.csv', 'a/../b.csv', 'a/': "), "{notes:?}");
     }
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(names, ["in/a.csv"]);
         assert_eq!(notes.len(), 1);
         assert!(
-            notes[0].starts_with("4 marker or hidden files left out, '_SUCCESS', '.a.crc', '_log/0', …: ")
+            notes[0].starts_with("4 marker or hidden files skipped, '_SUCCESS', '.a.crc', '_log/0', …: ")
         );
         let (names, notes) = taken(Rule { explicit: true, ..prefix("in/") }, &paths);
         assert_eq!((names.len(), notes.len()), (5, 0));
@@ -181,10 +181,8 @@ mod tests {
         assert_eq!(names, paths);
         assert_eq!(
             notes,
-            [
-                "a path is a prefix: beside 'o.csv' it takes 1 more file, 'o.csv.bak'; FILES = ('o.csv') in its folder \
-              takes the one"
-            ]
+            ["the path is a prefix: besides 'o.csv' it matches 1 more file, 'o.csv.bak'; to select only \
+              that file, use its directory with FILES = ('o.csv')"]
         );
         assert!(taken(prefix("in/o.csv"), &paths[..1]).1.is_empty());
         assert!(taken(prefix("in/o"), &paths).1.is_empty());

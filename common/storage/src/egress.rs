@@ -467,7 +467,7 @@ mod tests {
         let made = rcgen::generate_simple_self_signed(vec!["id.example.com".to_owned()]).unwrap();
         STRICT.client_trusting(made.cert.pem().as_bytes()).unwrap();
         let error = STRICT.client_trusting(b"no certificate").unwrap_err().to_string();
-        assert!(error.contains("no certificate in it"), "{error}");
+        assert!(error.contains("no certificate found"), "{error}");
     }
 
     /// Uploads `bytes` bytes to a server that reads each chunk slowly, and so responds later than the timeout for small

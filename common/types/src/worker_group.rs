@@ -80,7 +80,7 @@ mod tests {
         let too_long = "a".repeat(MAX_BYTES + 1);
         for name in ["", "-a", "a b", "a.b", "größe", "a'", "a\n", &too_long] {
             let error = WorkerGroup::parse(name).unwrap_err();
-            assert!(error.to_string().contains("is not the name of a worker group"), "{name}: {error}");
+            assert!(error.to_string().contains("is not a valid worker group name"), "{name}: {error}");
         }
     }
 

@@ -247,7 +247,11 @@ mod tests {
         for n in 0..=MAX_COLUMNS {
             objects.add(&format!("{{\"{n}\": 1}}"))?;
         }
-        assert!(objects.finish().is_err_and(|error| error.to_string().contains("more than 10000 fields")));
+        assert!(
+            objects
+                .finish()
+                .is_err_and(|error| error.to_string().contains("more than 10000 distinct field names"))
+        );
         Ok(())
     }
 

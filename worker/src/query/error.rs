@@ -384,14 +384,14 @@ mod tests {
         for (theirs, ours) in [
             (
                 "Cannot cast string 'ok' to value of Int64 type",
-                "invalid value 'ok' for BIGINT: it is no BIGINT",
+                "invalid value 'ok' for BIGINT: not a valid BIGINT",
             ),
             ("Can't cast value 300 to type Int8", "invalid value '300' for TINYINT: out of range"),
             (
                 "Int64Array overflow on abs(-9223372036854775808)",
                 "abs of '-9223372036854775808': out of range",
             ),
-            ("Failed to decode from hex: Odd number of digits", "invalid text of hex: odd number of digits"),
+            ("Failed to decode from hex: Odd number of digits", "invalid hex string: odd number of digits"),
             ("Overflow happened on: 1 + 2", "1 + 2 is out of range"),
             ("Anything else", "anything else"),
         ] {

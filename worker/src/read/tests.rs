@@ -195,7 +195,7 @@ async fn each_file_goes_by_its_own_header_small_or_large() {
     (spec.table, spec.of_table) = (Some(Arc::new(vec!["a".into()])), true);
     let seen = read_all(tasks, &store, Arc::new(spec), resources(64 << 20)).await;
     assert_eq!((seen[0].values.as_slice(), seen[0].totals().note), ([1, 2].as_slice(), String::new()));
-    let note = "columns that the table lacks were left out: ";
+    let note = "columns that are not in the table were skipped: ";
     assert_eq!((seen[1].values.as_slice(), seen[1].totals().note), ([3].as_slice(), format!("{note}b")));
     assert!(is_fault_of_file(&seen[2].error()));
     assert!(seen[2].error().to_string().contains("none of the file's columns (b)"));
@@ -480,7 +480,7 @@ async fn avro_blocks_come_in_order_also_within_a_small_budget() {
     }
     // The rows before the damage are delivered.
     assert_eq!(seen[1].values.len(), 117_000);
-    assert!(seen[1].error().to_string().contains("the Avro file is cut off within block 40"));
+    assert!(seen[1].error().to_string().contains("the Avro file is truncated in block 40"));
     assert!(seen[2].error().to_string().contains("not an Avro file"));
     assert!(seen[1..3].iter().all(|file| is_fault_of_file(&file.error())));
     assert_eq!(resources.memory.used(), 0);
@@ -613,7 +613,7 @@ async fn json_elements_come_in_order_whatever_the_size() {
     }
     assert_eq!((seen[2].values.len(), seen[2].totals().lines), (10, 42));
     assert_eq!(seen[3].values.len(), 100_000);
-    assert!(seen[3].error().to_string().contains("has no end: the file ends after element 100000"));
+    assert!(seen[3].error().to_string().contains("is not closed: the file ends after element 100000"));
     assert_eq!(seen[4].totals().rows, 0);
     assert_eq!(resources.memory.used(), 0);
 }

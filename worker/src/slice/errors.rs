@@ -295,7 +295,7 @@ mod tests {
         // Written rows cannot be withdrawn, so a file that fails midway is loaded up to that point.
         broken.rows = 10;
         assert_eq!(broken.report().outcome(), FileOutcome::Loaded);
-        assert!(broken.report().note.contains("could not be read to its end"));
+        assert!(broken.report().note.contains("could not be read to the end"));
         let mut rejected = file();
         policy(ErrorMode::Continue, 0).row(&mut rejected, &bad(1)).unwrap();
         rejected.whole = true;

@@ -364,6 +364,6 @@ mod tests {
         let rest: Vec<_> = (0..10_000).map(|row| (Some(0), Some(row * 100 + 1), 2)).collect();
         let error = changes.note(&batch(&rest), "d.t").unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ResourceExhausted);
-        assert!(error.to_string().contains("which rows of table 'd.t' change"), "{error}");
+        assert!(error.to_string().contains("the changed rows of table 'd.t'"), "{error}");
     }
 }

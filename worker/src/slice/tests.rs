@@ -316,7 +316,7 @@ async fn a_query_fills_the_table_by_position() {
 
     let failure = fixture.run(fixture.insert("SELECT 1", &[2, 1])).await.unwrap_err();
     assert!(
-        failure.error.to_string().contains("1 columns for 2 columns of table 'default.t'"),
+        failure.error.to_string().contains("1 columns, but 2 are expected for table 'default.t'"),
         "{}",
         failure.error
     );

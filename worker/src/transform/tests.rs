@@ -209,10 +209,10 @@ async fn what_an_expression_cannot_compute_is_an_error_of_its_row_and_column() {
     assert_eq!(
         messages,
         [
-            "column 1 (a BIGINT): 9223372036854775807 + 1 is out of the range of BIGINT",
+            "column 1 (a BIGINT): 9223372036854775807 + 1 is out of range for BIGINT",
             "column 2 (b VARCHAR): invalid regular expression 'x(': unclosed group",
             "column 3 (c BIGINT): the result of lpad would take more than 64 MiB",
-            "invalid value 'x' for BIGINT: invalid digit, in the WHERE",
+            "invalid value 'x' for BIGINT: invalid digit, in the WHERE clause",
         ]
     );
 }
@@ -263,7 +263,7 @@ async fn what_a_transform_may_not_hold_is_refused_by_name() {
         ("SELECT \"$1\" FROM \"__rel_0\" LIMIT 1", "LIMIT"),
         ("SELECT \"$1\" FROM \"__rel_0\" UNION ALL SELECT \"$1\" FROM \"__rel_0\"", "a set operation"),
         ("SELECT row_number() OVER () FROM \"__rel_0\"", "a window function"),
-        ("SELECT \"$1\", \"$2\" FROM \"__rel_0\"", "gives 2 columns where 1 are expected"),
+        ("SELECT \"$1\", \"$2\" FROM \"__rel_0\"", "returns 2 columns, but 1 are expected"),
         ("SELECT * FROM \"__rel_0\"", "SELECT * is not possible here"),
         ("SELECT __cast(__cast(\"$1\", 'DATE'), 'BOOLEAN') FROM \"__rel_0\"", "cannot cast DATE to BOOLEAN"),
         ("SELECT nope FROM \"__rel_0\"", "column 'nope' does not exist"),
@@ -294,7 +294,7 @@ async fn a_folder_stands_in_for_a_column_that_rows_lack() {
         (vec!["1|7".to_owned(), "2|2024".to_owned()], vec![])
     );
     for (path, why) in
-        [("year=old/f", "in the folder 'year=old'"), ("f", "neither in the file nor in a folder")]
+        [("year=old/f", "in the directory 'year=old'"), ("f", "neither in the file nor in a directory")]
     {
         let (good, errors) = apply_of(&transform, rows(), path);
         assert_eq!((good, errors.len()), (vec!["1|7".to_owned()], 1));

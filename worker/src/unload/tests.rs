@@ -214,12 +214,9 @@ fn only_what_cannot_be_written_is_refused() {
     let error = refusal(&never, Some("\\N"));
     assert_eq!(
         error.split(';').next().unwrap(),
-        "value '\\N' of column 'c0' could not be read back: it is the text of NULL_DISPLAY, and QUOTE_STYLE is NEVER"
+        "value '\\N' of column 'c0' could not be read back: it is the NULL_DISPLAY string, and QUOTE_STYLE is NEVER"
     );
-    assert!(
-        refusal(&never, Some(""))
-            .contains("a line with nothing in it is no record, and QUOTE_STYLE is NEVER")
-    );
+    assert!(refusal(&never, Some("")).contains("an empty line is not a record, and QUOTE_STYLE is NEVER"));
     let quoted_nulls = FileFormat { allow_quoted_nulls: true, ..csv() };
     assert!(refusal(&quoted_nulls, Some("\\N")).contains("ALLOW_QUOTED_NULLS is true"));
     let no_null = FileFormat { null_display: String::new(), ..csv() };

@@ -210,7 +210,9 @@ mod tests {
         let uuid = |text| to_storage(&texts(text), &DataType::FixedSizeBinary(16));
         let stored = uuid("8F14E45F-ceea-467f-9d1e-0123456789ab").unwrap();
         assert_eq!(stored.as_fixed_size_binary().value(0)[..4], [0x8f, 0x14, 0xe4, 0x5f]);
-        assert!(stored.is_null(1) && uuid("8f14").unwrap_err().to_string().contains("'8f14' is no UUID"));
+        assert!(
+            stored.is_null(1) && uuid("8f14").unwrap_err().to_string().contains("'8f14' is not a valid UUID")
+        );
         let time = |text| to_storage(&texts(text), &DataType::Time64(TimeUnit::Microsecond));
         let stored = time("10:11:12.000013").unwrap();
         assert_eq!(stored.as_primitive::<Time64MicrosecondType>().value(0), 36_672_000_013);

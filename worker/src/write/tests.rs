@@ -480,7 +480,7 @@ async fn a_null_in_a_not_null_column_is_refused() {
     let mut writer = table.writer(0);
     writer.write(batch).await.unwrap();
     let error = writer.finish().await.unwrap_err();
-    assert!(error.to_string().contains("column 'c0' is NOT NULL"), "{error}");
+    assert!(error.to_string().contains("NULL value in NOT NULL column 'c0'"), "{error}");
 }
 
 #[tokio::test]

@@ -112,11 +112,11 @@ fn a_pair_that_cannot_be_used_is_refused_with_its_fault() {
     let first = std::fs::read(&key).unwrap();
     folder.write("localhost", -2, 9);
     std::fs::write(&key, first).unwrap();
-    assert!(folder.refusal().contains("is not that of the certificate"), "{}", folder.refusal());
+    assert!(folder.refusal().contains("does not match the certificate"), "{}", folder.refusal());
     std::fs::copy(&certificate, &key).unwrap();
-    assert!(folder.refusal().contains("holds no private key"), "{}", folder.refusal());
+    assert!(folder.refusal().contains("contains no readable private key"), "{}", folder.refusal());
     std::fs::write(&certificate, "nothing").unwrap();
-    assert!(folder.refusal().contains("holds no certificate"), "{}", folder.refusal());
+    assert!(folder.refusal().contains("contains no certificate"), "{}", folder.refusal());
 }
 
 #[tokio::test]
@@ -144,7 +144,7 @@ async fn whoever_cannot_be_believed_is_named_with_the_reason() {
     folder.write("localhost", -2, 9);
     let port = port(&ServerTls::new(Certificates::load(folder.files()).unwrap(), false)).await;
     let error = answer(port, "localhost", &foreign.authorities()).await.unwrap_err().to_string();
-    assert!(error.contains("no CA that is trusted here") && error.contains("--tls-ca"), "{error}");
+    assert!(error.contains("not signed by a trusted CA") && error.contains("--tls-ca"), "{error}");
     let missing = Authorities::File(Path::new("/none/ca.crt").to_owned());
     let error = answer(port, "localhost", &missing).await.unwrap_err().to_string();
     assert!(error.contains("/none/ca.crt"), "{error}");
@@ -156,7 +156,7 @@ async fn whoever_cannot_be_believed_is_named_with_the_reason() {
         stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
     });
     let error = answer(address, "localhost", &folder.authorities()).await.unwrap_err().to_string();
-    assert!(error.contains("it answers without TLS"), "{error}");
+    assert!(error.contains("it does not use TLS"), "{error}");
 }
 
 #[tokio::test]

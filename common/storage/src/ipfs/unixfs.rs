@@ -126,7 +126,7 @@ mod tests {
         for (wrong, reason) in [
             (block(&odd, &[]), "fanout"),
             (block(&UnixFs { kind: 9, ..UnixFs::default() }, &[]), "kind 9"),
-            (b"<html>".to_vec(), "no node"),
+            (b"<html>".to_vec(), "not a file or directory node"),
         ] {
             let error = Node::parse(&wrong).unwrap_err();
             assert!(error.contains(reason), "{error}");

@@ -146,7 +146,7 @@ async fn a_file_that_changes_after_a_reset_is_a_conflict_and_never_a_mix() {
         let error = file.read_range(10..150_000).await.unwrap_err();
         // If the library was already reading, it reports the reset, and the next attempt reports the change.
         assert_eq!(error.kind(), ErrorKind::Conflict, "{kind}: {error}");
-        assert!(error.to_string().contains("a.bin' changed while it was read"), "{error}");
+        assert!(error.to_string().contains("a.bin' changed while it was being read"), "{error}");
     }
 }
 
@@ -173,5 +173,5 @@ async fn a_gateway_that_serves_other_blocks_is_found_out() {
     spec.params.insert("endpoint_url".into(), format!("http://{address}"));
     let error = names(&Store::build(&spec).unwrap(), "", ListOptions::default()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::BadData, "{error}");
-    assert!(error.to_string().contains("is not what its CID says"), "{error}");
+    assert!(error.to_string().contains("does not match its CID"), "{error}");
 }

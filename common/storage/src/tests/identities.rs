@@ -91,7 +91,7 @@ async fn a_url_lives_as_long_as_it_says_or_is_not_given() {
     let store = Store::build(&role_spec(address, "tenant/7")).unwrap();
     store.presign(false, "a.csv", Duration::from_secs(900)).await.unwrap();
     let error = store.presign(false, "a.csv", Duration::from_secs(3600)).await.unwrap_err();
-    assert!(error.to_string().contains("3600 are asked for"), "{error}");
+    assert!(error.to_string().contains("3600 were requested"), "{error}");
     assert_eq!(asked.lock().unwrap().iter().filter(|line| line.contains("AssumeRole")).count(), 2);
 }
 
@@ -108,7 +108,7 @@ async fn a_role_that_is_refused_is_told_without_secrets() {
 
     let mut alone = role_spec(address, "x");
     alone.params.remove("role_arn");
-    assert!(Store::build(&alone).unwrap_err().to_string().contains("EXTERNAL_ID needs ROLE_ARN"));
+    assert!(Store::build(&alone).unwrap_err().to_string().contains("EXTERNAL_ID requires ROLE_ARN"));
 }
 
 #[tokio::test]
@@ -245,19 +245,19 @@ fn keys_that_cannot_be_right_are_told_and_not_repeated() {
     let half = credential(r#"{"type": "service_account", "private_key": "hush"}"#);
     let bad = credential(r#"{"private_key": "hush", "private_key_id": "1", "client_email": "a@b"}"#);
     for (spec, expected) in [
-        (spec("azblob://c/", &[]), "needs the name of its account"),
+        (spec("azblob://c/", &[]), "requires an account name"),
         (
             spec("azblob://c/", &[("account_name", "me"), ("account_key", "hush!")]),
             "ACCOUNT_KEY of the connection to container 'c'",
         ),
-        (spec("azblob://c/", &[("account_name", "me.evil.test/")]), "ACCOUNT_NAME must be"),
+        (spec("azblob://c/", &[("account_name", "me.evil.test/")]), "ACCOUNT_NAME must contain only"),
         (spec("gcs://b/", &[("credential", "hush!")]), "CREDENTIAL is not base64"),
-        (spec("gcs://b/", &[("credential", "aHVzaA==")]), "CREDENTIAL holds no JSON"),
+        (spec("gcs://b/", &[("credential", "aHVzaA==")]), "CREDENTIAL does not contain valid JSON"),
         (spec("gcs://b/", &[("credential", &user)]), "type 'authorized_user', which are not supported"),
-        (spec("gcs://b/", &[("credential", &half)]), "lacks the field private_key_id"),
+        (spec("gcs://b/", &[("credential", &half)]), "is missing the field private_key_id"),
         (spec("gcs://b/", &[("credential", &bad)]), "private key in CREDENTIAL"),
         (spec("oss://b/", &[]), "needs the endpoint of its region"),
-        (spec("hf://o/r/", &[("token", "hush\n")]), "option TOKEN holds characters"),
+        (spec("hf://o/r/", &[("token", "hush\n")]), "option TOKEN contains invalid characters"),
         (spec("ipfs://docs/", &[]), "is not the CID"),
     ] {
         let error = Store::build(&spec).unwrap_err();

@@ -138,7 +138,7 @@ impl Odd {
 async fn a_listing_that_is_cut_off_is_an_error_and_not_the_end() {
     let odd = Odd::start(Quirk::CutOff, &["a.csv"]).await;
     let error = names(&odd.store(), "", ListOptions::default()).await.unwrap_err();
-    assert!(error.to_string().contains("cuts its listing off") && !error.is_retryable(), "{error}");
+    assert!(error.to_string().contains("returned a truncated listing") && !error.is_retryable(), "{error}");
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn names_with_empty_segments_are_listed_read_and_deleted_as_they_are() {
         found.push(text(&store.open(&file.path, &file.version).await.unwrap()).await.unwrap());
     }
     assert_eq!(found, ["in//b.csv\n", "in/a.csv\n"]);
-    assert!(files.notes(str::to_owned)[0].starts_with("2 files left out, '/d.csv', 'in/../c.csv': "));
+    assert!(files.notes(str::to_owned)[0].starts_with("2 files skipped, '/d.csv', 'in/../c.csv': "));
     store.delete("in//b.csv").await.unwrap();
     assert_eq!(odd.objects.lock().unwrap().len(), 4);
 }

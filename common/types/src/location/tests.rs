@@ -40,20 +40,20 @@ fn uris_parse_into_scheme_authority_and_path() {
 #[test]
 fn wrong_uris_are_refused_with_a_reason() {
     for (uri, reason) in [
-        ("bucket/path", "no scheme"),
-        ("ftp://h/x", "unknown scheme 'ftp'"),
+        ("bucket/path", "missing scheme"),
+        ("ftp://h/x", "unknown location scheme 'ftp'"),
         ("file:///data/", "fs:///dir/"),
-        ("hdfs://c/x/", "not supported yet: locations of the scheme 'hdfs'"),
-        ("hf://org", "needs a repository"),
-        ("hf://org//x", "needs a repository"),
+        ("hdfs://c/x/", "not supported yet: locations with the scheme 'hdfs'"),
+        ("hf://org", "expected a repository"),
+        ("hf://org//x", "expected a repository"),
         ("hf://datasets/org/name/", "REPO_TYPE"),
-        ("ipfs://", "CID of a folder"),
-        ("azblob:///x", "bucket's name"),
-        ("s3:///x", "bucket's name"),
-        ("s3://bu cket/x", "bucket's name"),
+        ("ipfs://", "CID of a directory"),
+        ("azblob:///x", "bucket name"),
+        ("s3:///x", "bucket name"),
+        ("s3://bu cket/x", "bucket name"),
         ("fs://host/x", "three slashes"),
         ("fs://data", "three slashes"),
-        ("https:///x", "needs a host"),
+        ("https:///x", "expected a host"),
         ("fs:///a//b", "empty segments"),
         ("s3://b//x", "begins with '/'"),
         ("s3://b/../x", "'..'"),
@@ -127,7 +127,7 @@ fn a_stage_names_a_folder() {
     assert!(parse("s3://b/in/").require_folder().is_ok());
     assert!(parse("s3://b").require_folder().is_ok());
     let error = parse("s3://b/in").require_folder().unwrap_err().to_string();
-    assert!(error.contains("write 's3://b/in/'"), "{error}");
+    assert!(error.contains("use 's3://b/in/'"), "{error}");
 }
 
 #[test]

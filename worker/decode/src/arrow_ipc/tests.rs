@@ -382,19 +382,19 @@ fn what_is_no_arrow_data_is_told() {
         |bytes: &[u8]| decode_stream(&Bytes::copy_from_slice(bytes), &stream, 16).unwrap_err().to_string();
     assert!(file_error(&a_stream).contains("TYPE = ARROW_STREAM"));
     assert!(file_error(b"a,b\n1,2\n").contains("not an Arrow file: it does not end with ARROW1"));
-    assert!(file_error(&a_file[..a_file.len() - 1]).contains("cut off"));
+    assert!(file_error(&a_file[..a_file.len() - 1]).contains("truncated"));
     assert!(file_error(b"FEA1....FEA1").contains("version 1"));
     assert!(stream_error(&a_file).contains("TYPE = ARROW"));
     assert!(stream_error(b"a,b\n1,2\n3,4\n5,6\n").contains("not an Arrow stream"));
     assert!(stream_error(b"").contains("it has no schema"));
     let cut_off = stream_error(&a_stream[..a_stream.len() - 40]);
     assert!(
-        cut_off.contains("message 3 of the Arrow stream") || cut_off.contains("within message 3"),
+        cut_off.contains("message 3 of the Arrow stream") || cut_off.contains("truncated in message 3"),
         "{cut_off}"
     );
     let mut longer = a_stream.to_vec();
     longer.extend_from_slice(&a_stream);
-    assert!(stream_error(&longer).contains("bytes follow the end"));
+    assert!(stream_error(&longer).contains("unexpected bytes after the end"));
 }
 
 #[test]
@@ -409,10 +409,10 @@ fn lying_sizes_are_told_before_memory_is_taken() {
         // Find the declared size of the first data buffer.
         let at = bytes.windows(8).position(|window| window == 32_000i64.to_le_bytes()).unwrap();
         for (claim, told) in [
-            (i64::MAX, "in memory"),
-            (1 << 40, "in memory"),
-            (32_001, "that it claims"),
-            (8, "it claims"),
+            (i64::MAX, "bytes of memory"),
+            (1 << 40, "bytes of memory"),
+            (32_001, "its declared size"),
+            (8, "declared size"),
             (-7, "a compressed buffer"),
         ] {
             let mut lying = bytes.clone();
@@ -432,7 +432,7 @@ fn lying_sizes_are_told_before_memory_is_taken() {
     let error = cutter.push(&frame, &mut found).unwrap_err().to_string();
     assert_eq!(
         error,
-        "message 3 of the Arrow stream is damaged (it claims 209715208 bytes, and 100 are left)"
+        "message 3 of the Arrow stream is damaged (it claims 209715208 bytes, but only 100 remain)"
     );
     assert_eq!(found.len(), 1);
 }
@@ -447,7 +447,7 @@ fn rows_that_a_batch_only_claims_are_not_counted() {
         let truth = stream_of(std::slice::from_ref(&rows), codec).to_vec();
         for columns in [&[][..], &["n"]] {
             let spec = spec(FormatKind::ArrowStream, columns);
-            for (claim, told) in [(1i64 << 62, "rows"), (1 << 39, "entries"), (-1, "below 0")] {
+            for (claim, told) in [(1i64 << 62, "rows"), (1 << 39, "entries"), (-1, "negative")] {
                 let mut lying = truth.clone();
                 for at in 0..lying.len() - 8 {
                     if lying[at..at + 8] == 12_345i64.to_le_bytes() {

@@ -463,13 +463,13 @@ fn records_without_bytes_are_rows_of_nulls() {
 fn schemas_that_cannot_be_read_are_told() {
     let wanted = spec(vec![column("a", None)]);
     let told = |schema: Value| decode(&file(&schema, "null", &[]), &wanted).unwrap_err().to_string();
-    assert!(told(json!("string")).contains("are no records"));
+    assert!(told(json!("string")).contains("are not records"));
     let list = json!([{"name": "v", "type": "long"}, {"name": "next", "type": ["null", "x.y.r"]}]);
-    assert!(told(record(list)).contains("records that contain themselves (type 'x.y.r')"));
+    assert!(told(record(list)).contains("recursive Avro records (type 'x.y.r')"));
     let nulls = record(json!([{"name": "a", "type": {"type": "array", "items": "null"}}]));
-    assert!(told(nulls).contains("not supported: Avro arrays whose items hold nothing"));
-    assert!(told(record(json!([{"name": "a", "type": "strin"}]))).contains("there is no type 'strin'"));
-    assert!(told(json!({"type": "record", "name": "r"})).contains("lacks its fields"));
+    assert!(told(nulls).contains("not supported: Avro arrays of zero-size items"));
+    assert!(told(record(json!([{"name": "a", "type": "strin"}]))).contains("unknown type 'strin'"));
+    assert!(told(json!({"type": "record", "name": "r"})).contains("has no list of fields"));
     let deep = (0..200).fold(json!("int"), |inner, _| json!({"type": "array", "items": inner}));
     let deep = file(&record(json!([{"name": "a", "type": deep}])), "null", &[]);
     assert!(decode(&deep, &wanted).is_err());
@@ -488,7 +488,7 @@ fn files_that_are_none_are_told() {
     for length in 4..header {
         assert!(read_header(&whole[..length], false).unwrap().is_none(), "{length}");
         let error = decode(&whole[..length], &wanted).unwrap_err().to_string();
-        assert!(error.contains("its header is cut off"), "{error}");
+        assert!(error.contains("its header is truncated"), "{error}");
     }
     // A file with only a header has no rows.
     assert!(decode(&whole[..header], &wanted).unwrap().is_empty());
@@ -498,7 +498,7 @@ fn files_that_are_none_are_told() {
             assert!(whole[..length].ends_with(&SYNC));
             continue;
         };
-        assert!(error.to_string().contains("the Avro file is cut off within block"), "{error}");
+        assert!(error.to_string().contains("the Avro file is truncated in block"), "{error}");
     }
 }
 
@@ -545,7 +545,7 @@ fn damaged_blocks_are_told_and_rows_before_them_are_given() {
     let error = decode(&two(3), &wanted).unwrap_err().to_string();
     assert!(error.contains("block 1 of the Avro file is damaged"), "{error}");
     let error = decode(&two(1), &wanted).unwrap_err().to_string();
-    assert!(error.contains("bytes are left after its records"), "{error}");
+    assert!(error.contains("unexpected bytes after its records"), "{error}");
     // Codecs that have a checksum.
     for codec in ["snappy", "bzip2", "xz"] {
         let mut packed = people(codec);

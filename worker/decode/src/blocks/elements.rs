@@ -469,37 +469,36 @@ mod tests {
     fn a_broken_structure_is_told_with_its_place() {
         assert_eq!(
             bad("[{}\n,{} {}]"),
-            (
-                2,
-                "the JSON is broken at line 2, byte 5, after element 2: '{' where ',' or ']' is expected"
-                    .into()
-            )
+            (2, "invalid JSON at line 2, byte 5, after element 2: expected ',' or ']', found '{'".into())
         );
         assert_eq!(
             bad("[{},]").1,
-            "the JSON is broken at line 1, byte 5, after element 1: ']' where an element is expected"
+            "invalid JSON at line 1, byte 5, after element 1: expected an element, found ']'"
         );
         assert_eq!(
             bad("[,{}]").1,
-            "the JSON is broken at line 1, byte 2, after element 0: ',' where an element is expected"
+            "invalid JSON at line 1, byte 2, after element 0: expected an element, found ','"
         );
         assert_eq!(
             bad("{}\n}").1,
-            "the JSON is broken at line 2, byte 1, after element 1: '}' where an element is expected"
+            "invalid JSON at line 2, byte 1, after element 1: expected an element, found '}'"
         );
         assert_eq!(
             bad("[{}}").1,
-            "the JSON is broken at line 1, byte 4, after element 1: '}' where ',' or ']' is expected"
+            "invalid JSON at line 1, byte 4, after element 1: expected ',' or ']', found '}'"
         );
         assert_eq!(
             bad("\n[{},{}"),
-            (2, "the array that begins in line 2 has no end: the file ends after element 2".into())
+            (2, "the array that starts on line 2 is not closed: the file ends after element 2".into())
         );
         assert_eq!(
             bad("[{}, \n{\"a\":[1}]"),
-            (2, "the array that begins in line 1 has no end: the file ends after element 2".into())
+            (2, "the array that starts on line 1 is not closed: the file ends after element 2".into())
         );
-        assert_eq!(bad("{} \"abc\\\""), (1, "the file ends within element 2, which begins in line 1".into()));
+        assert_eq!(
+            bad("{} \"abc\\\""),
+            (1, "unexpected end of file in element 2, which starts on line 1".into())
+        );
     }
 
     #[test]
@@ -514,7 +513,7 @@ mod tests {
         let error = cutter.push(&vec![b'x'; 1 << 20], &mut each).unwrap_err();
         assert_eq!(
             error.message(),
-            "element 2, which begins in line 2, is larger than 131072 bytes (limit max_record_bytes)"
+            "element 2, which starts on line 2, is larger than 131072 bytes (limit max_record_bytes)"
         );
     }
 
@@ -527,7 +526,7 @@ mod tests {
         assert!(error.unwrap().contains("line 2000001"));
         assert_eq!(
             bad("[]\n[\n]\n[{}").1,
-            "the array that begins in line 4 has no end: the file ends after element 1"
+            "the array that starts on line 4 is not closed: the file ends after element 1"
         );
     }
 

@@ -151,50 +151,50 @@ fn lossless_is_one_rule_for_text_and_numbers() {
     check(
         Arc::new(Float64Array::from(vec![Some(2.5), Some(2.0), None, Some(-0.0), Some(1e10)])),
         "INT",
-        &["!INT would make it 3", "2", "NULL", "0", "!out of range"],
+        &["!INT would change it to 3", "2", "NULL", "0", "!out of range"],
     );
     check(
         decimals(vec![10495, 10490], 10, 3),
         "DECIMAL(10,2)",
-        &["!DECIMAL(10, 2) would make it 10.50", "10.49"],
+        &["!DECIMAL(10, 2) would change it to 10.50", "10.49"],
     );
-    check(decimals(vec![25, 20], 10, 1), "BIGINT", &["!BIGINT would make it 3", "2"]);
+    check(decimals(vec![25, 20], 10, 1), "BIGINT", &["!BIGINT would change it to 3", "2"]);
     check(
         decimals(vec![1, 12345678901234567890123], 38, 20),
         "DOUBLE",
-        &["1e-20", "!DOUBLE would make it 123.45678901234568"],
+        &["1e-20", "!DOUBLE would change it to 123.45678901234568"],
     );
     check(
         Arc::new(Float64Array::from(vec![0.1, 16777217.0, 1e-300])),
         "FLOAT",
-        &["0.1", "!FLOAT would make it 16777216.0", "!FLOAT would make it 0.0"],
+        &["0.1", "!FLOAT would change it to 16777216.0", "!FLOAT would change it to 0.0"],
     );
     check(
         Arc::new(Int64Array::from(vec![9007199254740993, i64::MAX, 1 << 60])),
         "DOUBLE",
         &[
-            "!DOUBLE would make it 9007199254740992.0",
-            "!DOUBLE would make it 9.223372036854776e18",
+            "!DOUBLE would change it to 9007199254740992.0",
+            "!DOUBLE would change it to 9.223372036854776e18",
             "1.152921504606847e18",
         ],
     );
     check(
         Arc::new(Int32Array::from(vec![0, 1, 2])),
         "BOOLEAN",
-        &["false", "true", "!BOOLEAN would make it true"],
+        &["false", "true", "!BOOLEAN would change it to true"],
     );
     check(
         Arc::new(TimestampMicrosecondArray::from(vec![1, 86_400_000_000]).with_timezone("UTC")),
         "DATE",
-        &["!DATE would make it 1970-01-01", "1970-01-02"],
+        &["!DATE would change it to 1970-01-01", "1970-01-02"],
     );
     check(
         Arc::new(StringArray::from(vec!["2.5", "007", "7"])),
         "INT",
-        &["!INT would make it 3", "!INT would make it 7", "7"],
+        &["!INT would change it to 3", "!INT would change it to 7", "7"],
     );
     let lists = lists(vec![Some(vec![Some("1")]), Some(vec![Some("1"), Some("2.5")])]);
-    check(Arc::new(lists), "ARRAY(INT)", &["[1]", "!element 2: INT would make it 3"]);
+    check(Arc::new(lists), "ARRAY(INT)", &["[1]", "!element 2: INT would change it to 3"]);
 }
 
 #[test]
@@ -432,20 +432,20 @@ fn variant_to_scalars() {
 fn variant_and_text_to_nested() {
     assert_eq!(
         variant_rows(&["[1,\"2\",null]", "null", "[]", "5", "[1,\"x\"]", "\"[7]\""], "ARRAY(INT)"),
-        ["[1, 2, ]", "NULL", "[]", "!an array is expected", "!element 2: invalid digit", "[7]"]
+        ["[1, 2, ]", "NULL", "[]", "!expected an array", "!element 2: invalid digit", "[7]"]
     );
     assert_eq!(
         rows(StringArray::from(vec!["[1,2]", "[1", "[1]", "[1,null]"]), "VECTOR(2)"),
         [
             "[1.0, 2.0]",
-            "!invalid JSON: an array is not closed at byte 3",
-            "!the number of elements is not the dimension of the vector",
+            "!invalid JSON: unclosed array at byte 3",
+            "!the number of elements does not match the dimension of the vector",
             "!element 2 is NULL"
         ]
     );
     assert_eq!(
         variant_rows(&[r#"{"b":1,"a":null}"#, "[]", r#"{"a":"x"}"#], "MAP(VARCHAR, INT)"),
-        ["{b: 1, a: }", "!an object is expected", "!value 1: invalid digit"]
+        ["{b: 1, a: }", "!expected an object", "!value 1: invalid digit"]
     );
     assert_eq!(
         variant_rows(&[r#"{"1":2,"x":3}"#, r#"{"4":5}"#], "MAP(INT, INT)"),
@@ -459,7 +459,7 @@ fn variant_and_text_to_nested() {
         [
             "{a: 1, b: x}",
             "{a: 2, b: y}",
-            "!the array has not as many elements as the tuple has fields",
+            "!the number of array elements does not match the number of tuple fields",
             "!field a: invalid digit",
             "{a: , b: }"
         ]
@@ -504,10 +504,10 @@ fn arrays_cast_by_element() {
     assert_eq!(
         rows(list.clone(), "VECTOR(1)"),
         [
-            "!the number of elements is not the dimension of the vector",
+            "!the number of elements does not match the dimension of the vector",
             "NULL",
             "!element 2: invalid number",
-            "!the number of elements is not the dimension of the vector",
+            "!the number of elements does not match the dimension of the vector",
             "!element 1: invalid number",
             "[3.0]"
         ]
@@ -539,7 +539,7 @@ fn vectors_and_arrays() {
     assert_eq!(rows(vectors.clone(), "VECTOR(2)"), ["[1.0, 2.0]", "NULL"]);
     assert_eq!(
         rows(vectors.clone(), "VECTOR(3)"),
-        ["!the number of elements is not the dimension of the vector", "NULL"]
+        ["!the number of elements does not match the dimension of the vector", "NULL"]
     );
     assert_eq!(rows(vectors.clone(), "ARRAY(INT)"), ["[1, 2]", "NULL"]);
     assert_eq!(rows(vectors.clone(), "VARCHAR"), ["[1.0,2.0]", "NULL"]);

@@ -264,7 +264,7 @@ fn lists_of_every_length_are_read() {
 fn nanoseconds_below_zero_are_refused_rather_than_taken_for_another_instant() {
     let file = testdata!("before_1970.orc");
     let error = decode(&file, &spec(vec![column("at", None)])).unwrap_err().to_string();
-    assert!(error.contains("column 'at' has timestamps with nanoseconds below 0"), "{error}");
+    assert!(error.contains("column 'at' has timestamps with negative nanoseconds"), "{error}");
     assert_eq!(decode(&file, &spec(vec![column("id", None)])).unwrap()[0].batch.num_rows(), 2);
 }
 
@@ -371,8 +371,5 @@ fn long_texts_come_in_short_batches_and_larger_ones_than_are_read_are_refused() 
     assert_eq!(next, 5150);
     spec.max_block_bytes = MIB - 1;
     let error = decode(&file, &spec).unwrap_err().to_string();
-    assert!(
-        error.contains("column 'text' has a value of 1048576 bytes, at most 1048575 are read"),
-        "{error}"
-    );
+    assert!(error.contains("column 'text' has a value of 1048576 bytes; the maximum is 1048575"), "{error}");
 }

@@ -102,10 +102,10 @@ mod tests {
     #[test]
     fn types_are_a_tree() {
         assert_eq!(check(&footer(&[&[1, 3], &[2], &[], &[]])), Ok(()));
-        assert_eq!(check(&footer(&[&[0]])), Err("a type contains itself, or one before it"));
-        assert_eq!(check(&footer(&[&[1], &[2], &[1]])), Err("a type contains itself, or one before it"));
-        assert_eq!(check(&footer(&[&[1, 2], &[3], &[3], &[]])), Err("a type is contained twice"));
-        assert_eq!(check(&footer(&[&[100]])), Err("a type contains one that is not there"));
+        assert_eq!(check(&footer(&[&[0]])), Err("a type refers to itself or to an earlier type"));
+        assert_eq!(check(&footer(&[&[1], &[2], &[1]])), Err("a type refers to itself or to an earlier type"));
+        assert_eq!(check(&footer(&[&[1, 2], &[3], &[3], &[]])), Err("a type is referenced twice"));
+        assert_eq!(check(&footer(&[&[100]])), Err("a type refers to a type that does not exist"));
         // A protobuf group, which other parsers skip, followed by a self-referencing type.
         let grouped = [&[0x3b, 0x3c][..], &footer(&[&[0]])].concat();
         assert_eq!(check(&grouped), Err(UNREADABLE));
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn types_nest_so_deep_and_no_deeper() {
         let chain = |depth: u8| -> Vec<[u8; 1]> { (1..=depth).map(|n| [n]).collect() };
-        for (depth, result) in [(98, Ok(())), (120, Err("its types nest too deep"))] {
+        for (depth, result) in [(98, Ok(())), (120, Err("its types are nested too deeply"))] {
             let chain = chain(depth);
             let mut types: Vec<&[u8]> = chain.iter().map(|children| &children[..]).collect();
             types.push(&[]);

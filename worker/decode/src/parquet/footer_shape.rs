@@ -533,8 +533,8 @@ mod tests {
     #[test]
     fn schemas_nest_so_deep_and_no_deeper() {
         assert_eq!(check(&nested(MAX_DEPTH)), Ok(()));
-        assert_eq!(check(&nested(MAX_DEPTH + 1)), Err("its schema nests too deep"));
+        assert_eq!(check(&nested(MAX_DEPTH + 1)), Err("its schema is nested too deeply"));
         // Structs nested deeper than in any real metadata.
-        assert_eq!(check(&[0xac; 100]), Err("it nests too deep"));
+        assert_eq!(check(&[0xac; 100]), Err("it is nested too deeply"));
     }
 }

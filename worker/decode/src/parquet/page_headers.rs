@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn a_page_claims_no_more_than_its_codec_can_give() {
-        let lie = Err("a page of 4 bytes claims to become 2000000000".to_owned());
+        let lie = Err("a page of 4 bytes claims an uncompressed size of 2000000000".to_owned());
         let pages = [page(100), page(2_000_000_000)].concat();
         for codec in [Compression::SNAPPY, Compression::LZ4_RAW] {
             assert_eq!(check(&pages, limits(codec, usize::MAX)), lie);
@@ -233,7 +233,7 @@ mod tests {
         }
         assert_eq!(check(&pages, limits(Compression::UNCOMPRESSED, usize::MAX)), Ok(()));
         let error = check(&page(1000), limits(Compression::UNCOMPRESSED, 999)).unwrap_err();
-        assert!(error.contains("limit max_block_bytes"), "{error}");
+        assert!(error.contains("the limit is 999 (max_block_bytes)"), "{error}");
     }
 
     #[test]

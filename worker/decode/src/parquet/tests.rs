@@ -378,7 +378,7 @@ fn nested_and_encoded_columns_have_natural_types() {
     assert!(rows.is_empty());
     assert_eq!(
         errors[0],
-        "1: invalid value '[0.0,0.5]' for column 1 (vector VECTOR(3)): the number of elements is not the dimension of the vector"
+        "1: invalid value '[0.0,0.5]' for column 1 (vector VECTOR(3)): the number of elements does not match the dimension of the vector"
     );
 }
 
@@ -442,7 +442,7 @@ fn a_page_larger_than_the_limit_is_refused() {
     let mut wanted = spec(vec![column("name", None)]);
     wanted.max_block_bytes = 1000;
     let error = decode(&file, &wanted).unwrap_err().to_string();
-    assert!(error.contains("limit max_block_bytes"), "{error}");
+    assert!(error.contains("the limit is 1000 (max_block_bytes)"), "{error}");
     wanted.max_block_bytes = 4000;
     assert_eq!(decode(&file, &wanted).unwrap().len(), 1);
 }
@@ -463,7 +463,7 @@ fn a_damaged_page_names_its_row_group() {
     assert!(error.message().contains("row group 2 of the Parquet file is damaged"), "{error}");
     let short = fetch(&file, task).into_iter().map(|bytes| bytes.slice(1..)).collect();
     let error = parquet.decode_row_group(task, short).err().unwrap();
-    assert!(error.message().contains("cut off"), "{error}");
+    assert!(error.message().contains("truncated"), "{error}");
 }
 
 proptest! {
@@ -513,6 +513,6 @@ fn lengths_that_a_page_only_claims_take_no_memory() {
         let at = file.windows(5).rposition(|bytes| bytes == header).unwrap();
         file[at + 3..at + 5].copy_from_slice(&[0xFF, 0x7F]);
         let error = decode(&file.into(), &wanted).unwrap_err();
-        assert!(error.message().contains("claims the lengths of 16383"), "{error}");
+        assert!(error.message().contains("claims to have 16383 lengths"), "{error}");
     }
 }

@@ -152,7 +152,7 @@ mod tests {
     fn lengths_are_no_more_than_the_values_of_their_page() {
         let (delta, both) = (Encoding::DELTA_LENGTH_BYTE_ARRAY, Encoding::DELTA_BYTE_ARRAY);
         let lie =
-            |count: u32| Err(format!("a page of 12 bytes and 300 values claims the lengths of {count}"));
+            |count: u32| Err(format!("a page of 12 bytes and 300 values claims to have {count} lengths"));
         let claims = |count: u32| [&ones(count)[..], &[0; 12]].concat()[..12].to_vec();
         assert_eq!(check(&page(&ones(300), 300, delta), &column(0)), Ok(()));
         assert_eq!(check(&page(&claims(800_000_000), 300, delta), &column(0)), lie(800_000_000));
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(check(&page(&two, 300, both), &column(0)), Ok(()));
         let two = [ones(300), ones(800_000_000)[..12].to_vec()].concat();
         let told = check(&page(&two, 300, both), &column(0)).unwrap_err();
-        assert!(told.ends_with("300 values claims the lengths of 800000000"), "{told}");
+        assert!(told.ends_with("300 values claims to have 800000000 lengths"), "{told}");
         // The levels come first. Here they are a run of three bytes.
         let levels = [&[3, 0, 0, 0, 0xD8, 4, 1][..], &claims(301)].concat();
         assert!(check(&page(&levels, 300, delta), &column(1)).is_err());

@@ -398,10 +398,10 @@ mod tests {
     #[test]
     fn a_hint_names_the_option_that_reads_a_value() {
         let of = |text: &str, ty: SqlType, reason| hint(text.as_bytes(), &ty, reason).unwrap_or_default();
-        assert_eq!(of("12,50", SqlType::Int32, INVALID_DIGIT), "DECIMAL_SEPARATOR = ',' reads it");
+        assert_eq!(of("12,50", SqlType::Int32, INVALID_DIGIT), "use DECIMAL_SEPARATOR = ',' to read it");
         assert!(of("1,234.56", SqlType::Decimal(9, 2), INVALID_DIGIT).contains("replace($1, ',', '')"));
-        assert_eq!(of("31/12/2024", SqlType::Date, INVALID_DATE), "DATE_ORDER = DMY reads it");
-        assert_eq!(of("12/31/2024", SqlType::Date, INVALID_DATE), "DATE_ORDER = MDY reads it");
+        assert_eq!(of("31/12/2024", SqlType::Date, INVALID_DATE), "use DATE_ORDER = DMY to read it");
+        assert_eq!(of("12/31/2024", SqlType::Date, INVALID_DATE), "use DATE_ORDER = MDY to read it");
         assert!(
             of("05/06/2024 10:00", SqlType::Timestamp, INVALID_TIMESTAMP).contains("DMY or DATE_ORDER = MDY")
         );

@@ -81,12 +81,17 @@ fn what_may_be_read_in_two_ways_is_noted() {
     let notes = |text: &str| looked("a.csv", text).notes.join("\n");
     assert!(notes("day,n\n01/02/2024,1\n").contains("DATE_ORDER = DMY or MDY"));
     assert!(notes("id;n\n1;1,234\n").contains("DECIMAL_SEPARATOR"));
-    assert!(notes("id,n\n1,2.5\n2,n/a\n").contains("field 2 is text because of 'n/a'"));
+    assert!(notes("id,n\n1,2.5\n2,n/a\n").contains("field 2 is read as text because of the value 'n/a'"));
     let numbers = "id,n\n1,2\n2,3\n3,4\n4,5\n";
-    assert!(notes(&format!("{numbers}5,about 6\n")).contains("field 2 is text because of 'about 6'"));
-    assert!(notes(&format!("{numbers}Total,\n")).contains("field 1 is text because of 'Total'"));
+    assert!(
+        notes(&format!("{numbers}5,about 6\n"))
+            .contains("field 2 is read as text because of the value 'about 6'")
+    );
+    assert!(
+        notes(&format!("{numbers}Total,\n")).contains("field 1 is read as text because of the value 'Total'")
+    );
     assert!(notes("id, name\n1, Ada\n2, Bob\n").contains("TRIM_SPACE = TRUE"));
-    assert!(notes(&format!("{numbers},\n")).contains("line 6 holds separators alone"));
+    assert!(notes(&format!("{numbers},\n")).contains("line 6 contains only delimiters"));
     assert!(looked("a.csv", numbers).notes.is_empty());
 }
 
@@ -94,8 +99,8 @@ fn what_may_be_read_in_two_ways_is_noted() {
 fn errors_name_the_option_that_differs() {
     let csv = FileFormat::defaults(FormatKind::Csv);
     for (text, expected) in [
-        ("id;name\n1;Ada\n2;Bob\n", "the lines have ';' where ',' was expected: FIELD_DELIMITER = ';'"),
-        ("id,name\r1,Ada\r2,Bob\r", r"carriage return alone: RECORD_DELIMITER = '\r'"),
+        ("id;name\n1;Ada\n2;Bob\n", "the delimiter looks like ';', not ',': FIELD_DELIMITER = ';'"),
+        ("id,name\r1,Ada\r2,Bob\r", r"carriage return only: RECORD_DELIMITER = '\r'"),
         ("[{\"a\":1}]", "the file looks like JSON: TYPE = JSON"),
         ("id,name\n1,Ada\n", "the first line is a header: SKIP_HEADER = 1"),
     ] {

@@ -258,7 +258,7 @@ fn csv_text_behind_a_closing_quote_costs_its_row() {
     let spec = csv(&["a VARCHAR", "b VARCHAR"]);
     let message = |column: usize| {
         format!(
-            "text after the closing quote of column {column}; a quote inside a quoted field is written twice"
+            "text after the closing quote of column {column}; a quote inside a quoted field must be doubled"
         )
     };
     let input = "\"The \"Big\" Apple\",NYC\n\"a\",b\nc,\"d\" e\n\"f\"\"\",\"\"g\r\n\"h\",\"i\"\r\n";
@@ -279,7 +279,7 @@ fn csv_a_quote_after_white_space_is_named_where_the_columns_do_not_add_up() {
     assert_eq!(
         decoded.errors,
         [
-            "line 1 row 0: expected 3 columns, found 4; a quote after white space opens a field under TRIM_SPACE = TRUE only",
+            "line 1 row 0: expected 3 columns, found 4; a quote after whitespace starts a quoted field only with TRIM_SPACE = TRUE",
             "line 3 row 2: expected 3 columns, found 2",
         ]
     );
@@ -441,7 +441,7 @@ fn an_unclosed_quote_costs_the_row_up_to_the_end_and_names_its_line() {
     assert_eq!(
         decoded.errors,
         [
-            "line 2 row 1: unclosed quote: the quoted field that begins in line 2 does not end before the file does"
+            "line 2 row 1: unclosed quote: the quoted field that starts on line 2 is still open at the end of the file"
         ]
     );
 }
@@ -453,7 +453,7 @@ fn a_record_that_is_too_large_is_an_error_of_the_file() {
     let input = format!("1,x\n2,\"{}", "open\n".repeat(50_000));
     let error = decode_within(&spec, input.as_bytes(), limits, 7000).unwrap_err().to_string();
     assert!(error.contains("line 2 is larger than 100000 bytes (limit max_record_bytes)"), "{error}");
-    assert!(error.contains("lack its closing quote"), "{error}");
+    assert!(error.contains("be missing its closing quote"), "{error}");
     let input = format!("{{\"a\":\"{}", "x".repeat(300_000));
     let spec = ndjson(&["a VARCHAR"]);
     let error = decode_within(&spec, input.as_bytes(), limits, 7000).unwrap_err().to_string();
@@ -672,7 +672,7 @@ fn a_value_that_does_not_fit_what_a_sample_showed_is_no_value_of_the_column() {
         (
             "n",
             "2.5",
-            "invalid value '2.5' for column 1 (n BIGINT): the records that its type was taken from have whole",
+            "invalid value '2.5' for column 1 (n BIGINT): the type was inferred from records that have only integers",
         ),
         ("n", "2.5e0", "invalid value '2.5e0' for column 1 (n BIGINT)"),
         ("n", "\"12\"", "invalid value '\"12\"' for column 1 (n BIGINT)"),
@@ -681,13 +681,13 @@ fn a_value_that_does_not_fit_what_a_sample_showed_is_no_value_of_the_column() {
         (
             "d",
             "\"1.5\"",
-            "invalid value '\"1.5\"' for column 2 (d DOUBLE): the records that its type was taken from have num",
+            "invalid value '\"1.5\"' for column 2 (d DOUBLE): the type was inferred from records that have only numbers",
         ),
         ("d", "[1]", "invalid value '[1]' for column 2 (d DOUBLE)"),
         (
             "b",
             "1",
-            "invalid value '1' for column 3 (b BOOLEAN): the records that its type was taken from have boo",
+            "invalid value '1' for column 3 (b BOOLEAN): the type was inferred from records that have only booleans",
         ),
     ] {
         let found = errors(&spec, &format!("{{\"{field}\":{value}}}\n"));
@@ -739,8 +739,8 @@ fn ndjson_bad_lines_cost_their_row_only() {
         decoded.errors,
         [
             "line 2 row 1: invalid JSON at byte 6 of the line: unexpected end of JSON",
-            "line 5 row 2: expected an object, one a line",
-            "line 6 row 3: expected an object, one a line",
+            "line 5 row 2: expected one object per line",
+            "line 6 row 3: expected one object per line",
             "line 7 row 4: invalid JSON at byte 9 of the line: unexpected text after the value",
             "line 8 row 5: invalid JSON at byte 6 of the line: expected ':'",
             "line 9 row 6: invalid JSON at byte 8 of the line: unclosed string",
@@ -762,7 +762,7 @@ fn ndjson_nesting_and_surrogates() {
     assert_eq!(
         errors(&ndjson(&["s VARCHAR"]), "{\"s\":\"\\ud800\"}\n"),
         [
-            "line 1 row 0: invalid value '\\ud800' for column 1 (s VARCHAR): half of a surrogate pair in a \\u escape"
+            "line 1 row 0: invalid value '\\ud800' for column 1 (s VARCHAR): unpaired surrogate in a \\u escape"
         ]
     );
 }
@@ -796,7 +796,7 @@ fn composite_errors_cost_the_row_and_keep_the_arrays_whole() {
     let whole = "[1]|{1: 2}|{x: 1, y: 2}|[1.0, 2.0]";
     assert_eq!(decoded.rows, [whole, "[5]|{1: 1}|{x: 1, y: 2}|[1.0, 2.0]", whole]);
     assert_eq!(decoded.errors.len(), 7, "{:?}", decoded.errors);
-    assert!(decoded.errors[4].contains("the number of elements is not the dimension of the vector"));
+    assert!(decoded.errors[4].contains("the number of elements does not match the dimension of the vector"));
 }
 
 #[test]

@@ -149,7 +149,7 @@ async fn dates_are_computed_with() {
             ("add_days($d, 9223372036854775807)", "error: add_days of '2024-02-29': out of range"),
             (
                 "date_add('fortnight', 1, $d)",
-                "error: 'fortnight' is no unit of date_add; units are year, quarter, month, week, day, hour, minute, second",
+                "error: 'fortnight' is not a valid unit for date_add; valid units are year, quarter, month, week, day, hour, minute, second",
             ),
         ],
     )
@@ -180,12 +180,12 @@ async fn dates_are_rounded() {
             ("last_day($d, 'week')", "2024-03-03"),
             (
                 "last_day($d, 'hour')",
-                "error: 'hour' is no unit of last_day; units are year, quarter, month, week",
+                "error: 'hour' is not a valid unit for last_day; valid units are year, quarter, month, week",
             ),
             ("next_day($d, 'thursday')", "2024-03-07"),
             ("next_day($d, 'Fri')", "2024-03-01"),
             ("previous_day($t, 'thursday')", "2024-02-22"),
-            ("next_day($d, 'noday')", "error: next_day of 'noday': no day of the week"),
+            ("next_day($d, 'noday')", "error: next_day of 'noday': not a valid day of the week"),
             ("next_day($d, NULL)", NULL),
         ],
     )
@@ -204,10 +204,10 @@ async fn dates_are_read_and_written_by_a_format() {
             ("to_timestamp('1700000000', '%s')", "2023-11-14T22:13:20Z"),
             ("to_timestamp(1700000000123, 3)", "2023-11-14T22:13:20.123Z"),
             ("to_timestamp(1, 2)", "error: to_timestamp of '1': the scale 2 is not 0, 3 or 6"),
-            ("to_date('31.02.2024', '%d.%m.%Y')", "error: to_date of '31.02.2024': not as '%d.%m.%Y' says"),
+            ("to_date('31.02.2024', '%d.%m.%Y')", "error: to_date of '31.02.2024': does not match the format '%d.%m.%Y'"),
             ("try_to_date('31.02.2024', '%d.%m.%Y')", NULL),
             ("try_to_timestamp('x', '%Y')", NULL),
-            ("to_date('x', '%Q')", "error: '%Q' is no format of to_date"),
+            ("to_date('x', '%Q')", "error: '%Q' is not a valid format for to_date"),
             ("to_date(NULL, '%Y')", NULL),
             ("to_date('2022-12-25')", "2022-12-25"),
             ("date_format($d, '%d/%m/%y')", "29/02/24"),
@@ -215,7 +215,7 @@ async fn dates_are_read_and_written_by_a_format() {
             ("to_char($t, '%A')", "Thursday"),
             ("to_string(12)", "12"),
             ("to_varchar($d)", "2024-02-29"),
-            ("to_char(1.5, '9.9')", "error: not supported yet: a number by a format; to_string(n) gives its digits, round(n, d) rounds it"),
+            ("to_char(1.5, '9.9')", "error: not supported yet: formatting a number with a format string; use to_string(n) to convert it, and round(n, d) to round it"),
         ],
     )
     .await;
@@ -232,7 +232,7 @@ async fn text_and_bytes_are_hashed() {
             ("sha('Abc')", "915858afa2278f25527f192038108346164b47f2"),
             ("sha2('Abc', 0)", "06d90109c8cce34ec0c776950465421e176f08b831a938b3c6e76cb7bee8790b"),
             ("sha2('Abc', 224)", "11d86770f501294c6b395942a39f60fe286a15e06282abcb2294cfa0"),
-            ("sha2('Abc', 7)", "error: sha2 of 7 bits; there are 224, 256, 384 and 512"),
+            ("sha2('Abc', 7)", "error: invalid sha2 length 7; valid lengths are 224, 256, 384 and 512 bits"),
             ("crc32('databend')", "1177678456"),
             ("xxhash32('1234567890')", "3896585587"),
             ("xxhash64('1234567890')", "12237639266330420150"),
@@ -284,13 +284,13 @@ async fn text_is_cut_found_and_made() {
             ("insert('Quadratic', 3, 100, 'What')", "QuWhat"),
             ("quote('Don''t!')", "Don\\'t!"),
             ("length(space(20))", "20"),
-            ("space(-1)", "error: space of '-1': the length is not in 0 to 1000000"),
+            ("space(-1)", "error: space of '-1': the length must be between 0 and 1000000"),
             ("char(77, 121, 83, 81, 76)", "MySQL"),
-            ("char(-1)", "error: char of '-1': no character has this code"),
+            ("char(-1)", "error: char of '-1': not a valid character code"),
             ("regexp_substr('abc def ghi', '[a-z]+', 1, 3)", "ghi"),
             ("regexp_substr('ABC', 'b', 1, 1, 'i')", "B"),
             ("regexp_substr('abc', 'x')", NULL),
-            ("regexp_substr('abc', '(')", "error: regexp_substr of '(': no regular expression"),
+            ("regexp_substr('abc', '(')", "error: regexp_substr of '(': invalid regular expression"),
             ("humanize_size(1000 * 1000)", "976.56 KiB"),
             ("humanize_size(100)", "100 B"),
             ("humanize_number(1024.33)", "1.02 thousand"),
@@ -349,8 +349,11 @@ async fn variants_are_taken_apart_and_made() {
         ("json_object('b', 1, 'a', NULL, 'c', 'x')", r#"{"b":1,"c":"x"}"#),
         ("json_object_keep_null('b', 1, 'a', NULL)", r#"{"a":null,"b":1}"#),
         ("json_object()", "{}"),
-        ("json_object('a')", "error: json_object takes pairs of a key and a value, not 1 of them"),
-        ("json_object('a', 1, 'a', 2)", "error: json_object of 'a': the key stands twice"),
+        (
+            "json_object('a')",
+            "error: json_object takes key-value pairs, but got an odd number of arguments (1)",
+        ),
+        ("json_object('a', 1, 'a', 2)", "error: json_object of 'a': duplicate key"),
         ("json_array(1, 'a', NULL, true, [1.5])", r#"[1,"a",null,true,[1.5]]"#),
         ("json_array()", "[]"),
         ("json_to_string(parse_json('{\"a\": 1}'))", r#"{"a":1}"#),
@@ -443,7 +446,7 @@ async fn columns_are_computed_row_by_row() {
         assert_eq!(fixture.rows(&sql, vec![rows()]).await, expected, "{expression}");
     }
     let error = fixture.error("SELECT to_date(s, '%Y') FROM \"__rel_0\"", vec![rows()]).await;
-    assert_eq!(error, "to_date of 'a,b': not as '%Y' says");
+    assert_eq!(error, "to_date of 'a,b': does not match the format '%Y'");
     let spec = QuerySpec {
         sql: "SELECT json_object('a', n), to_start_of_month(d), unhex('00') FROM \"__rel_0\"".into(),
         relations: vec![rows()],
@@ -458,7 +461,7 @@ async fn columns_are_computed_row_by_row() {
 #[tokio::test]
 async fn arithmetic_widens_and_does_not_wrap_around() {
     const MAX: &str = "9223372036854775807";
-    const BEYOND: &str = "is out of the range of BIGINT; cast an operand to DECIMAL(38, 0)";
+    const BEYOND: &str = "is out of range for BIGINT; cast an operand to DECIMAL(38, 0)";
     let expressions = [
         ("typeof($i8 + $i8)", "SMALLINT"),
         ("typeof($i16 * $i8)", "INT"),
@@ -494,7 +497,7 @@ async fn arithmetic_widens_and_does_not_wrap_around() {
         ("-$u64", "error: -(18446744073709551615) $beyond"),
         (
             "$u64 + 1",
-            "error: 18446744073709551615 + 1 is out of the range of BIGINT UNSIGNED; \
+            "error: 18446744073709551615 + 1 is out of range for BIGINT UNSIGNED; \
              cast an operand to DECIMAL(38, 0)",
         ),
         ("sum(n) FROM (VALUES (1), (NULL), (2)) AS t(n)", "3"),
@@ -502,11 +505,11 @@ async fn arithmetic_widens_and_does_not_wrap_around() {
         ("sum(n) FROM (VALUES ($max), (1), (-1)) AS t(n)", MAX),
         (
             "sum(n) FROM (VALUES ($max), ($max)) AS t(n)",
-            "error: the sum is out of the range of BIGINT; cast what is summed to DECIMAL(38, 0)",
+            "error: the sum is out of range for BIGINT; cast the argument to DECIMAL(38, 0)",
         ),
         (
             "sum(n) FROM (VALUES ($max, 1), ($max, 1)) AS t(n, g) GROUP BY g",
-            "error: the sum is out of the range of BIGINT; cast what is summed to DECIMAL(38, 0)",
+            "error: the sum is out of range for BIGINT; cast the argument to DECIMAL(38, 0)",
         ),
         ("sum(n) FROM (VALUES (5, 1), (6, 1)) AS t(n, g) GROUP BY g", "11"),
         (
@@ -546,7 +549,7 @@ async fn decimals_have_as_many_digits_as_their_type() {
     let nines = format!("__cast('{}', 'DECIMAL(38, 0)')", "9".repeat(38));
     let least = "cast an operand to DOUBLE";
     let overflow = |operation: &str| {
-        format!("error: {operation} is out of the range of DECIMAL(38, 0); {least}")
+        format!("error: {operation} is out of range for DECIMAL(38, 0); {least}")
             .replace("$n", &"9".repeat(38))
     };
     let table: Vec<(String, String)> = [
@@ -559,15 +562,15 @@ async fn decimals_have_as_many_digits_as_their_type() {
         ("__cast(1.5, 'DECIMAL(3, 1)') * __cast(2.5, 'DECIMAL(3, 1)')", "3.75".to_owned()),
         (
             "__cast(1.5, 'DECIMAL(3, 1)') / 0",
-            "error: division by zero; nullif(divisor, 0) gives NULL instead".to_owned(),
+            "error: division by zero; use nullif(divisor, 0) to return NULL instead".to_owned(),
         ),
         (
             "sum(n) FROM (VALUES ($n), (1)) AS t(n)",
-            "error: the sum is out of the range of its type; cast what is summed to DOUBLE".to_owned(),
+            "error: the sum is out of range for its type; cast the argument to DOUBLE".to_owned(),
         ),
         (
             "sum(n) FROM (VALUES ($n, 2), ($n, 2)) AS t(n, g) GROUP BY g",
-            "error: the sum is out of the range of its type; cast what is summed to DOUBLE".to_owned(),
+            "error: the sum is out of range for its type; cast the argument to DOUBLE".to_owned(),
         ),
     ]
     .into_iter()
@@ -580,8 +583,8 @@ async fn decimals_have_as_many_digits_as_their_type() {
 
 #[tokio::test]
 async fn arguments_do_not_ask_for_more_than_a_batch_may_take() {
-    const ONE: &str = "would take more than 64 MiB; ask for less";
-    const ALL: &str = "would take more than 64 MiB for the rows of a batch; ask for less";
+    const ONE: &str = "would take more than 64 MiB; request a smaller result";
+    const ALL: &str = "would take more than 64 MiB for the rows of a batch; request a smaller result";
     let many = "FROM (SELECT value AS n FROM range(0, 100)) AS t";
     let table: Vec<(String, String)> = [
         ("lpad('a', 1000000000, 'x')".to_owned(), format!("error: the result of lpad {ONE}")),

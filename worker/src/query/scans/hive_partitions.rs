@@ -192,7 +192,7 @@ mod tests {
         let HivePartitionValues::Said(months) = values("month", SqlType::Variant) else { panic!() };
         assert_eq!(months.as_string::<i32>().value(2), "\"01\"");
         let HivePartitionValues::Unfit(why) = values("year", SqlType::Int32) else { panic!() };
-        assert!(why.contains("'x'") && why.contains("the folder 'year=x'"), "{why}");
+        assert!(why.contains("'x'") && why.contains("the directory 'year=x'"), "{why}");
         assert!(matches!(values("day", SqlType::Int32), HivePartitionValues::Absent));
     }
 }

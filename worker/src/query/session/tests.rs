@@ -89,7 +89,10 @@ async fn variants_compare_with_what_stands_beside_them() {
         ["11.0"]
     );
     let error = fixture.error(&format!("SELECT sum({n}) FROM \"__rel_0\""), vec![people()]).await;
-    assert_eq!(error, "no function takes these types: sum(Utf8); cast the arguments, as in f(x::DOUBLE)");
+    assert_eq!(
+        error,
+        "no function matches these argument types: sum(Utf8); cast the arguments, as in f(x::DOUBLE)"
+    );
     assert_eq!(
         fixture
             .rows(

@@ -296,7 +296,11 @@ async fn a_file_that_is_judged_otherwise_when_it_is_loaded_ends_the_attempt_for_
         assert_eq!((report.outcome(), report.rows), (FileOutcome::Loaded, 1));
         let turned = again(1).await.unwrap_err();
         assert!(!turned.permanent);
-        assert!(turned.error.to_string().starts_with("file 'turned.csv': it was good"), "{}", turned.error);
+        assert!(
+            turned.error.to_string().starts_with("file 'turned.csv': the file passed validation"),
+            "{}",
+            turned.error
+        );
         let gone = again(2).await.unwrap_err();
         assert!(!gone.permanent && gone.error.to_string().contains("gone.csv"), "{}", gone.error);
     }

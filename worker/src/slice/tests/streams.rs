@@ -284,7 +284,7 @@ async fn rows_are_compared_in_a_bit_each_and_not_beyond_the_memory_of_queries() 
     table.fixture.limit_queries(8 << 10);
     let error = table.try_changes(counts, before, false).await.unwrap_err();
     assert_eq!(error.kind(), stevedore_types::ErrorKind::ResourceExhausted);
-    assert!(error.to_string().contains("rows of a stream that are compared"), "{error}");
+    assert!(error.to_string().contains("stream rows held for comparison"), "{error}");
     // The failed query released its memory.
     assert_eq!(table.select("SELECT count(*) FROM s").await, ["18000"]);
     table.insert("SELECT 1, 'new'").await;
@@ -369,14 +369,14 @@ async fn what_cannot_be_told_is_refused() {
         table.run(Source::Query(QuerySpec { sql: "SELECT 1, 'new'".into(), ..QuerySpec::default() })).await;
     let after = table.history.commit(Operation::Overwrite, added, &files, &[]).await;
     let error = table.try_changes(SORTED, before, false).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("snapshot {after} (overwrite) was made by a writer that")), "{error}");
+    assert!(error.contains(&format!("snapshot {after} (overwrite) was created by a writer that")), "{error}");
     assert!(table.try_changes(SORTED, before, true).await.is_err());
     assert_eq!(table.changes(0).await, ["1|new|INSERT|false"]);
     assert!(table.changes(after).await.is_empty());
     table.insert(THREE).await;
     table.history.change(|builder| builder.remove_snapshots(&[after]));
     let error = table.try_changes(SORTED, after, false).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("snapshot {after} of the table is gone")), "{error}");
+    assert!(error.contains(&format!("snapshot {after} of the table no longer exists")), "{error}");
 }
 
 #[tokio::test]

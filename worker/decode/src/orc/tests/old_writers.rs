@@ -59,7 +59,7 @@ fn the_mark_may_stand_at_the_beginning_alone() {
     assert!(matches!(read_tail(size, None, &tail).unwrap(), Tail::NeedHead));
     assert!(matches!(read_tail(size, Some(b"ORC"), &tail).unwrap(), Tail::Ready(_)));
     let error = read_tail(size, Some(b"PAR"), &tail).unwrap_err().to_string();
-    assert!(error.contains("it is of another format"), "{error}");
+    assert!(error.contains("has another format"), "{error}");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn values_without_columns_are_refused_by_name() {
     });
     let error = metadata(&file).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported);
-    assert!(error.to_string().contains("its values are no structs"), "{error}");
+    assert!(error.to_string().contains("its values are not structs"), "{error}");
 }
 
 #[test]

@@ -185,7 +185,7 @@ fn a_file_of_footers_alone_names_the_others() {
             .set_dictionary_page_offset(None)
     });
     let error = metadata(&file).unwrap_err().to_string();
-    assert!(error.contains("only the footers of others, such as 'part-0.parquet'"), "{error}");
+    assert!(error.contains("only the metadata of other files, such as 'part-0.parquet'"), "{error}");
 }
 
 /// Two-level lists, as written by Hive, Avro and Thrift.

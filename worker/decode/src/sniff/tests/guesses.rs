@@ -108,7 +108,7 @@ fn text_that_is_not_a_table_is_named() {
         ("[\n  // first\n  {\"a\":1}\n]\n", "JSON with comments"),
         ("```json\n[{\"a\":1}]\n```\n", "JSON in a Markdown code fence"),
         ("Here it is:\n\n```json\n{\"a\":1}\n```\n", "JSON in a Markdown code fence"),
-        ("Export of May\n{\"a\":1}\n{\"a\":2}\n", "JSON below other text"),
+        ("Export of May\n{\"a\":1}\n{\"a\":2}\n", "JSON preceded by other text"),
         ("{'a': 1, 'b': 2}\n{'a': 3, 'b': 4}\n", "Python or JavaScript objects"),
         ("[1,2]\n[3,4]\n", "JSON arrays of values"),
         ("| a | b |\n|---|---|\n| 1 | 2 |\n", "a Markdown or ASCII table"),
@@ -125,7 +125,7 @@ fn text_that_is_not_a_table_is_named() {
         ),
         ("level=info n=1 msg=started\nlevel=warn n=2 msg=slow took=3s\n", "a log"),
         ("0123456789abcdef0123456789abcdef  parts.csv\n", "a list of checksums"),
-        ("a;1\nb;1;2\nc;1;2;3\nd;1;2;3;4\ne;1;2;3;4;5\n", "delimited text whose lines differ"),
+        ("a;1\nb;1;2\nc;1;2;3\nd;1;2;3;4\ne;1;2;3;4;5\n", "delimited text with a varying number of fields"),
         ("\n\u{12}query-17\u{2}\n\u{4}lake\u{2}id\u{7}integer\0\u{3}", "binary data"),
     ] {
         let error = refused(text.as_bytes());

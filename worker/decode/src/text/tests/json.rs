@@ -53,7 +53,7 @@ fn what_is_told_of_bad_text_does_not_depend_on_the_pieces() {
     for piece in [1, 3, 100] {
         // The structural error comes before the invalid byte.
         assert!(
-            failure("iso-2022-jp", b"[1,,\xff]", piece).contains("the JSON is broken at line 1, byte 4"),
+            failure("iso-2022-jp", b"[1,,\xff]", piece).contains("invalid JSON at line 1, byte 4"),
             "{piece}"
         );
         let bad = b"[1,\xff,,]";

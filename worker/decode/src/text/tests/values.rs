@@ -18,13 +18,13 @@ fn lossless_refuses_what_a_type_would_change() {
              02134,1,2024-05-02,1\n1,+1,2024-05-02,1\n1,1,2024-05-02,1e400\n"
         ),
         [
-            "line 1 row 0: invalid value '2.5' for column 1 (i INT): INT would make it 3",
-            "line 2 row 1: invalid value '10.495' for column 2 (n DECIMAL(10, 2)): DECIMAL(10, 2) would make it 10.50",
-            "line 3 row 2: invalid value '2024-05-02 23:59:00' for column 3 (d DATE): DATE would make it 2024-05-02",
-            "line 4 row 3: invalid value '9007199254740993' for column 4 (f DOUBLE): DOUBLE would make it \
+            "line 1 row 0: invalid value '2.5' for column 1 (i INT): INT would change it to 3",
+            "line 2 row 1: invalid value '10.495' for column 2 (n DECIMAL(10, 2)): DECIMAL(10, 2) would change it to 10.50",
+            "line 3 row 2: invalid value '2024-05-02 23:59:00' for column 3 (d DATE): DATE would change it to 2024-05-02",
+            "line 4 row 3: invalid value '9007199254740993' for column 4 (f DOUBLE): DOUBLE would change it to \
              9007199254740992.0",
-            "line 5 row 4: invalid value '02134' for column 1 (i INT): INT would make it 2134",
-            "line 6 row 5: invalid value '+1' for column 2 (n DECIMAL(10, 2)): DECIMAL(10, 2) would make it 1.00",
+            "line 5 row 4: invalid value '02134' for column 1 (i INT): INT would change it to 2134",
+            "line 6 row 5: invalid value '+1' for column 2 (n DECIMAL(10, 2)): DECIMAL(10, 2) would change it to 1.00",
             "line 7 row 6: invalid value '1e400' for column 4 (f DOUBLE): out of range",
         ]
     );
@@ -34,9 +34,9 @@ fn lossless_refuses_what_a_type_would_change() {
     assert_eq!(
         errors(&spec, "{\"i\":\"007\",\"a\":[]}\n{\"i\":1,\"a\":[1,2.5]}\n"),
         [
-            "line 1 row 0: invalid value '007' for column 1 (i INT): INT would make it 7",
-            "line 2 row 1: invalid value '[1,2.5]' for column 2 (a ARRAY(INT)): the type of an element would change \
-             its value",
+            "line 1 row 0: invalid value '007' for column 1 (i INT): INT would change it to 7",
+            "line 2 row 1: invalid value '[1,2.5]' for column 2 (a ARRAY(INT)): an element cannot be stored \
+             exactly in its type",
         ]
     );
 }
@@ -52,7 +52,8 @@ fn nan_and_infinity_without_quotes_are_values_of_floating_columns() {
         ),
         ["[1.0, NaN]|{s: NaN, f: NaN}"]
     );
-    let reason = "NaN and Infinity are values of FLOAT and DOUBLE only; NULL_IF = ('NaN') reads it as NULL";
+    let reason =
+        "NaN and Infinity are valid only for FLOAT and DOUBLE; use NULL_IF = ('NaN') to read it as NULL";
     for (column, value) in [
         ("v INT", "NaN"),
         ("v VARCHAR", "-Infinity"),
@@ -122,23 +123,25 @@ fn decimal_commas_and_date_orders_are_options() {
     );
     let refused = errors(&spec, "12.5;1;2024-12-31;2024-12-31;[]\n1;1;12/31/2024;2024-12-31;[]\n");
     assert!(
-        refused[0].contains("'12.5' for column 1 (n DECIMAL(10, 2)): no number with DECIMAL_SEPARATOR"),
+        refused[0]
+            .contains("'12.5' for column 1 (n DECIMAL(10, 2)): not a valid number with DECIMAL_SEPARATOR"),
         "{refused:?}"
     );
-    assert!(refused[1].ends_with("DATE_ORDER = MDY reads it"), "{refused:?}");
+    assert!(refused[1].ends_with("use DATE_ORDER = MDY to read it"), "{refused:?}");
     spec.cast.lossless = true;
     let refused = errors(&spec, "12,505;1;2024-12-31;2024-12-31;[]\n1;1;31.12.2024 23:59;2024-12-31;[]\n");
     assert!(
-        refused[0].ends_with("'12,505' for column 1 (n DECIMAL(10, 2)): DECIMAL(10, 2) would make it 12.51"),
+        refused[0]
+            .ends_with("'12,505' for column 1 (n DECIMAL(10, 2)): DECIMAL(10, 2) would change it to 12.51"),
         "{refused:?}"
     );
-    assert!(refused[1].ends_with("DATE would make it 2024-12-31"), "{refused:?}");
+    assert!(refused[1].ends_with("DATE would change it to 2024-12-31"), "{refused:?}");
 
     let spec = csv(&["n INT", "d DATE"]);
     let refused = errors(&spec, "\"12,50\",2024-12-31\n\"1,234.56\",2024-12-31\n1,31/12/2024\n");
-    assert!(refused[0].ends_with("invalid digit; DECIMAL_SEPARATOR = ',' reads it"), "{refused:?}");
+    assert!(refused[0].ends_with("invalid digit; use DECIMAL_SEPARATOR = ',' to read it"), "{refused:?}");
     assert!(refused[1].contains("replace("), "{refused:?}");
-    assert!(refused[2].ends_with("expected YYYY-MM-DD; DATE_ORDER = DMY reads it"), "{refused:?}");
+    assert!(refused[2].ends_with("expected YYYY-MM-DD; use DATE_ORDER = DMY to read it"), "{refused:?}");
 }
 
 /// Quotes a string as Databend does inside nested values.
@@ -168,7 +171,7 @@ fn nested_values_may_be_written_as_databend_does() {
     assert_eq!(
         errors(&csv(&["a ARRAY(INT)"]), "\"['x\"\n[1\n\"['x']\"\n"),
         [
-            "line 1 row 0: invalid value '['x' for column 1 (a ARRAY(INT)): a quote is not closed",
+            "line 1 row 0: invalid value '['x' for column 1 (a ARRAY(INT)): unclosed quote",
             "line 2 row 1: invalid value '[1' for column 1 (a ARRAY(INT)): unexpected end of JSON",
             "line 3 row 2: invalid value '['x']' for column 1 (a ARRAY(INT)): invalid digit",
         ]

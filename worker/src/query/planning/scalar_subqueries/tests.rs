@@ -7,8 +7,8 @@ use stevedore_proto::v1::Relation;
 
 use crate::query::test_support::{Fixture, rows_relation};
 
-const MORE: &str = "a scalar subquery returned more than one row; make it one row, as max(x) or LIMIT 1 do, \
-                    or write IN (SELECT …)";
+const MORE: &str = "a scalar subquery returned more than one row; reduce it to one row with max(x) or \
+                    LIMIT 1, or use IN (SELECT …)";
 
 /// `p` has the ids 1, 2 and 3. `e` has two rows for 1 and one for 5. `u` has one row each for 1 and 2.
 fn relations() -> Vec<Relation> {
@@ -90,8 +90,8 @@ async fn a_correlated_subquery_looks_a_value_up() {
 
 #[tokio::test]
 async fn what_a_subquery_cannot_do_is_told_in_words_of_sql() {
-    const NOT_HERE: &str = "not supported: this subquery, here or with what it takes from the query around it; compare \
-                            by = in its WHERE, aggregate it (max(x)), or write a join or UPDATE … FROM";
+    const NOT_HERE: &str = "not supported: a subquery in this position, or with these references to the outer query; \
+                            correlate it with = in its WHERE clause, aggregate it (max(x)), or use a join or UPDATE … FROM";
     for sql in [
         "SELECT (SELECT y FROM e WHERE e.x < p.id) FROM p",
         "SELECT (SELECT max(y) FROM e WHERE e.x < p.id) FROM p",
@@ -103,20 +103,16 @@ async fn what_a_subquery_cannot_do_is_told_in_words_of_sql() {
         assert_eq!(error(sql).await, NOT_HERE, "{sql}");
     }
     for sql in ["SELECT (SELECT x, y FROM e)", "SELECT 1 FROM p WHERE id IN (SELECT x, y FROM e)"] {
-        assert_eq!(
-            error(sql).await,
-            "a subquery that stands for a value, or for a list of them, must have one column",
-            "{sql}"
-        );
+        assert_eq!(error(sql).await, "a scalar or IN subquery must return exactly one column", "{sql}");
     }
     let sql = "SELECT id FROM p WHERE row_number() OVER (ORDER BY id) > 2";
     assert_eq!(
         error(sql).await,
         "window functions are not allowed here; compute them in a subquery: (SELECT …)"
     );
-    assert_eq!(error("SELECT id FROM p WHERE id").await, "the condition must be BOOLEAN, 'p.id' is INT");
+    assert_eq!(error("SELECT id FROM p WHERE id").await, "the condition must be BOOLEAN, but 'p.id' is INT");
     let sql = "SELECT p.id FROM p JOIN e ON p.id";
-    assert_eq!(error(sql).await, "the condition of the join must be BOOLEAN, and is INT");
+    assert_eq!(error(sql).await, "the join condition must be BOOLEAN, not INT");
 }
 
 #[tokio::test]
