@@ -145,7 +145,7 @@ mod tests {
 
         std::fs::set_permissions(&path, PermissionsExt::from_mode(0o640)).unwrap();
         let error = profiles.load("work").unwrap_err().to_string();
-        assert!(error.contains("can read the token") && error.contains("chmod 600"), "{error}");
+        assert!(error.contains("can read its token") && error.contains("chmod 600"), "{error}");
 
         std::fs::write(&path, "address = 'a'\ntoken = \"hush\" x").unwrap();
         std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
@@ -154,7 +154,10 @@ mod tests {
         profiles.remove("work").unwrap();
         assert_eq!(profiles.load("work").unwrap(), None);
         for bad in ["", "../x", ".x", "a/b", "a b"] {
-            assert!(profiles.load(bad).unwrap_err().to_string().contains("the name of a profile"), "{bad}");
+            assert!(
+                profiles.load(bad).unwrap_err().to_string().contains("not a valid profile name"),
+                "{bad}"
+            );
         }
     }
 }

@@ -302,7 +302,8 @@ class Life:
             restored = ["coordinators.replicas=1", "coordinators.restore=newest"]
             upgrade(*restored, hooks=False)
             told = kubectl("logs", "stevedore-0", "--container=restore")
-            assert "shop.orders: has changed since" in told and "1 file was loaded since" in told, told
+            assert "shop.orders: changed after the backup" in told, told
+            assert "1 file was loaded after the backup" in told, told
             self.files.check()
             upgrade()
         self.client.check()

@@ -263,7 +263,11 @@ async fn a_coordinator_that_is_asked_to_stop_hands_over_and_waits_for_nobody() {
     let idle = cluster.client(leader).await;
     run(&idle, "SELECT 1").await;
     cluster.stop_coordinator(leader).await;
-    assert!(!cluster.coordinator_log(leader).contains("cut off"), "{}", cluster.coordinator_log(leader));
+    assert!(
+        !cluster.coordinator_log(leader).contains("aborting calls"),
+        "{}",
+        cluster.coordinator_log(leader)
+    );
     // A client that lists several coordinators reaches one that is running.
     let stopped = cluster.url(leader).trim_start_matches("http://");
     let other = cluster.url((leader + 1) % 3).trim_start_matches("http://");
@@ -280,7 +284,7 @@ async fn a_coordinator_with_another_sealing_key_does_not_start() {
     cluster.kill_coordinator(leader);
     cluster.restart_coordinator_in_vain(leader, &[("STEVEDORE_SEALING_KEY", other)]).await;
     let log = cluster.coordinator_log(leader);
-    assert!(log.contains("the others of its cluster have key"), "{log}");
+    assert!(log.contains("the other coordinators need key"), "{log}");
     cluster.restart_coordinator(leader);
     cluster.ready().await;
 }

@@ -582,14 +582,14 @@ async fn rows_are_ingested_in_one_commit() {
         (CommandStatementIngest { temporary: true, ..appending() }, "temporary tables"),
         (
             CommandStatementIngest { transaction_id: Some("x".into()), ..appending() },
-            "the transaction's id is none of ours",
+            "invalid transaction id",
         ),
         (
             CommandStatementIngest { table: "nope".into(), ..appending() },
             "table 'default.nope' does not exist",
         ),
         (CommandStatementIngest { catalog: Some("nope".into()), ..appending() }, "catalog 'nope'"),
-        (ingestion(TableNotExistOption::Create, TableExistsOption::Fail), "exists already"),
+        (ingestion(TableNotExistOption::Create, TableExistsOption::Fail), "already exists"),
     ] {
         let error = ingest(&mut client, command, vec![numbered(0, 1)]).await;
         assert!(error.contains(said), "{error}");

@@ -123,7 +123,7 @@ async fn each_format_is_told_by_its_extension() {
     assert_eq!(rows(&client, "SELECT * FROM cases ORDER BY id").await, ["1", "2"]);
     files::write(&folder.join("both/a.parquet"), files::parquet_of_json("{\"a\":1,\"A\":2}\n"));
     let error = loaded(&client, &load(&format!("{}/both/", folder.display()), "both")).await.unwrap_err();
-    assert!(error.to_string().contains("differ in case only"), "{error}");
+    assert!(error.to_string().contains("differ only in case"), "{error}");
 
     let mut names = load(&format!("{}/t/", folder.display()), "names");
     names.format = Some(FormatKind::Csv);

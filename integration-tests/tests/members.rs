@@ -104,7 +104,7 @@ async fn refuses_another_cluster(warehouse: &Path) {
         sleep(Duration::from_millis(50)).await;
     }
     let told = std::fs::read_to_string(&log).unwrap();
-    assert!(told.contains("belongs to cluster 'test' already") && told.contains("cluster.json"), "{told}");
+    assert!(told.contains("already belongs to cluster 'test'") && told.contains("cluster.json"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,7 +143,7 @@ async fn a_cluster_grows_and_shrinks_while_rows_are_written() {
     // Too few would be left.
     cluster.kill_coordinator(2);
     let told = member(&cluster, 0, &["remove", "coordinator-2"]).unwrap_err();
-    assert!(told.contains("of the 2 that would be left to vote, 1 answer"), "{told}");
+    assert!(told.contains("1 of the 2 remaining voters can be reached"), "{told}");
     cluster.restart_coordinator(2);
     member(&cluster, 0, &["shrink", "--to", "1"]).unwrap();
     assert_eq!(voters(&cluster, 0, 1).await, ["1"]);
@@ -178,7 +178,7 @@ async fn coordinators_that_start_together_are_one_cluster_and_a_lost_disk_is_rep
     let other_key = SealingKey::generate_text().expose().to_owned();
     cluster.restart_coordinator_in_vain(0, &[("STEVEDORE_SEALING_KEY", other_key)]).await;
     let log = cluster.coordinator_log(0);
-    assert!(log.contains("the others of its cluster have key"), "{log}");
+    assert!(log.contains("the other coordinators need key"), "{log}");
     cluster.restart_coordinator(0);
     voters(&cluster, 0, 3).await;
 
@@ -345,7 +345,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
         sleep(Duration::from_millis(50)).await;
     }
     let told = with_config(&cluster, &["restore"]).unwrap_err();
-    assert!(told.contains("holds a store already"), "{told}");
+    assert!(told.contains("already contains a store"), "{told}");
     cluster.kill_all();
     let files = loading.await.unwrap();
     let (disk, lost) = (cluster.coordinator_folder(0), cluster.coordinator_folder(0).with_extension("lost"));
@@ -353,9 +353,12 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
 
     // A commit may have been in progress.
     let told = with_config(&cluster, &["restore", "--accept-gaps"]).unwrap();
-    assert!(told.contains("default.t: has changed since") && told.contains("loaded since"), "{told}");
-    assert!(told.contains("default.later: was created since"), "{told}");
-    assert!(told.contains("default.dropped: was dropped since"), "{told}");
+    assert!(
+        told.contains("default.t: changed after the backup") && told.contains("loaded after the backup"),
+        "{told}"
+    );
+    assert!(told.contains("default.later: created after the backup"), "{told}");
+    assert!(told.contains("default.dropped: dropped after the backup"), "{told}");
     age_backups(&cluster);
     cluster.restart_all();
     cluster.ready().await;
@@ -388,7 +391,7 @@ async fn a_cluster_that_was_lost_is_restored_in_the_middle_of_loads_and_loads_no
     // The backup in the directory can be restored too.
     std::fs::remove_dir_all(&disk).unwrap();
     let told = with_config(&cluster, &["restore", downloaded.to_str().unwrap()]).unwrap();
-    assert!(told.contains("default.later: was created since"), "{told}");
+    assert!(told.contains("default.later: created after the backup"), "{told}");
 }
 
 /// Repeatedly puts a file of ten rows into a bucket and loads it through any coordinator that responds, until `stop` is set.
@@ -410,7 +413,10 @@ fn load_from_bucket(
             if let Ok(Err(error)) = timeout(Duration::from_secs(10), load).await {
                 // Errors from restarting coordinators are expected, but the bucket's credentials must stay usable.
                 let told = error.to_string();
-                assert!(!told.contains("sealed") && !told.contains("AccessDenied"), "{told}");
+                assert!(
+                    !told.contains("sealed") && !told.contains("encrypted") && !told.contains("AccessDenied"),
+                    "{told}"
+                );
             }
             sleep(Duration::from_millis(50)).await;
         }
@@ -438,7 +444,7 @@ async fn the_sealing_key_changes_while_files_are_loaded() {
     let loading = load_from_bucket(urls, s3.folder("bucket"), stop.clone());
 
     let told = operate(cluster.url(0), &["seal", "rotate"]).unwrap_err();
-    assert!(told.contains("no other sealing key"), "{told}");
+    assert!(told.contains("no sealing key other than"), "{told}");
     let (old, new) = (cluster.sealing_key.clone(), SealingKey::generate_text().expose().clone());
     let [old_id, new_id] = [&old, &new].map(|key| SealingKey::from_text(key).unwrap().id().to_owned());
     cluster.change_sealing_keys(0, &format!("{new} {old}")).await;
@@ -475,7 +481,7 @@ async fn the_sealing_key_changes_while_files_are_loaded() {
     cluster.stop_coordinator(0).await;
     cluster.restart_coordinator_in_vain(0, &[("STEVEDORE_SEALING_KEY", old)]).await;
     let log = cluster.coordinator_log(0);
-    assert!(log.contains(&format!("the others of its cluster have key {new_id}")), "{log}");
+    assert!(log.contains(&format!("the other coordinators need key {new_id}")), "{log}");
     cluster.restart_coordinator(0);
     voters(&cluster, 0, 3).await;
     cluster.ready().await;

@@ -93,7 +93,7 @@ async fn every_coordinator_tells_an_autoscaler_the_slots_that_a_warehouse_could_
     let lacking = "a worker of warehouse 'etl'";
     cluster.find_job_until(KEY, TIMEOUT, "waiting", |job| job.waits_for == lacking).await;
     let screen = status(&cluster, 1).await;
-    assert!(screen.contains(&format!("! 1 job waits for {lacking}.")), "{screen}");
+    assert!(screen.contains(&format!("! 1 job is waiting for {lacking}.")), "{screen}");
 
     cluster.restart_worker(0);
     let job = cluster.find_job_until(KEY, TIMEOUT, "ended", has_ended).await;
@@ -102,7 +102,7 @@ async fn every_coordinator_tells_an_autoscaler_the_slots_that_a_warehouse_could_
         wait_for_slots(&cluster, coordinator, 0.0).await;
     }
     let screen = status(&cluster, 2).await;
-    assert!(screen.contains("worker-1") && !screen.contains("waits for"), "{screen}");
+    assert!(screen.contains("worker-1") && !screen.contains("waiting for"), "{screen}");
     let (refused, _) = cluster.coordinator_http(0, "/scaling/no%20name").await.unwrap();
     assert_eq!(refused, 400);
 }

@@ -133,7 +133,7 @@ async fn a_truncated_file_is_reported_as_partially_loaded_by_every_copy() {
     let sql = "COPY INTO t FROM @s ON_ERROR = CONTINUE PURGE = TRUE";
     let first = copy(&client, sql).await;
     assert!((1..400_000).contains(&first.rows_loaded) && file.exists(), "{first:?}");
-    assert_note(&first, &["'x.csv.gz' is partially loaded", "could not be read to its end"]);
+    assert_note(&first, &["'x.csv.gz' is partially loaded", "could not be read to the end"]);
     assert_note(&copy(&client, sql).await, &["only partially loaded before", "'x.csv.gz'"]);
     files::write(&file, &whole);
     let completed = copy(&client, sql).await;
@@ -148,7 +148,7 @@ async fn a_copy_that_matches_no_file_says_why() {
     files::write(&instance.files().join("in/a.csv"), "1,a\n");
     for (from, hint) in [
         ("'@s/in/*.csv'", "has no wildcards"),
-        ("@s/typo/", "its folder does not exist"),
+        ("@s/typo/", "its directory does not exist"),
         ("@s/in/ PATTERN = 'csv'", "PATTERN is a regular expression"),
     ] {
         assert_note(&copy(&client, &format!("COPY INTO t FROM {from}")).await, &["no file matches", hint]);

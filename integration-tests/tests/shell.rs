@@ -105,8 +105,8 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
         // Wide characters, more columns than fit, and too many rows to show.
         let wide = "SELECT value, repeat('倉庫 ', 40) AS text, 1 AS a, 2 AS b, 3 AS c, 4 AS d, 5 AS e, 6 AS f, 7 AS g, \
                     8 AS h FROM range(0, 1000);\r";
-        let shown = terminal.answer(wide, "whole with \\x)");
-        assert!(shown.contains("(40 of 1,000 rows shown") && shown.contains("cut short: text"), "{shown}");
+        let shown = terminal.answer(wide, "use \\x to show everything)");
+        assert!(shown.contains("(40 of 1,000 rows shown") && shown.contains("truncated: text"), "{shown}");
         // The table begins after the spinner is erased, if one appeared.
         let lines = shown.lines().map(|line| line.rsplit("\x1b[2K").next().unwrap());
         let lines: Vec<&str> = lines.filter(|line| line.starts_with(['│', '┌', '└'])).collect();
@@ -114,7 +114,7 @@ async fn on_a_terminal_results_fit_names_complete_and_ctrl_c_keeps_the_shell() {
         for line in lines {
             assert!(console::measure_text_width(line) <= WIDTH, "{line}");
         }
-        terminal.answer("\\x\r", "one field a line: on");
+        terminal.answer("\\x\r", "expanded display: on");
         terminal.answer("SELECT 40 + 2 AS answer, 1 AS other;\r", "answer │ 42");
         // Continuation prompts show what is still open, and completion uses the tables that the statement names.
         terminal.answer("SELECT (\r", "(> ");

@@ -94,7 +94,7 @@ async fn assert_loaded(cluster: &Cluster) {
     assert_eq!((job.phase(), job.rows_loaded), (JobPhase::Committed, (FILES * ROWS) as u64), "{job:?}");
 }
 
-const GIVEN_BACK: &str = "a worker that is stopping gave a slice back";
+const GIVEN_BACK: &str = "a stopping worker returned a slice";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]

@@ -93,7 +93,7 @@ async fn credentials_that_expire_during_a_load_fail_it_at_once() {
         loading.s3.refuse(Operation::Read, "/bucket/in/", FILES / 4, usize::MAX, S3Error::EXPIRED);
         let copy = format!("{COPY} ON_ERROR = {on_error}");
         let says =
-            ["file 'in/", "refused by bucket 'bucket'", "the session token has expired", "SESSION_TOKEN"];
+            ["file 'in/", "denied by bucket 'bucket'", "the session token has expired", "SESSION_TOKEN"];
         loading.assert_fails(&copy, &says).await;
         let error = loading.try_run(&copy).await.unwrap_err();
         assert!(!error.contains("failed 5 times"), "another attempt has the same keys: {error}");
@@ -109,7 +109,7 @@ async fn credentials_that_expire_during_a_load_fail_it_at_once() {
 async fn credentials_that_expire_while_files_are_listed_fail_the_load_at_once() {
     let loading = Loading::start(1 << 20).await;
     loading.s3.refuse(Operation::List, "/bucket", 0, usize::MAX, S3Error::EXPIRED);
-    loading.assert_fails(COPY, &["refused by bucket 'bucket'", "the session token has expired"]).await;
+    loading.assert_fails(COPY, &["denied by bucket 'bucket'", "the session token has expired"]).await;
     assert_eq!(loading.s3.forgive(), 1, "the bucket is asked once");
     loading.assert_nothing_loaded().await;
     loading.assert_loads_exactly_once().await;
@@ -134,7 +134,8 @@ async fn a_bucket_that_stays_busy_fails_the_load_and_nothing_is_lost() {
     // The store asks for a retry in an hour, which is longer than any client waits.
     let later = S3Error { retry_after: Some(3600), ..S3Error::BUSY };
     loading.s3.refuse(Operation::Read, "/bucket/in/0007", 0, usize::MAX, later);
-    let says = ["file 'in/0007.csv'", "bucket 'bucket'", "answered 503", "run the statement again later"];
+    let says =
+        ["file 'in/0007.csv'", "bucket 'bucket'", "kept returning 503", "run the statement again later"];
     loading.assert_fails(COPY, &says).await;
     loading.assert_nothing_loaded().await;
     loading.s3.forgive();
@@ -254,7 +255,7 @@ async fn a_purge_that_the_store_refuses_ends_and_is_told() {
     let jobs = loading.client.jobs().list_jobs(v1::ListJobsRequest::default()).await.unwrap().into_inner();
     let notes = jobs.jobs.into_iter().flat_map(|job| job.notes).collect::<Vec<_>>().join("\n");
     assert!(
-        notes.contains("PURGE has not deleted 40 files") && notes.contains("refused by bucket"),
+        notes.contains("PURGE could not delete 40 files") && notes.contains("denied by bucket"),
         "{notes}"
     );
     loading.s3.forgive();

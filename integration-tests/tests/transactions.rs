@@ -103,7 +103,7 @@ async fn a_transaction_that_its_client_names_is_seen_by_whoever_names_it() {
     // The commit can be repeated, since its response may have been lost.
     one.end_transaction(id.clone(), EndTransaction::Commit).await.unwrap();
     let error = one.end_transaction(id.clone(), EndTransaction::Rollback).await.unwrap_err().to_string();
-    assert!(error.contains("has committed"), "{error}");
+    assert!(error.contains("has already committed"), "{error}");
     assert!(refused(&mut one, count, Some(&id)).await.contains("has committed: begin another one"));
 
     let id = one.begin_transaction().await.unwrap();
@@ -121,7 +121,7 @@ async fn a_transaction_that_its_client_names_is_seen_by_whoever_names_it() {
     assert_eq!(run(&mut one, count, None).await, [["6"]]);
 
     for bad in [Bytes::from_static(b"x"), Bytes::copy_from_slice(&[7; 16])] {
-        assert!(refused(&mut one, count, Some(&bad)).await.contains("the transaction's id is none of ours"));
+        assert!(refused(&mut one, count, Some(&bad)).await.contains("invalid transaction id"));
     }
     instance.stop().await;
 }
@@ -163,9 +163,9 @@ async fn a_transaction_ends_with_its_session() {
 
     // A client without a session could never return to its transaction.
     let mut nobody = open(instance.url()).await.unwrap();
-    assert!(refused(&mut nobody, "BEGIN", None).await.contains("BEGIN needs a session"));
+    assert!(refused(&mut nobody, "BEGIN", None).await.contains("BEGIN requires a session"));
     let error = nobody.execute_update("BEGIN".into(), None).await.unwrap_err().to_string();
-    assert!(error.contains("BEGIN needs a session"), "{error}");
+    assert!(error.contains("BEGIN requires a session"), "{error}");
 
     // A client that closes its session.
     let mut client = connect(instance.url()).await;

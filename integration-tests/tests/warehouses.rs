@@ -296,7 +296,7 @@ async fn a_group_that_nobody_names_is_not_found_and_one_that_is_gone_can_be_drop
     // Every coordinator treats a warehouse as in use while it has workers or a task.
     let follower = cluster.client((leader + 1) % cluster.coordinators()).await;
     let error = refused(&follower, "DROP WAREHOUSE etl").await;
-    assert!(error.contains("worker 'worker-2' is in it"), "{error}");
+    assert!(error.contains("in use by worker 'worker-2'"), "{error}");
     cluster.kill_worker(ETL);
     until_workers(&cluster, 1).await;
     let error = refused(&client, "DROP WAREHOUSE etl").await;

@@ -102,7 +102,7 @@ async fn every_coordinator_takes_rows_to_be_ingested() {
     assert_eq!(ingest_all(&cluster, followers[0], create.clone(), 0..3).await, Ok(3 * ROWS as i64));
     Oracle::new(cluster.url(leader)).assert_exactly_once("made", 3, ROWS).await;
     let error = ingest_all(&cluster, followers[1], create, 0..3).await.unwrap_err();
-    assert!(error.contains("exists already"), "{error}");
+    assert!(error.contains("already exists"), "{error}");
 }
 
 /// A client in the middle of sending.
@@ -204,7 +204,10 @@ async fn a_worker_takes_calls_of_its_own_cluster_only() {
         for refused in refused {
             let status = refused.unwrap_err();
             assert_eq!(status.code(), Code::PermissionDenied, "{status:?}");
-            assert!(status.message().contains("workers of its cluster only"), "{status:?}");
+            assert!(
+                status.message().contains("only from the coordinators and workers of its cluster"),
+                "{status:?}"
+            );
         }
     }
     assert_eq!(run(&cluster.client(0).await, "SELECT 1 AS a").await, [["1"]]);
@@ -357,7 +360,7 @@ async fn a_report_that_cannot_be_recorded_is_a_failure_of_its_slice_and_ends_the
     }
     // Send each invalid report in turn. Each one fails its attempt.
     let broken: [(&str, Break); 5] = [
-        ("is no JSON object", |report| report.data_files = vec!["{\"file_path\":".to_owned()]),
+        ("is not a JSON object", |report| report.data_files = vec!["{\"file_path\":".to_owned()]),
         ("is described in", |report| {
             report.data_files = vec![format!("{{\"file_path\":\"{}\"}}", "x".repeat(60 << 10))];
         }),
@@ -406,8 +409,8 @@ async fn work_that_needs_a_disk_goes_to_workers_that_have_one() {
     let folder = cluster.worker_folder(0);
     std::fs::remove_dir_all(&folder).unwrap();
     std::fs::write(&folder, "in the way").unwrap();
-    let troubles =
-        "SELECT id FROM system.workers WHERE trouble LIKE '%cannot be used%' AND disk_free IS NULL";
+    let troubles = "SELECT id FROM system.workers WHERE trouble LIKE '%cannot use spill directory%' \
+        AND disk_free IS NULL";
     timeout(TIMEOUT, async {
         while run(&client, troubles).await != [["worker-1"]] {
             sleep(Duration::from_millis(50)).await;
@@ -425,5 +428,5 @@ async fn work_that_needs_a_disk_goes_to_workers_that_have_one() {
     run(&client, "INSERT INTO t VALUES (1, 1, 'x')").await;
     let error = client.query(SPILLS).await.unwrap_err().to_string();
     assert!(error.contains("worker 'worker-1'") && error.contains(folder.to_str().unwrap()), "{error}");
-    assert!(error.contains("set data_dir"), "{error}");
+    assert!(error.contains("set the worker's data_dir"), "{error}");
 }

@@ -110,9 +110,12 @@ mod tests {
     #[test]
     fn half_a_description_is_an_error() {
         for (arguments, text) in [
-            (&["--issuer=https://a"][..], "which audience"),
-            (&["--issuer-audience=a"], "its URL is not set"),
-            (&["--issuer=a", "--issuer-audience=a", "--issuer-roles-claim=g"], "no group stands for a role"),
+            (&["--issuer=https://a"][..], "its audience is not"),
+            (&["--issuer-audience=a"], "the issuer URL is not"),
+            (
+                &["--issuer=a", "--issuer-audience=a", "--issuer-roles-claim=g"],
+                "no group is mapped to a role",
+            ),
             (&["--issuer-role=a"], "GROUP=ROLE"),
         ] {
             let error = load(arguments, "").unwrap_err().to_string();

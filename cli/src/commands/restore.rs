@@ -127,8 +127,8 @@ mod tests {
             name: "default.a".to_owned(),
             outcome: Outcome::Unchanged,
             loads: Replayed::default(),
-            note: Some("it was renamed to default.b since".to_owned()),
+            note: Some("it was renamed to default.b after the backup".to_owned()),
         };
-        assert_eq!(describe_table(&table), "is as it was; it was renamed to default.b since");
+        assert_eq!(describe_table(&table), "unchanged; it was renamed to default.b after the backup");
     }
 }

@@ -192,23 +192,24 @@ mod tests {
 
     #[test]
     fn an_operator_reads_what_older_keys_are_needed_for() {
-        assert!(left(&of(key("old", 1, 1, true))).unwrap().contains("being sealed anew"));
+        assert!(left(&of(key("old", 1, 1, true))).unwrap().contains("Re-encrypting secrets"));
         assert!(left(&of(key("old", 0, 3, true))).unwrap().ends_with(": 3"));
-        assert!(left(&of(key("old", 0, 0, true))).unwrap().contains("on their way"));
+        assert!(left(&of(key("old", 0, 0, true))).unwrap().contains("statements in progress"));
         assert_eq!(left(&of(key("old", 0, 0, false))).unwrap(), "");
         let lost = v1::SealingKeyStatus { lost: vec!["connection 'c'".into()], ..key("old", 1, 0, true) };
         let told = left(&of(lost.clone())).unwrap_err().to_string();
         assert!(told.contains("no coordinator has key old") && told.contains("connection 'c'"), "{told}");
-        assert!(described(&of(lost)).contains("no coordinator has it: connection 'c'"));
+        assert!(described(&of(lost)).contains("missing on all coordinators: connection 'c'"));
 
         let finished = of(key("old", 0, 0, false));
         let text = described(&finished);
         assert!(
-            text.contains("seals since 1970-01-01 00:00:01 UTC") && text.contains("not needed"),
+            text.contains("active since 1970-01-01 00:00:01 UTC")
+                && text.contains("needed only for older backups"),
             "{text}"
         );
-        assert!(text.contains("new, old") && text.contains("does not answer"), "{text}");
-        assert!(done(&finished, "").contains("key old any more: start the coordinators without it"));
-        assert!(done(&finished, "/d/sealing.key").contains("'/d/sealing.key' keeps it"));
+        assert!(text.contains("new, old") && text.contains("unreachable"), "{text}");
+        assert!(done(&finished, "").contains("key old any more: restart the coordinators without it"));
+        assert!(done(&finished, "/d/sealing.key").contains("It remains in '/d/sealing.key'"));
     }
 }

@@ -90,6 +90,6 @@ mod tests {
         let told = failure("echo s3cr3t; echo wrong region >&2").await;
         assert!(told.contains("wrong region") && !told.contains("s3cr3t"), "{told}");
         assert!(failure("true").await.contains("is empty"));
-        assert!(failure("exec sleep 60").await.contains("did not end within 1 seconds"));
+        assert!(failure("exec sleep 60").await.contains("timed out after 1 seconds"));
     }
 }

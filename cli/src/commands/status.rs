@@ -214,11 +214,11 @@ mod tests {
         assert_eq!(
             find_problems(&status, &[job.clone(), job]),
             [
-                "There is no leader: nothing is written until a majority of coordinators runs.",
-                "Coordinator 'east' (id 1) does not answer.",
+                "There is no leader: writes are blocked until a majority of coordinators is running.",
+                "Coordinator 'east' (id 1) is unreachable.",
                 "Coordinator 2 is 5000 entries behind.",
                 "Worker w: folder '/w' is full",
-                "2 jobs wait for a worker of warehouse 'etl'.",
+                "2 jobs are waiting for a worker of warehouse 'etl'.",
             ]
         );
     }

@@ -147,10 +147,10 @@ mod tests {
         let of_worker = [("cert", "w/tls.crt"), ("key", "w/tls.key"), ("ca", "ca.crt")];
         for (kinds, role, expected) in [
             (&of_worker[..1], Role::Worker, "no tls_key"),
-            (&of_worker[1..], Role::Worker, "no tls_cert"),
-            (&of_worker[..2], Role::Worker, "no tls_ca"),
+            (&of_worker[1..], Role::Worker, "tls_cert is not"),
+            (&of_worker[..2], Role::Worker, "tls_ca is not"),
             (&of_worker[..], Role::Coordinator, "stevedore://CLUSTER_ID/coordinator"),
-            (&[("client-cert", "w/tls.crt"), ("client-key", "w/tls.key")], Role::Worker, "no tls_cert"),
+            (&[("client-cert", "w/tls.crt"), ("client-key", "w/tls.key")], Role::Worker, "tls_cert is not"),
         ] {
             let error = refusal(kinds, role);
             assert!(error.contains(expected), "{error}");

@@ -136,6 +136,6 @@ mod tests {
         assert_eq!(group(&path, &[]).unwrap().as_str(), "etl");
         assert_eq!(group(&path, &["--group", "ml"]).unwrap().as_str(), "ml");
         let error = group(&path, &["--group", "a b"]).unwrap_err().to_string();
-        assert!(error.contains("'a b' is not the name of a worker group"), "{error}");
+        assert!(error.contains("'a b' is not a valid worker group name"), "{error}");
     }
 }

@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn a_mixture_is_refused_by_name() {
         for (arguments, part) in [
-            (["a.csv", "s3://b/x.csv"], "'a.csv' is a local path and 's3://b/x.csv' a URL"),
+            (["a.csv", "s3://b/x.csv"], "'a.csv' is a local path and 's3://b/x.csv' is a URL"),
             (["s3://b/x.csv", "s3://c/x.csv"], "'s3://c/x.csv' is not in s3://b"),
             (["a.csv", "-"], "standard input"),
             (["https://h/a.csv?x=1", "https://h/b.csv"], "cannot be loaded together"),

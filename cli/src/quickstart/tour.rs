@@ -324,6 +324,6 @@ mod tests {
     #[test]
     fn a_wrong_result_says_what_was_expected() {
         assert!(check("rows", 1, 1).is_ok());
-        assert_eq!(check("rows", 1, 2).unwrap_err().message(), "rows: 2 expected, 1 found");
+        assert_eq!(check("rows", 1, 2).unwrap_err().message(), "rows: expected 2, found 1");
     }
 }

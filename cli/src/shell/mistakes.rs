@@ -68,6 +68,6 @@ mod tests {
         let moved = |error| in_script(error, at(3, 5), 2);
         assert_eq!(moved(Error::invalid("x").at(1, 8)).position().unwrap(), at(3, 12));
         assert_eq!(moved(Error::invalid("x").at(2, 8)).position().unwrap(), at(4, 8));
-        assert_eq!(moved(Error::invalid("x").hint("y")).to_string(), "statement in line 3: x; y");
+        assert_eq!(moved(Error::invalid("x").hint("y")).to_string(), "statement at line 3: x; y");
     }
 }

@@ -176,7 +176,7 @@ mod tests {
         job.waits_for = "a worker of warehouse 'etl'".to_owned();
         assert!(
             description(&job, Duration::from_secs(2))
-                .starts_with("waits for a worker of warehouse 'etl', 3/200")
+                .starts_with("waiting for a worker of warehouse 'etl', 3/200")
         );
         job.waits_for.clear();
         job.phase = JobPhase::Committing.into();

@@ -79,13 +79,14 @@ mod tests {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let mut seen = Seen { rows: 12_345, shown: 40, ..Seen::default() };
         let told = |seen: &Seen| summary(seen, Duration::from_millis(12), true);
-        assert_eq!(told(&seen), "(40 of 12,345 rows shown, 12 ms; all with \\rows all)");
+        assert_eq!(told(&seen), "(40 of 12,345 rows shown, 12 ms; use \\rows all to show all)");
         assert_eq!(lost(&seen), None);
         seen.more = true;
         assert!(told(&seen).contains("40 of more than 12,345 rows"));
         seen.cut = names(&["url"]);
         seen.left_out = names(&["a", "b", "c", "d", "e", "f", "g"]);
-        let expected = "(not shown: a, b, c, d, e and 2 more columns; cut short: url; whole with \\x)";
+        let expected =
+            "(not shown: a, b, c, d, e and 2 more columns; truncated: url; use \\x to show everything)";
         assert_eq!(lost(&seen).as_deref(), Some(expected));
     }
 }

@@ -210,7 +210,7 @@ mod tests {
             std::fs::write(folder.path().join(name).join("same.csv"), name).unwrap();
         }
         let error = local_files(&format!("fs://{}/**/*.csv", folder.path().display())).unwrap_err();
-        assert!(error.to_string().contains("would be one file"), "{error}");
+        assert!(error.to_string().contains("would have the same name"), "{error}");
     }
 
     #[test]

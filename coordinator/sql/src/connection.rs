@@ -241,11 +241,11 @@ mod tests {
     fn wrong_keys_and_values_are_named_with_what_is_allowed() {
         for (ty, pairs, expected) in [
             (StorageType::S3, &[("REGIO", "x")][..], "type s3 have no option REGIO; allowed: ENDPOINT_URL"),
-            (StorageType::Fs, &[("REGION", "x")], "have no option REGION; it takes no keys"),
+            (StorageType::Fs, &[("REGION", "x")], "have no option REGION; this type takes no options"),
             (
                 StorageType::S3,
                 &[("AWS_KEY_ID", "a"), ("ACCESS_KEY_ID", "b")],
-                "option ACCESS_KEY_ID is given twice; ACCESS_KEY_ID and AWS_KEY_ID are one option",
+                "option ACCESS_KEY_ID is given twice; ACCESS_KEY_ID and AWS_KEY_ID are the same option",
             ),
             (StorageType::S3, &[("ENABLE_VIRTUAL_HOST_STYLE", "ja")], "allowed: TRUE, FALSE"),
             (StorageType::Hf, &[("REPO_TYPE", "space")], "allowed: dataset, model"),

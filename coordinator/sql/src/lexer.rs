@@ -556,7 +556,7 @@ mod tests {
             (r"'\xe9t\xe9'", "E9"),
         ] {
             let error = tokenize(text).unwrap_err().error.to_string();
-            let expected = format!("the string literal has the byte \\x{byte}, which is no character");
+            let expected = format!("invalid UTF-8 byte \\x{byte} in a string literal");
             assert!(error.contains(&expected), "{error}");
         }
     }

@@ -147,7 +147,7 @@ mod tests {
         let error = resolved("SELECT\n  $b").unwrap_err();
         assert!(error.to_string().contains("variable 'b' is not set"), "{error}");
         assert_eq!(error.position().unwrap().line, 2);
-        assert!(resolved("FROM IDENTIFIER($a)").unwrap_err().to_string().contains("no name"));
+        assert!(resolved("FROM IDENTIFIER($a)").unwrap_err().to_string().contains("not a valid name"));
         let error = resolved("CREATE TASK t AS SELECT $n").unwrap_err();
         assert!(error.to_string().contains("in a task"), "{error}");
     }

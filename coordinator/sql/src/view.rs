@@ -350,7 +350,7 @@ mod tests {
     fn a_statement_cannot_name_what_a_view_reads() {
         for (sql, why) in [
             ("WITH __IN_VIEW_1 AS (SELECT 1 AS a) SELECT * FROM plain", "is reserved"),
-            ("SELECT \"1 + abs\"(a) FROM plain", "the name of a function"),
+            ("SELECT \"1 + abs\"(a) FROM plain", "a function name can contain only"),
         ] {
             let error = expanded(sql).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");

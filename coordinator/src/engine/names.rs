@@ -269,7 +269,7 @@ mod tests {
             "{text}"
         );
         let text = ids(Some(&["a", "b", "a"])).unwrap_err().to_string();
-        assert!(text.contains("column 'a' is named twice"), "{text}");
+        assert!(text.contains("duplicate column 'a'"), "{text}");
     }
 
     #[test]

@@ -196,7 +196,7 @@ mod tests {
             let schedule = Schedule::Cron { expression: expression.into(), timezone: timezone.into() };
             Ticks::of(&schedule).and_then(|ticks| ticks.first(0)).unwrap_err().to_string()
         };
-        assert!(of("0 9 * * *", "UTC").contains("has 5 fields, it needs 6"), "{}", of("0 9 * * *", "UTC"));
+        assert!(of("0 9 * * *", "UTC").contains("has 5 fields, but needs 6"), "{}", of("0 9 * * *", "UTC"));
         assert!(of("0 0 9 * * *", "Mars/Olympus").contains("'Mars/Olympus' is not a time zone"));
         let hour = of("0 0 25 * * *", "UTC");
         assert!(hour.contains("the hour of the cron expression '0 0 25 * * *' cannot be '25'"), "{hour}");
@@ -206,10 +206,10 @@ mod tests {
                 .contains("the minute of the cron expression '0 H * * * *' cannot be 'H'")
         );
         assert!(of("0 0 9 0 * *", "UTC").contains("the day of the month"), "{}", of("0 0 9 0 * *", "UTC"));
-        assert!(of("0 0 0 30 2 *", "UTC").contains("never comes"));
+        assert!(of("0 0 0 30 2 *", "UTC").contains("never matches"));
         assert!(of("0 0 9 * * * 2030 1", "UTC").contains("has 8 fields"));
         assert!(of("0 0 9 * * * soon", "UTC").contains("the year of the cron expression"));
-        assert!(of("0 0 9 * * * 1969", "UTC").contains("never comes"));
+        assert!(of("0 0 9 * * * 1969", "UTC").contains("never matches"));
     }
 
     #[test]

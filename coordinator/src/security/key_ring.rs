@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(ring.needed(), ids(&[&new]));
         let without = KeyRing::new(vec![new]).unwrap();
         let told = without.open("o", &before).unwrap_err().to_string();
-        assert!(told.contains(&format!("sealed with key {}", old.id())), "{told}");
+        assert!(told.contains(&format!("encrypted with key {}", old.id())), "{told}");
         assert!(KeyRing::new(Vec::new()).is_err());
     }
 

@@ -92,7 +92,7 @@ async fn from_the_first_user_on_every_door_wants_a_sign_in() {
     // Both the protocol's handshake and a password on each call work.
     let mut driver = FlightSqlServiceClient::new(channel.clone());
     let wrong = driver.handshake("ada", "a wrong password").await.unwrap_err().to_string();
-    assert!(wrong.contains("no user 'ada' with this password"), "{wrong}");
+    assert!(wrong.contains("user 'ada': wrong user name or password"), "{wrong}");
     driver.handshake("Ada", ADA).await.unwrap();
     let info = driver.execute("SELECT * FROM t".into(), None).await.unwrap();
     let ticket = info.endpoint[0].ticket.clone().unwrap();
@@ -113,7 +113,7 @@ async fn from_the_first_user_on_every_door_wants_a_sign_in() {
     let ada = signed_in(instance.url(), "ada", ADA).await;
     rows(&ada, "ALTER USER USER() IDENTIFIED BY 'another password'").await;
     let ended = each_time.execute("SELECT 1".into(), None).await.unwrap_err().to_string();
-    assert!(ended.contains("its token has ended"), "{ended}");
+    assert!(ended.contains("began: the session token is no longer valid"), "{ended}");
     for bad in ["Bearer x", "Basic !", "Digest x", "Bearer"] {
         each_time.set_header("authorization", bad);
         let error = each_time.execute("SELECT 1".into(), None).await.unwrap_err();
@@ -237,7 +237,11 @@ async fn each_does_and_sees_what_was_granted() {
         (&bob, "GRANT ROLE account_admin TO bob", "has no GRANT"),
         (&bob, "ALTER USER ada IDENTIFIED BY 'a new password'", "only an administrator"),
         (&bob, "CREATE TASK k AS SELECT 1", "has no CREATE TASK"),
-        (&bob, "SELECT * FROM 'fs:///etc/passwd' (FILE_FORMAT => 'csv')", "with the rights of the server"),
+        (
+            &bob,
+            "SELECT * FROM 'fs:///etc/passwd' (FILE_FORMAT => 'csv')",
+            "with the server's own permissions",
+        ),
         (&bob, "SET ROLE account_admin", "does not exist"),
         (&ada, "DROP USER ada", "no administrator would be left"),
         (&ada, "REVOKE ROLE account_admin FROM ada", "no administrator would be left"),
@@ -437,7 +441,7 @@ async fn users_of_an_issuer_sign_in_with_its_tokens() {
     for (token, text) in [
         (token(-60, "stevedore", &[]), "the token has expired"),
         (token(600, "another", &[]), "its audience lacks 'stevedore'"),
-        (format!("{}AAAA", &good[..good.len() - 4]), "the token's signature is wrong"),
+        (format!("{}AAAA", &good[..good.len() - 4]), "the token's signature is invalid"),
     ] {
         let error = refusal(token).await;
         assert!(error.contains(text), "{text}: {error}");
@@ -458,7 +462,7 @@ async fn users_of_an_issuer_sign_in_with_its_tokens() {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     let error = refused(&short, "SELECT 1").await.to_string();
-    assert!(error.contains("the session's token has ended"), "{error}");
+    assert!(error.contains("the session token is no longer valid"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

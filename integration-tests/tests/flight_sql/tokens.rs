@@ -69,7 +69,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
 
     // A token has its user's privileges, except for managing the user's credentials.
     for (sql, why) in [
-        ("CREATE TOKEN more", "an access token cannot make tokens"),
+        ("CREATE TOKEN more", "an access token cannot create tokens"),
         ("ALTER USER USER() IDENTIFIED BY 'a new password'", "cannot change the password"),
         ("DROP TOKEN t FOR USER ada", "only an administrator"),
     ] {
@@ -100,7 +100,7 @@ async fn a_token_is_taken_wherever_a_password_is_until_it_is_dropped() {
     assert!(rows(&bob, tokens).await[0].starts_with("etl | bob | EXPIRED | "));
     let newest = new_token(&bob, "CREATE TOKEN etl").await;
     let as_ada = Client::connect(url).await.unwrap().sign_in("ada", &secret(&newest)).await;
-    assert!(as_ada.unwrap_err().to_string().contains("that of user 'bob', not of the one named"));
+    assert!(as_ada.unwrap_err().to_string().contains("belongs to user 'bob', not to the specified user"));
 
     // Wrong tokens are throttled; a valid token is not.
     let guess = |i: usize| format!("stevedore_token_1_{i:064}");
@@ -123,7 +123,10 @@ async fn a_client_whose_session_has_ended_signs_in_again_and_says_so() {
     ada.close().await;
     // The next statement would run in a different database.
     let error = refused(&ada, "CREATE TABLE t (a INT)").await;
-    assert!(error.to_string().contains("signed in again") && error.to_string().contains("USE"), "{error}");
+    assert!(
+        error.to_string().contains("signed in to a new one") && error.to_string().contains("USE"),
+        "{error}"
+    );
     rows(&ada, "CREATE TABLE shop.t (a INT)").await;
     instance.stop().await;
 }
@@ -167,10 +170,10 @@ async fn a_login_is_kept_for_the_commands_that_follow_and_a_logout_ends_it() {
     let address = [("STEVEDORE_ADDR", instance.url())];
     let wrong = [address[0], ("STEVEDORE_PASSWORD", "a wrong password")];
     let (done, said) = run(&["login", "--user", "ada"], &wrong).await;
-    assert!(!done && said.contains("no user 'ada' with this password"), "{said}");
+    assert!(!done && said.contains("user 'ada': wrong user name or password"), "{said}");
     let right = [address[0], ("STEVEDORE_PASSWORD", ADA)];
     let (done, said) = run(&["login", "--user", "ada"], &right).await;
-    assert!(done && said.contains("signed in at") && said.contains("as ada"), "{said}");
+    assert!(done && said.contains("signed in to") && said.contains("as ada"), "{said}");
 
     let file = home.path().join(".config/stevedore/profiles/default.toml");
     let text = std::fs::read_to_string(&file).unwrap();
@@ -179,7 +182,7 @@ async fn a_login_is_kept_for_the_commands_that_follow_and_a_logout_ends_it() {
     assert!(done && said.contains("somebody@"), "{said}");
     // An explicitly specified server never receives a token that is meant for another.
     let (done, said) = run(&["sql", "-e", "SELECT 1"], &address).await;
-    assert!(!done && said.contains("nobody has signed in"), "{said}");
+    assert!(!done && said.contains("no credentials were provided"), "{said}");
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
     let (done, said) = run(&["sql", "-e", "SELECT 1"], &[]).await;
     assert!(!done && said.contains("chmod 600"), "{said}");
@@ -200,6 +203,6 @@ async fn a_login_is_kept_for_the_commands_that_follow_and_a_logout_ends_it() {
     let left = rows(&ada, "SHOW TOKENS").await;
     assert!(left.len() == 1 && left[0].starts_with("given | "), "{left:?}");
     let (done, said) = run(&["sql", "--profile", "work", "-e", "SELECT 1"], &[]).await;
-    assert!(!done && said.contains("no profile 'work'"), "{said}");
+    assert!(!done && said.contains("profile 'work' does not exist"), "{said}");
     instance.stop().await;
 }

@@ -41,7 +41,7 @@ async fn a_view_reads_with_the_rights_that_its_owner_has_now() {
     rows(&ada, "REVOKE SELECT ON hr.pay FROM ROLE payroll").await;
     fails(&ada, "SELECT * FROM hr.mine", "the view's owner, role 'payroll'").await;
     let give = "GRANT OWNERSHIP ON VIEW hr.inner_view TO ROLE account_admin";
-    fails(&bob, give, "whose rights it would use").await;
+    fails(&bob, give, "it would run with that owner's privileges").await;
     fails(&ada, "DROP ROLE payroll", "GRANT OWNERSHIP ON VIEW").await;
     rows(&ada, give).await;
     rows(&ada, "GRANT SELECT ON hr.inner_view TO ROLE payroll").await;
@@ -64,7 +64,7 @@ async fn views_rest_on_each_other_up_to_a_limit_and_are_listed() {
     }
     assert_eq!(rows(&client, "SELECT n FROM v32").await, ["32"]);
     let error = refused(&client, &create(33)).await.to_string();
-    assert!(error.contains("more than 32 views rest on each other"), "{error}");
+    assert!(error.contains("views are nested more than 32 levels deep"), "{error}");
 
     let shown = rows(&client, "SHOW VIEWS FROM default LIKE 'v7'").await;
     assert!(

@@ -93,7 +93,7 @@ async fn a_file_that_the_server_may_not_read_is_sent_and_loaded_once() {
     files::write(&home.join("new.csv"), "id,name\n4,Dan\n");
     let said = load(&instance, home, &["my.csv", "new.csv", "--into", "t"]).await.said();
     assert!(
-        said.contains("'my.csv' has changed since it was loaded") && said.contains("2 rows from 2"),
+        said.contains("'my.csv' has changed since it was last loaded") && said.contains("2 rows from 2"),
         "{said}"
     );
     let said = load(&instance, home, &[".", "--into", "t"]).await.said();
@@ -286,7 +286,7 @@ async fn a_second_interrupt_leaves_a_server_that_does_not_answer() {
     .unwrap();
     server.thaw();
     s3.release();
-    assert!(code == Some(130) && said.contains("may still load"), "{code:?} {said}");
+    assert!(code == Some(130) && said.contains("may still be running"), "{code:?} {said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -350,7 +350,7 @@ async fn a_key_is_one_load_in_any_database() {
     let error = load(&instance, instance.files(), &["a.csv", "--into", "u", "--idempotency-key", "monday"])
         .await
         .failed();
-    assert!(error.contains("'monday'") && error.contains("something else"), "{error}");
+    assert!(error.contains("'monday'") && error.contains("a different load"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -102,18 +102,18 @@ async fn a_server_with_a_certificate_takes_tls_only_and_says_so() {
     let server = Server::start(tempfile::tempdir().unwrap()).await;
     // A new server that is reachable from other hosts always requires authentication.
     let error = server.error("grpc+tls://", Some("ca.crt")).await;
-    assert!(error.contains("nobody has signed in"), "{error}");
+    assert!(error.contains("no credentials were provided"), "{error}");
     let password = server.printed_after("shown only this once: ").await;
     for scheme in ["grpc+tls://", "https://", ""] {
         let output = server.ask(scheme, Some("ca.crt"), Some(&password)).await;
         assert_eq!(String::from_utf8_lossy(&output.stdout), "n\n42\n", "{output:?}");
     }
     let error = server.error("grpc://", None).await;
-    assert!(error.contains("this port takes calls with TLS only"), "{error}");
+    assert!(error.contains("this port requires TLS"), "{error}");
     let error = server.error("grpc+tls://", None).await;
     assert!(error.contains("--tls-ca"), "{error}");
     let error = server.error("grpc+tls://", Some("here/tls.key")).await;
-    assert!(error.contains("holds no certificate"), "{error}");
+    assert!(error.contains("contains no certificate"), "{error}");
     let (status, answer) = server.get("http", "/ready").await.unwrap();
     assert_eq!((status, answer.as_str()), (400, "this port takes TLS only: write https://...\n"));
 
@@ -265,7 +265,7 @@ async fn a_cluster_goes_to_tls_process_by_process_while_it_works() {
     let plain = cluster.cluster_url(0).to_owned();
     let mut stranger = WorkerServiceClient::connect(plain).await.unwrap();
     let refused = stranger.session(futures::stream::pending()).await.unwrap_err();
-    assert!(refused.message().contains("calls with TLS only"), "{refused}");
+    assert!(refused.message().contains("this port requires TLS"), "{refused}");
     // A worker's certificate is not accepted for calls between coordinators either.
     let as_worker = cluster.certificates().join("worker-1");
     let files = CertificateFiles {

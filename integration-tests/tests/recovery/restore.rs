@@ -154,7 +154,7 @@ async fn load_records_are_read_in_parallel_and_progress_is_shown() {
     site.s3.wait_until_held(COMMITS).await;
     wait::until("progress is shown", || has_printed("0 of 1 tables restored, 0 of 12 commits read")).await;
     site.s3.release();
-    wait::until("the restore ends", || has_printed("12 files were loaded since")).await;
+    wait::until("the restore ends", || has_printed("12 files were loaded after the backup")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -203,5 +203,5 @@ fn a_log_that_lost_committed_entries_does_not_open() {
             .unwrap();
     }
     let error = SledLogStore::open(&disk.0.path().join("log"), 1 << 20).unwrap_err();
-    assert!(error.to_string().contains("committed up to log entry 9 and now ends at 4"), "{error}");
+    assert!(error.to_string().contains("committed up to entry 9 but now ends at 4"), "{error}");
 }

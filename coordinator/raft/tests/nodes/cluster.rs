@@ -193,7 +193,7 @@ async fn a_peer_with_another_disk_is_not_admitted() {
     node.admit_peer("test", NodeId(2), "first").await.unwrap();
     node.admit_peer("test", NodeId(2), "first").await.unwrap();
     let wiped = node.admit_peer("test", NodeId(2), "second").await.unwrap_err();
-    assert!(wiped.to_string().contains("another disk"), "{wiped}");
+    assert!(wiped.to_string().contains("a different disk"), "{wiped}");
     assert!(node.admit_peer("other", NodeId(2), "first").await.is_err());
     assert!(node.admit_peer("test", NodeId(1), "first").await.is_err());
     drop(node);

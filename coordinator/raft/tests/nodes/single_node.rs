@@ -211,7 +211,7 @@ fn a_crash_in_the_middle_of_a_snapshot_s_installation_is_made_good_and_a_shorter
     state.begin_install().finish(StateMeta { applied: 90, ..ahead }).unwrap();
     let error = open(&state, Start::Open).err().unwrap();
     assert!(
-        error.to_string().contains("the state ends at log entry 90, the log begins after 100"),
+        error.to_string().contains("the state ends at log entry 90, but the log begins after 100"),
         "{error}"
     );
 }

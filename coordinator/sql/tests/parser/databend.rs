@@ -45,13 +45,13 @@ fn settings_are_set_one_by_one_or_together() {
     for sql in ["UNSET timezone", "UNSET (timezone)", "UNSET SESSION timezone"] {
         assert_eq!(ok(sql), Statement::Unset { global: false, names: vec!["timezone".into()] }, "{sql}");
     }
-    assert!(refused("SET (a, b) = (1)").contains("2 settings are named, and 1 values given"));
+    assert!(refused("SET (a, b) = (1)").contains("lists 2 settings but 1 values"));
     let Statement::WithSettings { settings, statement } = ok("SETTINGS (a = 1, b = 'x',) SELECT 1") else {
         panic!("not with settings")
     };
     assert_eq!(settings, pairs(&[("a", "1"), ("b", "x")]));
     assert!(matches!(*statement, Statement::Query(_)));
-    assert!(refused("SETTINGS (a = 1) SET b = 2").contains("does not go before SET"));
+    assert!(refused("SETTINGS (a = 1) SET b = 2").contains("is not allowed before SET"));
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn variables_are_set_from_values_and_queries() {
         Statement::UnsetVariables { names: vec!["a".into(), "b".into()] }
     );
     assert_eq!(ok("SHOW VARIABLES LIKE 'a%'"), Statement::ShowVariables { like: Some("a%".into()) });
-    assert!(refused("SET VARIABLE (a, b) = (1)").contains("2 variables are named, and 1 values given"));
+    assert!(refused("SET VARIABLE (a, b) = (1)").contains("lists 2 variables but 1 values"));
     assert!(refused("SELECT $a").contains("variable 'a' is not set"));
 }
 
@@ -124,7 +124,7 @@ fn paths_go_by_name_by_key_and_by_place() {
     assert!(rendered("SELECT a[1].5 FROM t").contains("__variant_get(\"a\"[1], '[{\"field\":5}]')"));
     assert!(rendered("SELECT f(a).b FROM t").contains("__variant_get(f(\"a\"), '[\"b\"]')"));
     assert!(rendered("SELECT a[1][2] FROM t").contains("\"a\"[1][2]"));
-    assert!(refused("SELECT a[1].f(2) FROM t").contains("where a field is named"));
+    assert!(refused("SELECT a[1].f(2) FROM t").contains("expected a field name after the dot"));
 }
 
 #[test]

@@ -236,11 +236,11 @@ fn table_functions_keep_their_arguments() {
     assert!(query("SELECT 1").is_constant);
     for (sql, message) in [
         ("SELECT * FROM copy_history()", "copy_history needs the name of a table"),
-        ("SELECT * FROM copy_history('a.b.c')", "names no table: there is no catalog 'a'"),
+        ("SELECT * FROM copy_history('a.b.c')", "is not a valid table name: catalog 'a' does not exist"),
         ("SELECT * FROM copy_history('t', 't')", "copy_history takes one table"),
         (
             "SELECT * FROM copy_history('t', result_limit => 0)",
-            "result_limit of copy_history must be an integer",
+            "result_limit of copy_history must be a positive integer",
         ),
         ("SELECT * FROM copy_history(7)", "table_name of copy_history must be a string"),
         ("SELECT * FROM t, LATERAL FLATTEN(input => a) f", "not supported yet: LATERAL FLATTEN"),
@@ -250,8 +250,8 @@ fn table_functions_keep_their_arguments() {
         ("SELECT * FROM list_stage(location => 's3://b/p/')", "list_stage needs location"),
         ("SELECT * FROM infer_schema(pattern => '.*')", "infer_schema needs location"),
         ("SELECT * FROM infer_schema(location => '@s', files => 'a')", "infer_schema has no argument files"),
-        ("SELECT * FROM infer_schema(location => '@s', max_file_count => 0)", "an integer from 1"),
-        ("SELECT * FROM infer_schema(location => '@s', max_file_count => 'a')", "an integer from 1"),
+        ("SELECT * FROM infer_schema(location => '@s', max_file_count => 0)", "a positive integer"),
+        ("SELECT * FROM infer_schema(location => '@s', max_file_count => 'a')", "a positive integer"),
         ("SELECT * FROM infer_schema(location => '@s', file_format => 1)", "must be a string"),
         ("SELECT * FROM infer_schema(location => 'nope://b/')", "nope"),
         ("SELECT * FROM inspect_parquet()", "inspect_parquet needs location"),
@@ -328,7 +328,7 @@ fn a_transform_refuses_by_name() {
         ("WITH x AS (SELECT 1) SELECT a FROM @s", "WITH"),
         ("SELECT a FROM t", "'t' is the name of a table"),
         ("SELECT 1", "reads no location"),
-        ("SELECT *, a FROM @s", "'*' beside other expressions"),
+        ("SELECT *, a FROM @s", "'*' combined with other expressions"),
         ("SELECT a FROM range(1, 2)", "the table function range"),
         ("VALUES (1)", "VALUES"),
     ] {
@@ -364,9 +364,9 @@ fn insert_keeps_a_query() {
         ("INSERT INTO t VALUES (1, 2), (3)", "row 2 of VALUES has 1 values, the first row has 2"),
         (
             "INSERT INTO t (a) VALUES (1, 2)",
-            "the rows of VALUES have 2 values, the statement names 1 columns",
+            "the rows of VALUES have 2 values, but the statement lists 1 columns",
         ),
-        ("INSERT INTO t (a, A) VALUES (1, 2)", "column 'A' stands twice"),
+        ("INSERT INTO t (a, A) VALUES (1, 2)", "duplicate column 'A'"),
         ("INSERT t VALUES (1)", "expected INTO or OVERWRITE"),
         ("INSERT INTO t", "expected VALUES or a query"),
     ] {
@@ -386,20 +386,20 @@ fn wrong_queries_point_at_the_place_and_speak_of_the_users_text() {
         ("SELECT a::FOO FROM t", "unknown type 'FOO' (line 1, column 11)"),
         ("SELECT a::VECTOR(0)", "(line 1, column 11)"),
         ("SELECT CAST(a AS) FROM t", "expected a type (line 1, column 17)"),
-        ("SELECT $1 FROM t", "$1 is a column of files by its position, and the query reads no stage"),
-        ("SELECT t.$1 FROM t, @s x", "'t' is no stage or location of the query"),
-        ("SELECT @s", "a location stands only after FROM or JOIN"),
-        ("SELECT a FROM a.b.c", "there is no catalog 'a'"),
+        ("SELECT $1 FROM t", "$1 refers to a file column by position, but the query reads no stage"),
+        ("SELECT t.$1 FROM t, @s x", "'t' is not a stage or location in the query"),
+        ("SELECT @s", "a stage is allowed only after FROM or JOIN"),
+        ("SELECT a FROM a.b.c", "catalog 'a' does not exist"),
         ("SELECT __rel_0 FROM t", "the name '__rel_0' is reserved (line 1, column 8)"),
         ("SELECT (1", "expected ), found the end of the statement"),
-        ("SELECT 1)", "found ')' that nothing opens (line 1, column 9)"),
+        ("SELECT 1)", "found an unmatched ')' (line 1, column 9)"),
         (
             "SELECT a FROM @s (FILE_FORMAT => 'csv', FOO => 1)",
             "no option FOO (line 1, column 41); allowed: FILE_FORMAT",
         ),
         ("SELECT a FROM @s (PATTERN => '*')", "option PATTERN is not a valid regular expression"),
         ("SELECT a FROM @s/../x", "'..' is not allowed"),
-        ("SELECT a FROM 'foo://x/'", "unknown scheme 'foo'"),
+        ("SELECT a FROM 'foo://x/'", "unknown location scheme 'foo'"),
         ("SELECT * FROM t FOR UPDATE", "not supported: FOR UPDATE"),
         ("SELECT * FROM t 'x' 5", "found '5'"),
     ] {
@@ -412,7 +412,7 @@ fn wrong_queries_point_at_the_place_and_speak_of_the_users_text() {
 #[test]
 fn depth_and_length_are_limited_with_clear_errors() {
     let deep = format!("SELECT {}1{}", "(".repeat(200), ")".repeat(200));
-    assert!(parse(&deep).unwrap_err().to_string().contains("nests deeper than 50 levels"));
+    assert!(parse(&deep).unwrap_err().to_string().contains("nested more than 50 levels deep"));
     let chain = format!("SELECT 1{}", " + 1".repeat(5000));
     assert!(parse(&chain).unwrap_err().to_string().contains("chains more than 1000 operators"));
     let nested = (0..20).fold("1".to_owned(), |inner, _| format!("({inner}{})", " + 1".repeat(200)));
@@ -463,15 +463,19 @@ fn time_travel_that_means_nothing_is_refused_where_it_stands() {
         ("SELECT * FROM t AT (OFFSET => -60)", "not supported: AT (OFFSET => …)", (1, 21)),
         ("SELECT * FROM t AT (STREAM => s)", "not supported: AT (STREAM => …)", (1, 21)),
         ("SELECT * FROM t AT (VERSION => 1)", "AT has no argument VERSION", (1, 21)),
-        ("SELECT * FROM t AT (TIMESTAMP => a.b)", "AT (TIMESTAMP => …) holds the column 'a.b'", (1, 34)),
-        ("SELECT * FROM t AT (TIMESTAMP => (SELECT now()))", "holds a subquery", (1, 34)),
-        ("SELECT * FROM t AT (TIMESTAMP => ?)", "holds a parameter", (1, 34)),
-        ("SELECT * FROM t AT (TIMESTAMP =>)", "names no time", (1, 21)),
+        ("SELECT * FROM t AT (TIMESTAMP => a.b)", "AT (TIMESTAMP => …) contains the column 'a.b'", (1, 34)),
+        ("SELECT * FROM t AT (TIMESTAMP => (SELECT now()))", "contains a subquery", (1, 34)),
+        ("SELECT * FROM t AT (TIMESTAMP => ?)", "contains a parameter", (1, 34)),
+        ("SELECT * FROM t AT (TIMESTAMP =>)", "needs a timestamp", (1, 21)),
         ("SELECT * FROM t AT (TIMESTAMP => now()", "not closed", (1, 17)),
-        ("SELECT * FROM t AS x AT (SNAPSHOT => '1')", "right after the name of a table", (1, 22)),
-        ("SELECT * FROM (SELECT 1) AT (SNAPSHOT => '1')", "right after the name of a table", (1, 26)),
+        ("SELECT * FROM t AS x AT (SNAPSHOT => '1')", "must directly follow the name of a table", (1, 22)),
+        (
+            "SELECT * FROM (SELECT 1) AT (SNAPSHOT => '1')",
+            "must directly follow the name of a table",
+            (1, 26),
+        ),
         ("SELECT * FROM @s AT (SNAPSHOT => '1')", "AT (…) on a stage or location", (1, 18)),
-        ("WITH c AS (SELECT 1) SELECT * FROM c AT (SNAPSHOT => '1')", "a query of WITH", (1, 38)),
+        ("WITH c AS (SELECT 1) SELECT * FROM c AT (SNAPSHOT => '1')", "common table expression 'c'", (1, 38)),
         ("SELECT 1 WHERE AT (SNAPSHOT => '1')", "only after the name of a table", (1, 16)),
     ] {
         let error = parse(sql).unwrap_err();
@@ -517,12 +521,12 @@ fn a_stream_is_read_as_with_says() {
         ["u", "t"]
     );
     for (sql, expected, place) in [
-        ("SELECT * FROM s WITH (CONSUME = 1)", "CONSUME is TRUE or FALSE", (1, 33)),
+        ("SELECT * FROM s WITH (CONSUME = 1)", "CONSUME must be TRUE or FALSE", (1, 33)),
         ("SELECT * FROM s WITH (MAX_BATCH_SIZE = 0)", "at least 1", (1, 40)),
-        ("SELECT * FROM s WITH (MAX_BATCH_SIZE = 5, X = 1)", "not read with X", (1, 43)),
+        ("SELECT * FROM s WITH (MAX_BATCH_SIZE = 5, X = 1)", "unknown stream option X", (1, 43)),
         ("SELECT * FROM s WITH (CONSUME = TRUE, CONSUME = TRUE)", "given twice", (1, 39)),
         ("SELECT * FROM s WITH (CONSUME = TRUE", "not closed", (1, 22)),
-        ("SELECT * FROM s x WITH CONSUME", "right after the name of a stream", (1, 19)),
+        ("SELECT * FROM s x WITH CONSUME", "must directly follow the name of a stream", (1, 19)),
         ("SELECT * FROM @s WITH CONSUME", "WITH … on a stage or location", (1, 18)),
     ] {
         let error = parse(sql).unwrap_err();
@@ -584,9 +588,9 @@ fn stream_status_is_a_table_and_a_condition() {
         ("SELECT stream_status(a)", "must be constants"),
         ("SELECT stream_status(1)", "must be a string"),
         ("SELECT stream_status('a', 'b')", "takes one stream"),
-        ("SELECT stream_status('a.b.c')", "names no stream"),
+        ("SELECT stream_status('a.b.c')", "is not a valid stream name"),
         ("COPY INTO t FROM (SELECT stream_status('s') FROM @s)", "cannot transform with"),
-        ("CREATE TABLE t (a BOOLEAN DEFAULT stream_status('s'))", "holds the function stream_status"),
+        ("CREATE TABLE t (a BOOLEAN DEFAULT stream_status('s'))", "contains the function stream_status"),
     ] {
         let error = parse(sql).unwrap_err();
         assert!(error.to_string().contains(expected), "{sql}: {error}");
@@ -606,7 +610,7 @@ fn snapshots_are_a_table_function_of_the_database_system() {
         ("SELECT * FROM snapshots('t')", "unknown table function 'snapshots'"),
         ("SELECT * FROM roads.snapshots('t')", "unknown table function 'roads.snapshots'"),
         ("SELECT * FROM system.snapshots()", "system.snapshots needs the name of a table"),
-        ("SELECT * FROM system.snapshots('a.b.c')", "names no table"),
+        ("SELECT * FROM system.snapshots('a.b.c')", "is not a valid table name"),
     ] {
         let error = parse(sql).unwrap_err().to_string();
         assert!(error.contains(expected), "{sql}: {error}");

@@ -74,9 +74,9 @@ fn databases_and_short_statements() {
         ("FOO", "expected a statement"),
         (
             "CREATE OR REPLACE DATABASE IF NOT EXISTS d",
-            "OR REPLACE and IF NOT EXISTS exclude each other (line 1, column 28)",
+            "OR REPLACE and IF NOT EXISTS are mutually exclusive (line 1, column 28)",
         ),
-        ("DROP TABLE a.b.c", "there is no catalog 'a'"),
+        ("DROP TABLE a.b.c", "catalog 'a' does not exist"),
         ("DROP TABLE default.a.b.c", "at most three parts"),
         ("DROP TABLE t x", "expected the end of the statement, found 'x' (line 1, column 14)"),
         ("SHOW", "expected DATABASES"),
@@ -148,11 +148,11 @@ fn create_table() {
         ("CREATE TABLE t ()", "expected the name of a column, found ')' (line 1, column 17)"),
         ("CREATE TABLE t (a INTT)", "unknown type 'INTT' (line 1, column 19)"),
         ("CREATE TABLE t (a)", "expected the type of column 'a', found ')'"),
-        ("CREATE TABLE t (a INT, A INT)", "column 'A' stands twice (line 1, column 24)"),
-        ("CREATE TABLE t (a INT DEFAULT b)", "the DEFAULT of column 'a' holds the column 'b'"),
-        ("CREATE TABLE t (a INT DEFAULT (SELECT 1))", "holds a subquery"),
-        ("CREATE TABLE t (a INT DEFAULT sum(1))", "holds the aggregate function sum"),
-        ("CREATE TABLE t (a INT DEFAULT ?)", "holds a parameter"),
+        ("CREATE TABLE t (a INT, A INT)", "duplicate column 'A' (line 1, column 24)"),
+        ("CREATE TABLE t (a INT DEFAULT b)", "the DEFAULT of column 'a' contains the column 'b'"),
+        ("CREATE TABLE t (a INT DEFAULT (SELECT 1))", "contains a subquery"),
+        ("CREATE TABLE t (a INT DEFAULT sum(1))", "contains the aggregate function sum"),
+        ("CREATE TABLE t (a INT DEFAULT ?)", "contains a parameter"),
         ("CREATE TABLE t (a INT NULL NOT NULL)", "is given twice"),
         (
             "CREATE TABLE t (a INT) FOO = 1",
@@ -290,19 +290,22 @@ fn stages() {
     assert!(alter.unset_file_format && alter.unset_comment);
 
     errors(&[
-        ("CREATE STAGE s URL = 's3://b/x'", "must name a folder (line 1, column 22); write 's3://b/x/'"),
+        (
+            "CREATE STAGE s URL = 's3://b/x'",
+            "must refer to a directory (line 1, column 22); write 's3://b/x/'",
+        ),
         ("CREATE STAGE s URL = 'fs:///a/../b/'", "'..' is not allowed"),
-        ("CREATE STAGE s URL = 'ftp://b/'", "unknown scheme 'ftp'"),
+        ("CREATE STAGE s URL = 'ftp://b/'", "unknown location scheme 'ftp'"),
         ("CREATE STAGE s FOO = 1", "a stage has no option FOO (line 1, column 16); allowed: URL, CONNECTION"),
         ("CREATE STAGE s CONNECTION = (CONNECTION_NAME = 'c')", "CONNECTION needs a URL"),
         (
             "CREATE STAGE s 's3://b/' CONNECTION = (CONNECTION_NAME = 'c' REGION = 'x')",
-            "CONNECTION_NAME and REGION exclude each other (line 1, column 62)",
+            "CONNECTION_NAME and REGION are mutually exclusive (line 1, column 62)",
         ),
         ("CREATE STAGE s 's3://b/' CONNECTION = (TOKEN = 'c')", "type s3 have no option TOKEN"),
         (
             "CREATE STAGE s FILE_FORMAT = (FORMAT_NAME = 'f' TYPE = CSV)",
-            "FORMAT_NAME and TYPE exclude each other",
+            "FORMAT_NAME and TYPE are mutually exclusive",
         ),
         (
             "CREATE STAGE s FILE_FORMAT = (TYPE = CSV FOO = 1)",
@@ -505,7 +508,7 @@ fn copy_into_names_what_is_wrong() {
         ("COPY INTO t FROM @s SIZE_LIMIT = 1", "not supported: the option SIZE_LIMIT"),
         (
             "COPY INTO t FROM @s VALIDATION_MODE = RETURN_0_ROWS",
-            "allowed: RETURN_ERRORS, RETURN_ALL_ERRORS, RETURN_ROWS, RETURN_n_ROWS with n from 1",
+            "allowed: RETURN_ERRORS, RETURN_ALL_ERRORS, RETURN_ROWS, RETURN_n_ROWS with n at least 1",
         ),
         ("COPY INTO t FROM @s VALIDATION_MODE = ROWS", "option VALIDATION_MODE is 'ROWS'; allowed"),
         (
@@ -514,7 +517,7 @@ fn copy_into_names_what_is_wrong() {
         ),
         (
             "CREATE STAGE s COPY_OPTIONS = (VALIDATION_MODE = RETURN_ROWS)",
-            "VALIDATION_MODE cannot be one of COPY_OPTIONS",
+            "VALIDATION_MODE is not allowed in COPY_OPTIONS",
         ),
         (
             "COPY INTO t FROM @s SCHEMA_EVOLUTION = (SAMPLE = 1)",
@@ -545,7 +548,7 @@ fn copy_into_names_what_is_wrong() {
         ("COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV QUOTE = 'x')", "option QUOTE is 'x'"),
     ]);
     let counts = parse("COPY INTO t (a, b) FROM (SELECT $1 FROM @s)").unwrap_err().to_string();
-    assert!(counts.contains("the query has 1 expressions, the statement names 2 columns"), "{counts}");
+    assert!(counts.contains("the query has 1 expressions, but the statement lists 2 columns"), "{counts}");
 }
 
 #[test]
@@ -638,7 +641,7 @@ fn accounts() {
     errors(&[
         ("CREATE USER a", "expected IDENTIFIED"),
         ("CREATE USER a IDENTIFIED WITH no_password BY ''", "IDENTIFIED WITH no_password"),
-        ("CREATE USER a IDENTIFIED BY 'x' WITH COLOR = 'red'", "unknown option COLOR"),
+        ("CREATE USER a IDENTIFIED BY 'x' WITH COLOR = 'red'", "unknown user option COLOR"),
         ("ALTER USER a", "expected IDENTIFIED BY"),
         ("GRANT PAINT ON t TO u", "expected ROLE, OWNERSHIP, ALL or a privilege"),
         ("GRANT SELECT ON t FROM u", "expected TO"),
@@ -673,10 +676,10 @@ fn access_tokens() {
     assert_eq!(ok("SHOW TOKENS LIKE 'e%'"), Statement::ShowTokens { like: Some("e%".into()) });
     errors(&[
         ("CREATE TOKEN", "expected the name of a token"),
-        ("CREATE TOKEN t WITH EXPIRES_IN = '1 month'", "'1 month' is no duration"),
+        ("CREATE TOKEN t WITH EXPIRES_IN = '1 month'", "'1 month' is not a valid duration"),
         ("CREATE TOKEN t EXPIRES_IN = '1 day' DAYS_TO_EXPIRY = 2", "EXPIRES_IN"),
-        ("CREATE TOKEN t ROLE_RESTRICTION = 'r'", "tokens for one role"),
-        ("CREATE TOKEN t COLOR = 'red'", "unknown option COLOR"),
+        ("CREATE TOKEN t ROLE_RESTRICTION = 'r'", "tokens restricted to one role"),
+        ("CREATE TOKEN t COLOR = 'red'", "unknown token option COLOR"),
         ("ALTER USER ada ADD PROGRAMMATIC ACCESS TOKEN t", "CREATE [OR REPLACE] TOKEN"),
     ]);
 }
@@ -745,14 +748,14 @@ fn streams() {
     errors(&[
         ("CREATE STREAM s", "expected ON"),
         ("CREATE STREAM s ON t", "expected TABLE"),
-        ("CREATE OR REPLACE STREAM IF NOT EXISTS s ON TABLE t", "exclude each other"),
+        ("CREATE OR REPLACE STREAM IF NOT EXISTS s ON TABLE t", "are mutually exclusive"),
         ("CREATE STREAM s ON TABLE t APPEND_ONLY = 1", "expected TRUE or FALSE"),
         ("CREATE STREAM s ON TABLE t APPEND_ONLY = true APPEND_ONLY = true", "APPEND_ONLY is given twice"),
         ("CREATE STREAM s ON TABLE t MODE = 'x'", "expected AT (…), APPEND_ONLY, COMMENT"),
         ("CREATE STREAM s ON TABLE t AT (OFFSET => 1)", "not supported: AT (OFFSET => …)"),
         ("CREATE STREAM s ON TABLE t AT (SNAPSHOT '1')", "expected '=>'"),
         ("CREATE STREAM s ON TABLE t AT ()", "expected TIMESTAMP => …"),
-        ("CREATE STREAM s ON TABLE t AT (STREAM => a.b.c)", "there is no catalog 'a'"),
+        ("CREATE STREAM s ON TABLE t AT (STREAM => a.b.c)", "catalog 'a' does not exist"),
         ("CREATE STREAM s ON TABLE t AT (STREAM =>", "not closed"),
         ("CONSUME STREAM", "name of a stream"),
     ]);
@@ -957,12 +960,12 @@ fn tasks() {
         ("CREATE TASK t SCHEDULE = 1 MINUTE AFTER 'a' AS SELECT 1", "cannot have both SCHEDULE and AFTER"),
         ("CREATE TASK t SCHEDULE = 400 MILLISECOND AS SELECT 1", "allowed: 500 to 999"),
         ("CREATE TASK t SCHEDULE = 0 SECOND AS SELECT 1", "SCHEDULE is 0 SECOND"),
-        ("CREATE TASK t SCHEDULE = 1 FORTNIGHT AS SELECT 1", "expected MINUTE, SECOND or MILLISECOND"),
+        ("CREATE TASK t SCHEDULE = 1 FORTNIGHT AS SELECT 1", "expected HOUR, MINUTE, SECOND or MILLISECOND"),
         ("CREATE TASK t SCHEDULE = 1 MINUTE SCHEDULE = 2 MINUTE AS SELECT 1", "SCHEDULE is given twice"),
         ("CREATE TASK t SCHEDULE = 1 MINUTE", "expected WAREHOUSE, SCHEDULE"),
         ("CREATE TASK t AS", "expected a statement"),
         ("CREATE TASK t AS SELEC 1", "expected a statement"),
-        ("CREATE TASK t AS SELECT ?", "a task has no parameters"),
+        ("CREATE TASK t AS SELECT ?", "parameters (?) are not allowed in a task"),
         ("CREATE TASK t WHEN 1 + AS SELECT 1", "the condition of WHEN"),
         ("CREATE TASK t AS CREATE TASK u AS SELECT 1", "within a task"),
         ("CREATE TASK t AS PUT fs:///a @s", "PUT in a task"),
@@ -985,7 +988,10 @@ fn tasks() {
             "CREATE TASK t AS BEGIN BEGIN SELECT 1; END; SELECT 2; END",
             "not supported: BEGIN … END in the script",
         ),
-        ("CREATE TASK t AS BEGIN TRANSACTION; SELECT 1; COMMIT", "several statements stand in BEGIN … END"),
+        (
+            "CREATE TASK t AS BEGIN TRANSACTION; SELECT 1; COMMIT",
+            "enclose multiple statements in BEGIN … END",
+        ),
     ]);
 }
 
@@ -1084,6 +1090,6 @@ fn jobs_and_queries_are_shown_and_killed() {
         ("KILL", "expected the id of a job or query"),
         ("KILL QUERY 7", "in single quotes"),
         ("KILL QUERY JOB 'a'", "expected the id of a job or query"),
-        ("KILL 'a'", "is a UUID"),
+        ("KILL 'a'", "must be a UUID"),
     ]);
 }

@@ -119,7 +119,9 @@ mod tests {
         );
         let options = [("speed".to_owned(), "fast".to_owned())].into();
         let optional = CommandStatementIngest { options, ..append };
-        assert!(request_of(&optional).unwrap_err().to_string().contains("unknown option 'speed'"));
+        assert!(
+            request_of(&optional).unwrap_err().to_string().contains("unknown bulk ingestion option 'speed'")
+        );
     }
 
     #[test]

@@ -211,7 +211,7 @@ mod tests {
         // The lost coordinator can be removed.
         check(&[], &[1, 2, 3], &[1, 2], 3).unwrap();
         let told = check(&[], &[1, 2, 3], &[1, 2], 2).unwrap_err();
-        assert!(told.contains("of the 2 that would be left to vote, 1 answer"), "{told}");
+        assert!(told.contains("1 of the 2 remaining voters can be reached"), "{told}");
         // Removing a learner does not affect the quorum.
         check(&[], &[1, 2, 3], &[1], 4).unwrap();
         check(&[], &[1, 2], &[1], 1).unwrap_err();

@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_note_names_what_has_no_effect() {
         let names = ["timezone", "max_threads", "enable_dphyp"].map(str::to_owned);
-        let expected = "settings max_threads, enable_dphyp tune Databend and have no effect here";
+        let expected = "settings max_threads, enable_dphyp are specific to Databend and have no effect here";
         assert_eq!(note(&names).as_deref(), Some(expected));
         assert_eq!(note(&names[..1]), None);
     }

@@ -387,7 +387,7 @@ mod tests {
             ("SET warehouse = 'etl'", "changing the warehouse within a task"),
             ("UNSET warehouse", "changing the warehouse within a task"),
             ("SET VARIABLE x = 1", "SET VARIABLE within a task"),
-            ("COPY INTO t FROM 's3://b/' CONNECTION = (secret_access_key = 'x')", "hold a secret"),
+            ("COPY INTO t FROM 's3://b/' CONNECTION = (secret_access_key = 'x')", "may not contain a secret"),
         ] {
             let error = check_body(body).unwrap_err().to_string();
             assert!(error.contains(why), "{body}: {error}");

@@ -91,9 +91,9 @@ mod tests {
         assert!(judged("new old", &["new old", "old"], 2).unwrap());
         // It is too early to drop the old key, or too late to lack the new one.
         let refused = judged("new", &["new old", "new old"], 2).unwrap_err().to_string();
-        assert!(refused.contains("have key old"), "{refused}");
+        assert!(refused.contains("need key old"), "{refused}");
         let refused = judged("old", &["new", "new"], 2).unwrap_err().to_string();
-        assert!(refused.contains("have key new"), "{refused}");
+        assert!(refused.contains("need key new"), "{refused}");
         assert!(judged("new", &["new", "new"], 2).unwrap());
     }
 }

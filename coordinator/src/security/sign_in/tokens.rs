@@ -158,7 +158,7 @@ mod tests {
         let token = tokens.seal(&session).unwrap();
         assert!(!token.contains("ada"));
         assert_eq!(tokens.open(&token, None, 9).unwrap(), session);
-        assert!(tokens.open(&token, None, 10).unwrap_err().to_string().contains("has ended"));
+        assert!(tokens.open(&token, None, 10).unwrap_err().to_string().contains("is no longer valid"));
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod tests {
         changed.push(last);
         for bad in ["", "x", PREFIX, &token[..token.len() - 4], &changed, &foreign, &"a".repeat(1 << 20)] {
             let error = tokens.open(bad, None, 0).unwrap_err();
-            assert!(error.to_string().contains("none that this cluster has given"), "{error}");
+            assert!(error.to_string().contains("not issued by this cluster"), "{error}");
         }
     }
 

@@ -587,7 +587,7 @@ async fn columns_change_and_files_of_the_old_ones_still_fit() {
     new.default = Some("7".into());
     let altered = committer.add_columns(&created.metadata_location, &[new.clone()], 0).await.unwrap();
     let again = committer.add_columns(&altered.metadata_location, &[new.clone()], 0).await.unwrap_err();
-    assert!(again.to_string().contains("column 'added' exists already"), "{again}");
+    assert!(again.to_string().contains("column 'added' already exists"), "{again}");
     let renamed = committer.rename_column(&altered.metadata_location, "S", "text").await.unwrap();
     let dropped = committer.drop_column(&renamed.metadata_location, "v").await.unwrap();
     let read = committer.load(&dropped.metadata_location).await.unwrap();

@@ -223,6 +223,9 @@ mod tests {
     fn an_insertion_with_too_few_values_is_refused() {
         let merge = "MERGE INTO t USING s ON t.a = s.a WHEN NOT MATCHED THEN INSERT VALUES (s.a)";
         let error = sql(merge, SourceRows::All).unwrap_err().to_string();
-        assert!(error.contains("INSERT of MERGE INTO has 1 values, table 't' has 2 columns"), "{error}");
+        assert!(
+            error.contains("INSERT clause of MERGE INTO has 1 values, but table 't' has 2 columns"),
+            "{error}"
+        );
     }
 }

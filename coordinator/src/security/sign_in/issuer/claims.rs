@@ -252,14 +252,14 @@ mod tests {
             (json!({"exp": now() - 40}), "has expired"),
             (json!({"exp": null}), "'exp'"),
             (json!({"exp": "never"}), "'exp'"),
-            (json!({"nbf": now() + 90}), "does not hold yet"),
+            (json!({"nbf": now() + 90}), "is not valid yet"),
             (json!({"nbf": "x"}), "'nbf'"),
             (json!({"aud": "another"}), "its audience lacks 'stevedore'"),
             (json!({"aud": null}), "'aud'"),
             (json!({"email_verified": false}), "has not verified"),
             (json!({"email_verified": "false"}), "has not verified"),
-            (json!({"email": null}), "no claim 'email'"),
-            (json!({"email": ["ada"]}), "no claim 'email'"),
+            (json!({"email": null}), "no string claim 'email'"),
+            (json!({"email": ["ada"]}), "no string claim 'email'"),
         ] {
             let refusal = check(&token(&pair, &es256, &claims(changes)), &[public(&pair)]).unwrap_err();
             assert!(refusal.is_genuine, "{text}");
@@ -270,15 +270,15 @@ mod tests {
         let header = |header: Value| token(&pair, &header, &claims(json!({})));
         let point = BASE64.encode(pair.public_key().as_ref());
         for (token, text) in [
-            (token(&self::pair(), &es256, &claims(json!({}))), "signature is wrong"),
+            (token(&self::pair(), &es256, &claims(json!({}))), "signature is invalid"),
             (format!("{}.{signature}", message.replace("ey", "ez")), "cannot be read"),
-            (format!("{message}."), "signature is wrong"),
+            (format!("{message}."), "signature is invalid"),
             (header(json!({"alg": "none"})), "cannot be read"),
             (header(json!({"alg": "HS256", "k": point})), "shared secret"),
-            (header(json!({"alg": "ES384"})), "signature is wrong"),
+            (header(json!({"alg": "ES384"})), "signature is invalid"),
             (token(&pair, &es256, &claims(json!({"iss": "https://id.example.com"}))), "not from issuer"),
             ("a.b.c".to_owned(), "cannot be read"),
-            ("ey".repeat(MAX_TOKEN), "at most are taken"),
+            ("ey".repeat(MAX_TOKEN), "bytes; the limit is"),
         ] {
             let refusal = check(&token, &[public(&pair)]).unwrap_err();
             assert!(!refusal.is_genuine, "{text}");
