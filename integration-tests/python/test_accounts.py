@@ -35,7 +35,7 @@ def test_drivers_show_access_tokens(shop):
         with shop.connect(options) as connection:
             run(connection, "USE system")
             assert run(connection, "SELECT count(*) AS n FROM members") == [{"n": 1}]
-            assert "cannot make tokens" in error_of(connection, "CREATE TOKEN more")
+            assert "cannot create tokens" in error_of(connection, "CREATE TOKEN more")
 
 
 def test_a_load_needs_no_privilege_beyond_its_table(shop, tmp_path, monkeypatch):
@@ -54,7 +54,7 @@ def test_a_load_needs_no_privilege_beyond_its_table(shop, tmp_path, monkeypatch)
 
 def test_who_does_not_sign_in_is_told_so(shop):
     for options in ({}, ADA | {"password": "a wrong password"}):
-        told = pytest.raises(Exception, match="nobody has signed in|no user 'ada' with this password")
+        told = pytest.raises(Exception, match="no credentials were provided|user 'ada': wrong user name or password")
         with told, shop.connect(options) as connection:
             run(connection, "SELECT 1")
     with shop.connect(ADA) as connection:

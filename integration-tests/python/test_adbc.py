@@ -276,7 +276,7 @@ def test_a_table_is_ingested_in_every_mode(connection, database):
     with connection.cursor() as cursor:
         assert cursor.adbc_ingest("t", rows.slice(1), mode="replace") == 1
     assert run(connection, "SELECT id FROM t") == [{"id": 2}]
-    assert "exists already" in ingest_error(connection, "t", rows, mode="create")
+    assert "already exists" in ingest_error(connection, "t", rows, mode="create")
     assert "does not exist" in ingest_error(connection, "missing", rows, mode="append")
     assert run(connection, "SELECT id FROM t") == [{"id": 2}]
 

@@ -133,7 +133,7 @@ def test_wrong_keys_are_named_as_such_and_not_shown(connection, database, store,
     store.put(f"{prefix}/a.csv", b"1\n")
     wrong = base64.b64encode(b"another key").decode()
     error = error_of(connection, f"LIST 'azblob://{CONTAINER}/{prefix}/' CONNECTION = ({store.connection_options(wrong)})")
-    assert CONTAINER in error and "refused" in error and "ACCOUNT_KEY" in error and wrong not in error, error
+    assert CONTAINER in error and "denied" in error and "ACCOUNT_KEY" in error and wrong not in error, error
     error = error_of(connection, f"LIST 'azblob://{CONTAINER}/' CONNECTION = ({store.connection_options('no base64!')})")
     assert "ACCOUNT_KEY" in error and "no base64!" not in error, error
     error = error_of(connection, f"LIST 'azblob://no-such-container/' CONNECTION = ({store.connection_options()})")

@@ -51,7 +51,7 @@ def test_drivers_sign_in_with_a_password_or_an_access_token(shop):
     token = connect(shop, account=":".join(ADA)).query_row("CREATE TOKEN etl")["token_secret"]
     assert rows(connect(shop, access_token=token), "SELECT count(*) FROM orders") == [(0,)]
     assert Http(shop, BOB).send("POST", "/v1/verify").json()["user"] == "bob"
-    with pytest.raises(databend_driver.Error, match="no user 'ada' with this password"):
+    with pytest.raises(databend_driver.Error, match="user 'ada': wrong user name or password"):
         connect(shop, account="ada:wrong")
 
 
@@ -169,5 +169,5 @@ def test_a_new_server_that_takes_sql_from_others_gets_an_administrator(tmp_path)
     pair = ["--tls-cert", tmp_path / "c/a/tls.crt", "--tls-key", tmp_path / "c/a/tls.key"]
     server = Server(tmp_path / "data", arguments=["--http-sql", *pair])
     server.command[server.command.index("--http") + 1] = f"0.0.0.0:{server.http_port}"
-    with server, pytest.raises(databend_driver.Error, match="no user 'root'"):
+    with server, pytest.raises(databend_driver.Error, match="authentication failed for user 'root'"):
         connect(server, sslmode="require", tls_ca_file=tmp_path / "c/ca.crt")

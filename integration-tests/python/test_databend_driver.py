@@ -61,8 +61,8 @@ def test_parameters_stay_values(driver):
         driver, "SELECT v:a::INT + :a FROM (SELECT parse_json(:v) AS v) LIMIT :a", {"a": 2, "v": '{"a":5}'}
     ) == [(7,)]
     for sql, values, message in [
-        ("INSERT INTO t VALUES (?, ?)", [1, "a", 2], "2 parameters, and 3 values"),
-        ("INSERT INTO t VALUES (?, ?)", [1], "2 parameters, and 1 values"),
+        ("INSERT INTO t VALUES (?, ?)", [1, "a", 2], "2 parameters, but 3 values"),
+        ("INSERT INTO t VALUES (?, ?)", [1], "2 parameters, but 1 values"),
         ("INSERT INTO t VALUES (:id, :name)", {"id": 1}, "parameter :name"),
     ]:
         with pytest.raises(databend_driver.Error, match=message):
@@ -189,7 +189,7 @@ def test_tls(tmp_path):
     with Server(tmp_path / "data", arguments=pair) as server:
         driver = connect(server, sslmode="require", tls_ca_file=tmp_path / "c/ca.crt")
         assert rows(driver, "PRESIGN @~/a")[0][2].startswith(f"https://127.0.0.1:{server.http_port}/")
-        with pytest.raises(databend_driver.Error, match="TLS only"):
+        with pytest.raises(databend_driver.Error, match="requires TLS"):
             connect(server)
 
 

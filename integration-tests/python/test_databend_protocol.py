@@ -42,7 +42,7 @@ def test_a_repeated_query_id_is_a_retry(http, table):
 def test_only_the_latest_page_can_be_fetched_again(http):
     first = http.start(ENDLESS, "paged", pagination=ONE_ROW_A_PAGE)
     assert http.start(ENDLESS, "paged", pagination=ONE_ROW_A_PAGE) == first
-    assert "another statement runs" in http.start("SELECT 1", "paged")["error"]["message"]
+    assert "in use by another statement" in http.start("SELECT 1", "paged")["error"]["message"]
     assert [http.send("GET", first["next_uri"]).json()["data"] for _ in range(2)] == [[["1"]]] * 2
     assert [http.send("GET", f"/v1/query/paged/page/{n}").status_code for n in (0, 3, 2)] == [404, 404, 200]
     assert http.send("GET", first["stats_uri"]).json()["stats"]["result_progress"]["rows"] == 3
@@ -73,7 +73,7 @@ def test_results_that_nobody_reads_hold_up_no_other_and_are_limited(http, server
     statements = [wide] * 12 + ["SHOW SETTINGS"] * 116
     opened = [http.start(sql, pagination=ONE_ROW_A_PAGE, session=lasting(600)) for sql in statements]
     assert all(page["data"] for page in opened)
-    assert "too many results are open" in http.start("SELECT 1")["error"]["message"]
+    assert "too many open results" in http.start("SELECT 1")["error"]["message"]
     assert Http(server).data("SELECT 1") == [["1"]]
     for page in opened:
         http.send("POST", page["final_uri"])
@@ -139,13 +139,13 @@ def test_bad_requests_are_told_what_is_wrong(http):
     assert refusal(http.send("POST", "/v1/query", data=b"\xff{")) == (400, 1006)
     assert refusal(http.send("GET", "/v1/discovery_nodes")) == (404, 1002)
     for sql, fields, message in [
-        ("SELECT 1", {"query_id": "a/b"}, "a query id has"),
+        ("SELECT 1", {"query_id": "a/b"}, "a query id must consist of"),
         ("SELECT 1", {"session": {"internal": "x"}}, "'internal'"),
         ("SELECT 1", {"session": {"catalog": "hive"}}, "catalog 'hive'"),
         ("SELECT 1", {"session": {"settings": {"tmezone": "UTC"}}}, "unknown setting 'tmezone'"),
         ("SELECT 1", {"session": lasting(0)}, "1 to 3600"),
         ("SELECT ?", {"params": 1}, "'params'"),
-        ("SELECT ?", {"params": json.loads("[" * 99 + "]" * 99)}, "nests more than"),
+        ("SELECT ?", {"params": json.loads("[" * 99 + "]" * 99)}, "levels of nested lists"),
         ("SELECT :a, :a", {"params": {"a": "x" * 600_000}}, "longer than"),
         ("INSERT INTO t VALUES", {"stage_attachment": {"location": "@~/a", "copy_options": {"a b": ""}}}, "'a b'"),
     ]:
@@ -164,7 +164,7 @@ def test_a_bad_upload_leaves_no_file(http):
         ({"files": {"upload": b"1"}}, "X-DATABEND-STAGE-NAME"),
     ]:
         assert message in http.send("PUT", "/v1/upload_to_stage", **request).json()["error"]["message"]
-    for sql, message in [("SELECT 1", "does not read"), ("INSERT INTO nowhere FROM @_databend_load", "does not exist")]:
+    for sql, message in [("SELECT 1", "must read"), ("INSERT INTO nowhere FROM @_databend_load", "does not exist")]:
         assert (
             message
             in http.send("PUT", "/v1/streaming_load", headers={"X-DATABEND-SQL": sql}, files={"upload": b"1"}).text

@@ -79,8 +79,8 @@ def test_a_title_is_skipped_with_a_note_but_not_without_a_header(loads: Loads) -
 
 def test_a_guessed_header_is_reported_with_its_flag(loads: Loads) -> None:
     loads.write({"a.csv": "axle,Ulm,red\ncog,Rome,blue\nrim,Bern,green\n"})
-    assert "which is a guess; --header=no loads it as a row" in loads.loaded("--dry-run")
-    assert "guess" not in loads.loaded("--header=no")
+    assert "assumed to be the header; use --header=no to load it as a row" in loads.loaded("--dry-run")
+    assert "assumed" not in loads.loaded("--header=no")
     assert len(loads.rows()) == 3
 
 

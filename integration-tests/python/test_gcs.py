@@ -56,10 +56,10 @@ def test_a_key_that_google_does_not_know_is_refused_and_not_shown(connection, da
     stranger = store.credential(rsa.generate_private_key(public_exponent=65537, key_size=2048))
     options = f"ENDPOINT_URL = '{store.endpoint}' CREDENTIAL = '{stranger}'"
     error = error_of(connection, f"LIST 'gcs://{BUCKET}/in/' CONNECTION = ({options})")
-    assert BUCKET in error and "refused" in error and "CREDENTIAL" in error, error
+    assert BUCKET in error and "denied" in error and "CREDENTIAL" in error, error
     assert stranger[:40] not in error
     error = error_of(connection, f"LIST 'gcs://{BUCKET}/in/' CONNECTION = (ENDPOINT_URL = '{store.endpoint}')")
-    assert "refused" in error, error
+    assert "denied" in error, error
 
 
 def test_what_does_not_exist_is_named(connection, store, stage):

@@ -161,7 +161,7 @@ def test_a_new_user_of_a_dropped_name_sees_nothing_of_the_old_one(ada, new_user)
     ada.data("DROP USER temp")
     new = new_user("temp")
     assert new.data("SELECT statement FROM system.jobs") == []
-    assert "is not known here" in new.send("GET", page["next_uri"]).json()["error"]["message"]
+    assert "not found: it has expired" in new.send("GET", page["next_uri"]).json()["error"]["message"]
 
 
 def test_a_ticket_cannot_end_the_transaction_of_another_user(shop, ada, new_user):
@@ -177,7 +177,7 @@ def test_a_ticket_cannot_end_the_transaction_of_another_user(shop, ada, new_user
     ticket = field(1, kind) + field(2, field(1, json.dumps(handle | {"transaction": {"id": transaction}}).encode()))
     with flight.connect(shop.address) as client:
         options = flight.FlightCallOptions(headers=[client.authenticate_basic_token("guest", PASSWORD)])
-        with pytest.raises(Exception, match="is not known"):
+        with pytest.raises(Exception, match="does not exist or has expired"):
             client.do_get(flight.Ticket(ticket), options).read_all()
     assert ada.data("SELECT id FROM system.transactions WHERE phase = 'open'") == [[transaction]]
     ada.data("ROLLBACK", session=session)
@@ -201,7 +201,7 @@ def test_the_files_of_the_server_are_not_in_a_stage_above_them(shop, ada):
     ada.data(f"CREATE STAGE above URL = 'fs://{shop.data_dir.parent}/' FILE_FORMAT = (TYPE = CSV)")
     assert [row[0] for row in ada.data("LIST @above")] == ["data.log", "data/mine.csv"]
     for read in ("@above/data/warehouse/", "@above (FILES => ('data/sealing.key'))", "@above (FILES => ('key.csv'))"):
-        assert "outside the folders that are allowed" in error(ada, f"SELECT $1 FROM {read}")
+        assert "outside the allowed directories" in error(ada, f"SELECT $1 FROM {read}")
     assert stat.S_IMODE((shop.data_dir / "raft").stat().st_mode) == 0o700
 
 
@@ -303,7 +303,7 @@ def test_a_long_join_lets_other_queries_run_and_stops_when_it_is_killed(shop, ad
 @pytest.mark.parametrize("start", ["", "CREATE TABLE never AS "])
 def test_the_statement_timeout_ends_queries_and_jobs(shop, ada, start):
     sql = f"SETTINGS (statement_timeout = 1) {start}{ENDLESS_JOINS[0]}"
-    assert "cancelled after 1 s, its statement_timeout" in error(ada, sql)
+    assert "cancelled after 1 s because it reached statement_timeout" in error(ada, sql)
     wait_until(shop.is_idle)
     assert "never" not in str(ada.data("SHOW TABLES"))
 
@@ -318,4 +318,4 @@ def test_a_stage_is_not_altered_to_use_the_identity_of_the_machine(tmp_path):
         ada.data("GRANT CREATE STAGE ON *.* TO bob")
         place = f"ENDPOINT_URL = 'http://127.0.0.1:{server.http_port}' REGION = 'us-east-1'"
         bob.data(f"CREATE STAGE s URL = 's3://b/' CONNECTION = ({place} ACCESS_KEY_ID = 'a' SECRET_ACCESS_KEY = 'b')")
-        assert "the rights of the server itself" in error(bob, f"ALTER STAGE s SET CONNECTION = ({place})")
+        assert "the server's own permissions" in error(bob, f"ALTER STAGE s SET CONNECTION = ({place})")

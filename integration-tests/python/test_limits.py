@@ -152,9 +152,9 @@ def test_an_endless_query_lets_others_run_and_stops_when_it_is_killed(server, cl
 
 def test_the_statement_timeout_ends_planning(server, client):
     sql = f"SETTINGS (statement_timeout = 1) {ENDLESS['planning']}"
-    assert "its statement_timeout" in client.pages_from(client.start(sql))[-1]["error"]["message"]
+    assert "reached statement_timeout" in client.pages_from(client.start(sql))[-1]["error"]["message"]
     with server.connect() as connection:
-        assert "its statement_timeout" in error_of(connection, sql)
+        assert "reached statement_timeout" in error_of(connection, sql)
     wait_until(server.is_idle)
 
 

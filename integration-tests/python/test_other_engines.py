@@ -289,7 +289,8 @@ def test_types_that_only_other_engines_create_are_written(changed):
     (changed.files / "rows.ndjson").write_text("\n".join(rows))
     load = "COPY INTO other_types FROM @files/rows.ndjson FILE_FORMAT = (TYPE = NDJSON MISSING_FIELD_AS = NULL)"
     [report] = changed.run(f"{load} ON_ERROR = CONTINUE")
-    assert (report["Rows_loaded"], report["Errors_seen"]) == (1, 1) and "'x' is no UUID" in report["First_error"]
+    assert (report["Rows_loaded"], report["Errors_seen"]) == (1, 1)
+    assert "'x' is not a valid UUID" in report["First_error"]
     changed.run("UPDATE other_types SET t = '23:59:59' WHERE id = 1")
     time, day = datetime.time, datetime.datetime
     expected = [
@@ -300,7 +301,7 @@ def test_types_that_only_other_engines_create_are_written(changed):
     assert [tuple(row.values()) for row in changed.seen("other_types")] == expected
     ours = changed.run(f"SELECT id, t, f FROM other_types WHERE u > '{id_of_3}'")
     assert ours == [{"id": 2, "t": "10:11:12.500", "f": b"abcd"}]
-    assert "column 'u': 'x' is no UUID" in changed.error("INSERT INTO other_types (id, u) VALUES (4, 'x')")
+    assert "column 'u': 'x' is not a valid UUID" in changed.error("INSERT INTO other_types (id, u) VALUES (4, 'x')")
     assert "a value has 2 bytes" in changed.error("INSERT INTO other_types (id, f) VALUES (4, 'ab'::BINARY)")
 
 

@@ -140,7 +140,7 @@ def test_wrong_credentials_are_named_as_such(connection, database, store, prefix
         location = f"'s3://{BUCKET}/{prefix}/' CONNECTION = ({store.connection_options(key, secret)})"
         for statement in (f"COPY INTO t FROM {location} FILE_FORMAT = (TYPE = CSV)", f"LIST {location}"):
             error = error_of(connection, statement)
-            assert BUCKET in error and "refused" in error and "SECRET_ACCESS_KEY" in error, error
+            assert BUCKET in error and "denied" in error and "SECRET_ACCESS_KEY" in error, error
             assert secret not in error
     assert run(connection, "SELECT count(*) AS n FROM t") == [{"n": 0}]
 
@@ -182,7 +182,7 @@ def test_a_role_opens_what_its_user_may_not(connection, database, store, prefix)
     store.put(f"{prefix}/a.csv", b"1\n2\n")
     keys = store.connection_options(*store.guest)
     error = error_of(connection, f"LIST 's3://{BUCKET}/{prefix}/' CONNECTION = ({keys})")
-    assert "refused" in error, error
+    assert "denied" in error, error
     run(
         connection,
         f"CREATE CONNECTION {database} STORAGE_TYPE = 's3' {keys} ROLE_ARN = '{ROLE}' EXTERNAL_ID = 'of-a-tenant'",
