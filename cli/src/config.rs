@@ -128,14 +128,18 @@ pub struct CoordinatorFile {
     /// Whether Flight SQL responses list all coordinators as locations to fetch rows from.
     pub flight_locations: Option<bool>,
     /// Size of the in-memory cache of the replicated state, in bytes as measured on disk.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub state_cache_bytes: Option<u64>,
     /// A worker that is silent for this many milliseconds loses its slices.
     pub lease_ms: Option<i64>,
     /// Target input size of a slice, in bytes.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub slice_bytes: Option<u64>,
     /// Target input size of a lane, in bytes. A lane combines small files so that its data files are large enough.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub lane_bytes: Option<u64>,
     /// Target size of data files, in bytes.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub target_file_bytes: Option<u64>,
     /// Job records are trimmed this many days after the job ends.
     pub job_history_days: Option<u32>,
@@ -176,12 +180,16 @@ pub struct WorkerFile {
     /// Number of compute threads.
     pub cores: Option<usize>,
     /// Memory for slices and queries, in bytes.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub memory_budget: Option<u64>,
     /// Maximum size of a record in a text file.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub max_record_bytes: Option<usize>,
     /// Maximum decompressed size of a Parquet page or Avro block.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub max_block_bytes: Option<usize>,
     /// Maximum decompressed size of a text file.
+    #[serde(deserialize_with = "crate::size::deserialize")]
     pub max_decompressed_bytes: Option<u64>,
     /// Maximum number of decompressed bytes per compressed byte.
     pub max_decompression_ratio: Option<u64>,

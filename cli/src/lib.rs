@@ -13,6 +13,7 @@ pub mod profile;
 pub mod quickstart;
 pub mod session;
 pub mod shell;
+mod size;
 mod source;
 mod sql_text;
 pub mod transfer;

@@ -3,7 +3,6 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
 use stevedore::commands::Cli;
 use stevedore_types::printable::printable;
 use stevedore_worker::query::QueryAllocator;
@@ -12,7 +11,7 @@ use stevedore_worker::query::QueryAllocator;
 static ALLOCATOR: QueryAllocator = QueryAllocator;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::from_arguments();
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -7,14 +7,14 @@ use crate::config::WorkerFile;
 
 #[derive(Debug, Args)]
 pub(super) struct LimitArgs {
-    /// Maximum size of a record in a text file, in bytes [default: 64 MiB]
-    #[arg(long, env = "STEVEDORE_MAX_RECORD_BYTES")]
+    /// Maximum size of a record in a text file [default: 64 MiB]
+    #[arg(long, env = "STEVEDORE_MAX_RECORD_BYTES", value_name = "SIZE", value_parser = crate::size::parse::<usize>)]
     max_record_bytes: Option<usize>,
-    /// Maximum decompressed size of a Parquet page or Avro block, in bytes [default: 128 MiB]
-    #[arg(long, env = "STEVEDORE_MAX_BLOCK_BYTES")]
+    /// Maximum decompressed size of a Parquet page or Avro block [default: 128 MiB]
+    #[arg(long, env = "STEVEDORE_MAX_BLOCK_BYTES", value_name = "SIZE", value_parser = crate::size::parse::<usize>)]
     max_block_bytes: Option<usize>,
-    /// Maximum decompressed size of a text file, in bytes [default: 1 TiB]
-    #[arg(long, env = "STEVEDORE_MAX_DECOMPRESSED_BYTES")]
+    /// Maximum decompressed size of a text file [default: 1 TiB]
+    #[arg(long, env = "STEVEDORE_MAX_DECOMPRESSED_BYTES", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
     max_decompressed_bytes: Option<u64>,
     /// Maximum compression ratio of a text file, checked beyond 256 MiB of output [default: 1000]
     #[arg(long, env = "STEVEDORE_MAX_DECOMPRESSION_RATIO")]

@@ -53,8 +53,8 @@ pub(super) struct LocalArgs {
     /// Allow listening on non-loopback addresses without TLS or users.
     #[arg(long, env = "STEVEDORE_INSECURE")]
     insecure: bool,
-    /// Memory for loads and queries, in bytes [default: half the container limit, otherwise 512 MiB]
-    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET")]
+    /// Memory for loads and queries, such as 2GB [default: half the container limit, otherwise 512 MiB]
+    #[arg(long, env = "STEVEDORE_MEMORY_BUDGET", value_name = "SIZE", value_parser = crate::size::parse::<u64>)]
     memory_budget: Option<u64>,
     #[command(flatten)]
     limits: LimitArgs,

@@ -5,6 +5,7 @@ mod audit;
 mod backup;
 mod certs;
 mod coordinator;
+mod help;
 mod issuer;
 mod limits;
 mod load;
@@ -26,7 +27,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use stevedore_server::http_port::Metrics;
 use stevedore_server::telemetry::{LogFormat, Telemetry, TelemetryConfig};
 use stevedore_server::{process_metrics, telemetry};
@@ -90,6 +91,7 @@ enum LogFormatArg {
 }
 
 #[derive(Debug, Args)]
+#[command(next_help_heading = "Logging")]
 struct LogArgs {
     /// The log filter, in RUST_LOG syntax.
     #[arg(long, global = true, env = "STEVEDORE_LOG")]
@@ -119,6 +121,12 @@ impl LogArgs {
 }
 
 impl Cli {
+    /// Parses the arguments of the process. It exits after `--help` or a usage error.
+    pub fn from_arguments() -> Self {
+        let matches = help::arrange(Self::command()).get_matches();
+        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
+
     /// Runs the command. The caller prints any error for the user.
     pub fn run(self) -> Result<()> {
         telemetry::install_crypto_provider();

@@ -146,7 +146,7 @@ mod tests {
         };
         let of_worker = [("cert", "w/tls.crt"), ("key", "w/tls.key"), ("ca", "ca.crt")];
         for (kinds, role, expected) in [
-            (&of_worker[..1], Role::Worker, "no tls_key"),
+            (&of_worker[..1], Role::Worker, "tls_key is not"),
             (&of_worker[1..], Role::Worker, "tls_cert is not"),
             (&of_worker[..2], Role::Worker, "tls_ca is not"),
             (&of_worker[..], Role::Coordinator, "stevedore://CLUSTER_ID/coordinator"),

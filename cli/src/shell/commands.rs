@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 use stevedore_sql::script::{Completeness, completeness};
 
-use super::Format;
+use super::{Format, syntax};
 use crate::sql_text;
 
 /// The output of `help`.
@@ -17,6 +17,7 @@ Statements end with ';' and may span lines. Use the arrow keys for history and T
   \\l               list databases                   \\timing   show elapsed time
   \\c database      use a database                   .mode F   table, csv, tsv, json or markdown
   \\i FILE          run a file of statements         \\q        quit (exit, Ctrl-D)
+  help STATEMENT   show the syntax of a statement, such as help copy
   Ctrl-C           clear the line, or cancel the running statement
 To get started:
   SHOW TABLES;   SHOW STAGES;   DESC TABLE t;   LIST @stage;
@@ -28,6 +29,8 @@ To get started:
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Command {
     Help,
+    /// Print the syntax of statements.
+    Syntax(String),
     /// Exit the shell.
     Leave,
     /// Run the equivalent statement.
@@ -57,13 +60,19 @@ pub(super) fn command(line: &str) -> Option<Command> {
     let argument = argument.trim();
     let lower = word.to_ascii_lowercase();
     let name = match lower.as_str() {
-        "help" | "exit" | "quit" if argument.is_empty() => lower.as_str(),
-        "?" => "help",
+        "exit" | "quit" if argument.is_empty() => lower.as_str(),
+        "help" | "?" => "help",
         _ => lower.strip_prefix(['\\', '.'])?,
     };
     let given = (!argument.is_empty()).then(|| argument.to_owned());
     Some(match (name, given) {
-        ("help" | "h" | "?", _) => Command::Help,
+        ("help" | "h" | "?", None) => Command::Help,
+        ("help" | "h" | "?", Some(topic)) => match syntax::help(&topic) {
+            Some(text) => Command::Syntax(text),
+            None => rejection(&format!(
+                "no help for '{topic}'; try a statement, such as 'help copy' or 'help create stage'"
+            )),
+        },
         ("exit" | "quit" | "q", _) => Command::Leave,
         ("d" | "d+", Some(name)) if name.starts_with('@') => Command::Sql(format!("DESC STAGE {name}")),
         ("d" | "d+", Some(name)) => Command::Sql(format!("DESC TABLE {name}")),
@@ -153,7 +162,7 @@ mod tests {
 
     #[test]
     fn lines_are_sql_except_for_commands() {
-        for line in ["SELECT 'exit'", "", "exit now", "help me", "SHOW TABLES;", "-- \\d"] {
+        for line in ["SELECT 'exit'", "", "exit now", "SHOW TABLES;", "-- \\d"] {
             assert_eq!(command(line), None, "{line}");
         }
         assert_eq!(command(" EXIT; "), Some(Command::Leave));
@@ -161,6 +170,10 @@ mod tests {
         for line in ["help", "?", "\\?", ".help", "\\h"] {
             assert_eq!(command(line), Some(Command::Help), "{line}");
         }
+        assert!(
+            matches!(command("help copy;"), Some(Command::Syntax(text)) if text.starts_with("COPY INTO"))
+        );
+        assert!(matches!(command("help me"), Some(Command::Refused(text)) if text.contains("'me'")));
         assert!(matches!(command("\\nope"), Some(Command::Refused(text)) if text.contains("\\nope")));
     }
 

@@ -14,6 +14,7 @@ mod progress;
 mod prompt;
 mod run;
 mod summary;
+mod syntax;
 mod watched;
 
 use std::io::{IsTerminal, Write};

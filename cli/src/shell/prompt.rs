@@ -80,6 +80,7 @@ impl Shell<'_> {
     async fn obey(&mut self, command: Command) -> Result<()> {
         match command {
             Command::Help => print!("{}", commands::HELP),
+            Command::Syntax(text) => print!("{text}"),
             Command::Leave => {}
             Command::Sql(sql) => self.run_text(&sql).await?,
             Command::Definitions(table) => {

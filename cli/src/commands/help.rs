@@ -1,0 +1,123 @@
+//! The layout of `--help`: examples first, then the common flags, then the others under headings.
+
+use clap::{Arg, Command};
+
+const TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}";
+
+/// By subcommand. The empty name is that of the program itself.
+const EXAMPLES: &[(&str, &[&str])] = &[
+    (
+        "",
+        &[
+            "quickstart",
+            "load orders.csv --into orders --data-dir ./stevedore-data",
+            "sql --data-dir ./stevedore-data",
+        ],
+    ),
+    (
+        "load",
+        &[
+            "load orders.csv --into orders",
+            "load 's3://acme/events/*.parquet' --into events --partition-by 'day(at)'",
+            "load exports/ --into orders --on-error continue",
+            "load exports/ --into orders --dry-run",
+        ],
+    ),
+    ("sql", &["sql", "sql -e 'SHOW TABLES'", "sql -f report.sql --format csv --output report.csv"]),
+    (
+        "local",
+        &[
+            "local --data-dir ./stevedore-data",
+            "local --data-dir ./stevedore-data --allow-fs /data --memory-budget 2GB",
+        ],
+    ),
+    ("coordinator", &["coordinator --config coordinator.toml"]),
+    (
+        "worker",
+        &["worker --config worker.toml", "worker --config worker.toml --group etl --memory-budget 8GiB"],
+    ),
+    ("put", &["put 'orders/*.csv' @landing/2024/"]),
+    ("get", &["get @landing/2024/ copies/ --pattern '.*[.]csv'"]),
+    ("login", &["login --addr grpc+tls://db.example.com:8900 --user ada"]),
+    ("backup", &["backup", "backup --to /mnt/backups", "backup list"]),
+    ("restore", &["restore --cluster-id local --data-dir new --warehouse /srv/tables"]),
+    (
+        "certs",
+        &[
+            "certs --out certs --coordinator main=db.example.com --worker worker-a",
+            "certs --out certs --revoke worker-a",
+        ],
+    ),
+    ("member", &["member list"]),
+    ("seal", &["seal status"]),
+    ("status", &["status --addr grpc+tls://db.example.com:8900"]),
+];
+
+/// Headings with the prefixes of their flags, for the subcommands that are clients of a server.
+const CLIENT_HEADINGS: &[(&str, &[&str])] = &[
+    ("Server connection", &["addr", "profile", "user", "password-file", "tls-"]),
+    ("Without a server", &["data-dir", "allow-", "warehouse"]),
+];
+const SERVER_HEADINGS: &[(&str, &[&str])] = &[
+    ("TLS", &["tls-", "insecure"]),
+    ("Single sign-on", &["issuer"]),
+    ("Audit log", &["audit"]),
+    ("File limits", &["max-"]),
+    ("Shutdown", &["stop-"]),
+];
+
+pub(super) fn arrange(program: Command) -> Command {
+    with_examples(program, "").mut_subcommands(|command| {
+        let name = command.get_name().to_owned();
+        let headings = match name.as_str() {
+            "sql" | "load" | "put" | "get" => CLIENT_HEADINGS,
+            "local" | "coordinator" | "worker" => SERVER_HEADINGS,
+            _ => &[],
+        };
+        with_examples(command, &name).mut_args(|arg| under_heading(arg, headings))
+    })
+}
+
+fn with_examples(command: Command, name: &str) -> Command {
+    let Some((_, examples)) = EXAMPLES.iter().find(|(known, _)| *known == name) else { return command };
+    let lines: String = examples.iter().map(|example| format!("\n  stevedore {example}")).collect();
+    command.help_template(TEMPLATE).before_help(format!("Examples:{lines}"))
+}
+
+fn under_heading(arg: Arg, headings: &[(&'static str, &[&str])]) -> Arg {
+    let flag = arg.get_long().unwrap_or_default();
+    match headings.iter().find(|(_, prefixes)| prefixes.iter().any(|prefix| flag.starts_with(prefix))) {
+        Some((heading, _)) => arg.help_heading(*heading),
+        None => arg,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::commands::Cli;
+
+    #[test]
+    fn every_example_is_a_valid_command_line() {
+        let word = regex::Regex::new(r"'([^']*)'|(\S+)").unwrap();
+        for example in EXAMPLES.iter().flat_map(|(_, examples)| *examples) {
+            let words = word.captures_iter(example).map(|found| found.extract::<1>().1[0]);
+            let parsed = arrange(Cli::command()).try_get_matches_from(["stevedore"].into_iter().chain(words));
+            assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
+        }
+    }
+
+    #[test]
+    fn examples_and_common_flags_come_first() {
+        let help = arrange(Cli::command())
+            .try_get_matches_from(["stevedore", "load", "--help"])
+            .unwrap_err()
+            .to_string();
+        let parts =
+            ["Examples:", "Usage:", "--format <", "--on-error <", "--addr <", "--data-dir <", "--log <"];
+        assert!(parts.map(|part| help.find(part).unwrap()).is_sorted(), "{help}");
+    }
+}
