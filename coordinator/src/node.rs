@@ -507,6 +507,16 @@ impl Coordinator {
         if tokio::time::timeout(grace, stop).await.is_err() {
             tracing::warn!("aborting calls that are still open after {grace:?}");
         }
+        if result.is_ok() && self.replica.is_leader() {
+            let context = self.engine.context();
+            let written =
+                tokio::time::timeout(LAST_CHECKPOINT, maintenance::write_last_hints(&context)).await;
+            if !matches!(written, Ok(Ok(()))) {
+                tracing::warn!(
+                    "the version hints of recently changed tables may be stale until the next start"
+                );
+            }
+        }
         self.engine.audit().written().await;
         handle.shutdown(true).await?;
         result

@@ -181,7 +181,7 @@ impl Engine {
     }
 
     /// The context for commits.
-    pub(super) fn context(&self) -> Context {
+    pub(crate) fn context(&self) -> Context {
         Context {
             replica: self.replica.clone(),
             stores: self.stores.clone(),

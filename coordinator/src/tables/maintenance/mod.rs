@@ -131,7 +131,7 @@ impl TableMaintenance {
                     let now_ms = self.context.replica.now_ms();
                     if all_at_ms <= now_ms {
                         all_at_ms = now_ms + ALL_EVERY_MS;
-                        changed.extend(self.all_tables().unwrap_or_default());
+                        changed.extend(all_tables(&self.context).unwrap_or_default().iter().map(|table| table.id));
                     }
                     // It is safe to cancel a round when the term ends.
                     tokio::select! {
@@ -141,15 +141,6 @@ impl TableMaintenance {
                 }
             }
         }
-    }
-
-    fn all_tables(&self) -> Result<Vec<TableId>> {
-        let view = self.context.replica.local();
-        let mut ids = Vec::new();
-        for database in catalog::databases(&*view)? {
-            ids.extend(catalog::tables(&*view, database.id)?.into_iter().map(|table| table.id));
-        }
-        Ok(ids)
     }
 
     /// Checks the changed tables. Those with work that is due later stay in `changed`.
@@ -298,4 +289,24 @@ impl TableMaintenance {
         seen.compaction = Some((AbortOnDropHandle::new(compaction), totals));
         Ok(true)
     }
+}
+
+fn all_tables(context: &Context) -> Result<Vec<Table>> {
+    let view = context.replica.local();
+    let mut tables = Vec::new();
+    for database in catalog::databases(&*view)? {
+        tables.extend(catalog::tables(&*view, database.id)?);
+    }
+    Ok(tables)
+}
+
+/// Writes the version hints that maintenance may not have reached. For a leader that stops without a successor, after its
+/// maintenance has ended.
+pub(crate) async fn write_last_hints(context: &Context) -> Result<()> {
+    const RECENT_MS: i64 = 60_000;
+    let since_ms = context.replica.now_ms() - RECENT_MS;
+    for table in all_tables(context)?.iter().filter(|table| table.updated_on_ms >= since_ms) {
+        context.committer.write_hint(&table.metadata_location).await?;
+    }
+    Ok(())
 }
