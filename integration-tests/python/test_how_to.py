@@ -224,3 +224,25 @@ def test_an_insert_with_an_idempotency_key_runs_once(server, connection):
     for _ in range(2):
         shell(command, {"STEVEDORE_ADDR": server.address})
         assert count(connection, "totals") == 1
+
+
+def product_source():
+    """The Rust sources without tests and comment lines, with continued string literals joined."""
+    root = DOCS.parent
+    source = "\n".join(
+        re.split(r"^mod tests \{", path.read_text("utf-8"), flags=re.MULTILINE)[0]
+        for directory in ("cli", "common", "coordinator", "worker")
+        for path in (root / directory).glob("**/src/**/*.rs")
+        if not re.search(r"\btest(s\b|_)", str(path.relative_to(root)))
+    )
+    return re.sub(r"\\\n\s*|^ *//.*", "", source, flags=re.MULTILINE)
+
+
+def test_the_troubleshooting_page_quotes_existing_messages():
+    """The first column quotes messages. The fragments around each `…` must occur in order in one string literal."""
+    cells = re.findall(r"^\| (`.*?) \|", (HOW_TO / "troubleshooting.md").read_text("utf-8"), re.MULTILINE)
+    messages = re.findall(r"`(.*?)`", "\n".join(cells))
+    assert messages
+    source = product_source()
+    patterns = {message: r'[^"\n]*'.join(map(re.escape, re.split(" ?… ?", message))) for message in messages}
+    assert [message for message, pattern in patterns.items() if not re.search(pattern, source)] == []
