@@ -196,7 +196,7 @@ async fn what_fails_is_told_and_leaves_nothing() {
     let outside = tempfile::tempdir().unwrap();
     let nothing = format!("{}/*.csv", outside.path().display());
     let error = loaded(&client, &load(&nothing, "u")).await.unwrap_err().to_string();
-    assert!(error.contains("--allow-fs") && error.contains(&nothing), "{error}");
+    assert!(error.contains("no file matches") && error.contains(&nothing), "{error}");
     let mut headed = load(&bad, "u");
     headed.format = Some(FormatKind::Parquet);
     headed.header = Header::Yes;

@@ -77,7 +77,12 @@ impl Files {
 
     /// Converts the error of a table function on these files into one for the user.
     pub(super) fn query_error(&self, error: Error) -> Error {
-        if error.kind() == ErrorKind::NotFound { self.not_found() } else { without_position(error) }
+        let is_missing_bucket = error.hint_text() == Some(stevedore_storage::MISSING_BUCKET_HINT);
+        if error.kind() == ErrorKind::NotFound && !is_missing_bucket {
+            self.not_found()
+        } else {
+            without_position(error)
+        }
     }
 
     pub(super) fn not_found(&self) -> Error {

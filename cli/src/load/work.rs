@@ -167,10 +167,7 @@ impl Work<'_> {
                     Ok(stage) => stage,
                     // The path does not exist on this machine, and the server is not allowed to read it.
                     Err(error) if error.kind() == ErrorKind::PermissionDenied && !shown.contains("://") => {
-                        return Err(nothing_found(&files_of(target, None, "", shown)).hint(
-                            "the path was looked up on this machine; the server is not allowed to read that \
-                             directory (--allow-fs)",
-                        ));
+                        return Err(nothing_found(&files_of(target, None, "", shown)));
                     }
                     Err(error) => return Err(connection.masked(error)),
                 };
@@ -558,8 +555,13 @@ fn nothing_found(files: &Files) -> Error {
             Error::not_found(format!("no file matches the glob '{shown}' (empty files are ignored)"))
                 .hint("*, ?, [ ] and { } are wildcards, unless a file has exactly this name")
         }
-        Choice::Named(_) => Error::not_found(format!("no file named '{shown}' was found, or it is empty"))
-            .hint("the path was looked up on this machine, then on the server"),
+        Choice::Named(_) => {
+            let error = Error::not_found(format!("no file named '{shown}' was found, or it is empty"));
+            match shown.contains("://") {
+                true => error.hint(format!("to load a directory, end the URL with a slash: '{shown}/'")),
+                false => error.hint("check the path; a relative path starts at the current directory"),
+            }
+        }
         Choice::All => Error::not_found(format!("no file found in '{shown}' (empty files are ignored)")),
     }
 }

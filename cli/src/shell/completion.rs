@@ -5,7 +5,7 @@
 //! abort it.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use rustyline::Context;
@@ -14,7 +14,7 @@ use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
 use stevedore_sql::ast::ObjectRef;
-use stevedore_sql::completion::{Names, expected};
+use stevedore_sql::completion::{Names, expected, table_functions};
 use stevedore_types::Result;
 use tokio::runtime::Handle;
 
@@ -23,6 +23,8 @@ use crate::sql_text;
 
 /// Timeout for fetching names.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// The files of a stage that one completion lists.
+const MAX_FILES: usize = 1000;
 
 /// The helper of the line editor.
 pub(super) struct Completion {
@@ -66,6 +68,19 @@ fn spelled_out(line: &str) -> Option<(&'static str, usize)> {
     Some((sql, command.len() + 1))
 }
 
+/// The stage and the path, if the text ends within `@stage/path`.
+fn stage_path(text: &str) -> Option<(&str, &str)> {
+    text.rsplit([' ', '(', '\'']).next()?.strip_prefix('@')?.split_once('/')
+}
+
+/// The paths that begin with `typed`, each up to the end of its next segment.
+fn next_segments(typed: &str, paths: &[String]) -> Vec<Pair> {
+    let segments = paths.iter().filter_map(|path| path.strip_prefix(typed)?.split_inclusive('/').next());
+    let segments: BTreeSet<&str> = segments.collect();
+    let path = |segment| format!("{typed}{segment}");
+    segments.into_iter().map(path).map(|path| Pair { display: path.clone(), replacement: path }).collect()
+}
+
 impl Completer for Completion {
     type Candidate = Pair;
 
@@ -79,6 +94,9 @@ impl Completer for Completion {
         };
         if place < skipped {
             return Ok((place, Vec::new()));
+        }
+        if let Some((stage, path)) = stage_path(line.get(..place).unwrap_or(line)) {
+            return Ok((place - path.len(), next_segments(path, &self.catalog.files(stage, path))));
         }
         let text = format!("{before}{}", line.get(skipped..).unwrap_or(""));
         let expected = expected(&text, place - skipped + before.len());
@@ -123,7 +141,11 @@ impl Catalog {
     fn names(&self, names: &Names, typed: &str) -> Vec<String> {
         match names {
             Names::Tables(database) => self.tables(database.as_deref()),
-            Names::Relations => [self.tables(None), self.locations()].concat(),
+            Names::Relations => {
+                let functions =
+                    table_functions().filter(|_| !typed.is_empty()).map(|name| format!("{name}("));
+                [self.tables(None), self.locations(), functions.collect()].concat()
+            }
             Names::Databases => self.ask("SHOW DATABASES", "name"),
             Names::Stages => self.ask("SHOW STAGES", "name"),
             Names::Locations => self.locations(),
@@ -143,6 +165,12 @@ impl Catalog {
                 columns
             }
         }
+    }
+
+    /// Some of the files of a stage whose paths begin with `prefix`.
+    fn files(&self, stage: &str, prefix: &str) -> Vec<String> {
+        let location = sql_text::literal(&format!("@{stage}/{prefix}"));
+        self.values(&format!("SELECT name FROM list_stage(location => {location}) LIMIT {MAX_FILES}"), "name")
     }
 
     fn locations(&self) -> Vec<String> {
@@ -181,6 +209,10 @@ impl Catalog {
 
     /// Returns one column of a statement's result as SQL names. Returns nothing if the statement fails or times out.
     fn ask(&self, sql: &str, column: &str) -> Vec<String> {
+        self.values(sql, column).iter().map(|name| spelled(name)).collect()
+    }
+
+    fn values(&self, sql: &str, column: &str) -> Vec<String> {
         if let Some(known) = self.known.borrow().get(sql) {
             return known.clone();
         }
@@ -199,7 +231,7 @@ async fn read(client: &Client, sql: &str, column: &str) -> Result<Vec<String>> {
     for batch in client.query(sql).await? {
         if let Ok(index) = batch.schema().index_of(column) {
             let columns = super::cells(&batch)?;
-            names.extend(columns.get(index).into_iter().flatten().map(|name| spelled(name)));
+            names.extend(columns.get(index).into_iter().flatten().cloned());
         }
     }
     Ok(names)
@@ -240,5 +272,15 @@ mod tests {
     #[test]
     fn names_have_quotes_where_they_need_them() {
         assert_eq!(["t_1", "T", "1t", "a b"].map(spelled), ["t_1", "\"T\"", "\"1t\"", "\"a b\""]);
+    }
+
+    #[test]
+    fn a_stage_path_completes_one_segment_at_a_time() {
+        assert_eq!(stage_path("COPY INTO t FROM @landing/2024/0"), Some(("landing", "2024/0")));
+        assert_eq!(["LIST @landing", "SELECT a/b", "LIST @landing/a "].map(stage_path), [None; 3]);
+        let paths = ["2024/01/a.csv", "2024/01/b.csv", "2024/02.csv", "2025/c.csv"].map(str::to_owned);
+        let found: Vec<String> =
+            next_segments("2024/0", &paths).into_iter().map(|pair| pair.replacement).collect();
+        assert_eq!(found, ["2024/01/", "2024/02.csv"]);
     }
 }

@@ -6,6 +6,9 @@ use stevedore_types::error::{Error, Result};
 use super::egress::{ConnectFailed, EgressRefused, StillBusy, find_source, root_cause};
 use super::object::listing::CutOff;
 
+/// Distinguishes a missing bucket or container from a missing file, which has the same error kind.
+pub const MISSING_BUCKET_HINT: &str = "check the name in the URL, and ENDPOINT_URL of the connection";
+
 /// Describes a store in messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreLabel {
@@ -60,8 +63,7 @@ impl StoreLabel {
         let cause = root_cause(&error);
         let (status, code) = (status_of(&error), code_of(&cause));
         if matches!(code, "NoSuchBucket" | "ContainerNotFound") {
-            return Error::not_found(format!("{place} does not exist"))
-                .hint("check the name in the URL, and ENDPOINT_URL of the connection");
+            return Error::not_found(format!("{place} does not exist")).hint(MISSING_BUCKET_HINT);
         }
         if matches!(code, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") {
             return Error::not_supported(format!("reading '{path}', which is archived in {place}"))

@@ -39,6 +39,7 @@ use bytes::Bytes;
 pub use cached::CachedRange;
 pub use data_files::DataFiles;
 use egress::EgressPolicy;
+pub use failure::MISSING_BUCKET_HINT;
 use failure::StoreLabel;
 pub use file_tally::{FileTally, SKIPPED_CHANGED, SKIPPED_PARTIAL};
 use fs::FsBackend;

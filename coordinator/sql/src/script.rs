@@ -138,6 +138,23 @@ pub fn position_of_name(text: &str, name: &str) -> Option<Position> {
     Some(Position { line: found.line, column: found.column })
 }
 
+/// The name as the statement spells it in double quotes, if that is on the right of a comparison or in VALUES, where a
+/// string may have been meant.
+pub fn double_quoted_operand(text: &str, name: &str) -> Option<String> {
+    let tokens = tokenize(text).ok()?;
+    let has_values = tokens.iter().any(|token| token.is_word("VALUES"));
+    let takes_value = |token: &Token| {
+        let is_any = |symbols: &[&str]| symbols.iter().any(|symbol| token.is_sym(symbol));
+        is_any(&["=", "<>", "!="]) || token.is_word("LIKE") || (has_values && is_any(&["(", ","]))
+    };
+    tokens.windows(2).find_map(|pair| match &pair[1].tok {
+        Tok::Quoted(spelled) if spelled.eq_ignore_ascii_case(name) && takes_value(&pair[0]) => {
+            Some(spelled.clone())
+        }
+        _ => None,
+    })
+}
+
 pub(crate) fn parse_one(
     text: &str,
     variables: &Variables,

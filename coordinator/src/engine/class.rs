@@ -7,8 +7,8 @@ use stevedore_sql::ast::{AnalyzedQuery, CopyInto, Mutation, Statement};
 use super::columns::statements::{
     CONNECTIONS, COPY_INTO, DATABASES, DESC_TABLE, EXPLAIN_COPY, FILE_FORMATS, FILES, INSERT, INTEGRATIONS,
     JOBS, NEW_TOKEN, OPTIMIZE_TABLE, PRESIGNED, PROCESSES, REMOVED, ROLES, SETTINGS, SHOW_COLUMNS,
-    SHOW_CREATE, SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS, VARIABLES, VIEWS, WAREHOUSES,
-    grant_columns, mutation_columns, unload_columns,
+    SHOW_CREATE, SHOW_CREATE_STAGE, SHOW_CREATE_TASK, SHOW_STREAMS, STAGES, TABLES, TASKS, TOKENS, USERS,
+    VARIABLES, VIEWS, WAREHOUSES, grant_columns, mutation_columns, unload_columns,
 };
 use crate::engine::results::Columns;
 
@@ -134,6 +134,8 @@ impl<'a> Class<'a> {
             Statement::DescTable { .. } => listing(DESC_TABLE),
             Statement::ShowColumns { .. } => listing(SHOW_COLUMNS),
             Statement::ShowCreateTable { .. } => listing(SHOW_CREATE),
+            Statement::ShowCreateStage { .. } => listing(SHOW_CREATE_STAGE),
+            Statement::ShowCreateTask { .. } => listing(SHOW_CREATE_TASK),
             Statement::ShowConnections { .. } | Statement::DescConnection { .. } => listing(CONNECTIONS),
             Statement::ShowFileFormats { .. } => listing(FILE_FORMATS),
             Statement::ShowStages { .. } | Statement::DescStage { .. } => listing(STAGES),

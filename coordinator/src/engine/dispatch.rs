@@ -7,6 +7,7 @@ use stevedore_state::tasks::TaskCommand;
 use stevedore_types::{Error, Result};
 
 use super::core::{Engine, Execution, SessionChange};
+use super::listing::definitions::{show_create_stage, show_create_task};
 use super::session::handle::StatementHandle;
 use super::statements::alter_table::TableEdit;
 
@@ -133,6 +134,7 @@ impl Engine {
             Statement::AlterStage(alter) => self.alter_stage(handle, &alter).await,
             Statement::DropStage { name, if_exists } => self.drop_stage(handle, name, if_exists).await,
             Statement::ShowStages { like } => self.show_stages(handle, like.as_deref()).await,
+            Statement::ShowCreateStage { name } => show_create_stage(&*self.replica.read().await?, &name),
             Statement::DescStage { name } => self.desc_stage(handle, &name).await,
             Statement::CreateFileFormat { name, mode, format } => {
                 self.create_file_format(handle, name, mode, *format).await
@@ -164,6 +166,7 @@ impl Engine {
                 self.command(handle, Command::Task(TaskCommand::Execute { name, run: handle.id })).await
             }
             Statement::ShowTasks { like } => self.show_tasks(handle, like.as_deref()).await,
+            Statement::ShowCreateTask { name } => show_create_task(&*self.replica.read().await?, &name),
             Statement::DescTask { name } => self.desc_task(&name).await,
             Statement::CreateNotification { options, mode } => {
                 self.create_notification(handle, &options, mode).await

@@ -365,3 +365,27 @@ async fn a_data_folder_wins_over_the_server_of_the_environment() {
     let ran = load(&instance, home.path(), &both).await;
     assert!(ran.code != Some(0) && ran.err.contains("cannot be used with"), "{ran:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_about_missing_or_ragged_files_say_what_to_do() {
+    let instance = TestInstance::start().await;
+    let home = tempfile::tempdir().unwrap();
+    let error = load(&instance, home.path(), &["missing.csv", "--into", "t"]).await.failed();
+    assert!(error.contains("check the path") && !error.contains("--allow-fs"), "{error}");
+    files::write(&home.path().join("ragged.csv"), "id,name\n1,Ada\n2,Bob,extra\n3,Cyd\n");
+    let error = load(&instance, home.path(), &["ragged.csv", "--into", "t"]).await.failed();
+    assert!(error.contains("line 3") && error.contains("ERROR_ON_COLUMN_COUNT_MISMATCH"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_without_a_server_leaves_a_current_version_hint() {
+    let home = tempfile::tempdir().unwrap();
+    for (version, name) in [("00001-", "a.csv"), ("00002-", "b.csv")] {
+        files::write(&home.path().join(name), "id\n1\n");
+        ran(command("127.0.0.1:9", home.path(), &[name, "--into", "t", "--data-dir", "data"])).await.said();
+        let mut tables = std::fs::read_dir(home.path().join("data/warehouse/default")).unwrap();
+        let hint = tables.next().unwrap().unwrap().path().join("metadata/version-hint.text");
+        let hint = std::fs::read_to_string(hint).unwrap();
+        assert!(hint.starts_with(version), "{hint}");
+    }
+}

@@ -75,6 +75,18 @@ pub fn for_column(message: &str, number: usize, name: &str, ty: &SqlType) -> Str
     }
 }
 
+/// The message for a CSV or TSV record with the wrong number of fields.
+pub(crate) fn column_count(expected: usize, found: impl std::fmt::Display) -> String {
+    format!("expected {expected} column{}, found {found}", if expected == 1 { "" } else { "s" })
+}
+
+/// What to do about a row error that fails a load, if the message has no advice of its own.
+pub fn hint_for(message: &str) -> Option<&'static str> {
+    let (expected, found) = message.strip_prefix("expected ")?.split_once(", found ")?;
+    (expected.contains(" column") && found.parse::<usize>().is_ok())
+        .then_some("to load rows with missing or extra fields, set ERROR_ON_COLUMN_COUNT_MISMATCH = FALSE")
+}
+
 /// `missing field 'b' for column 2 (b INT)`.
 pub fn missing_field(field: &str, number: usize, name: &str, ty: &SqlType) -> String {
     format!("missing field '{}' for {}", cut(field), column(number, name, ty))

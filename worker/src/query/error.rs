@@ -50,6 +50,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
             .unwrap_or_else(|| Error::internal(text.clone())),
         DataFusionError::Plan(text) => signature(text)
             .or_else(|| subquery(text))
+            .or_else(|| ungrouped_column(text))
             .or_else(|| condition(text))
             .unwrap_or_else(|| Error::invalid(tidy(text))),
         DataFusionError::Configuration(text) => Error::invalid(text.clone()),
@@ -191,6 +192,16 @@ fn signature(text: &str) -> Option<Error> {
         Error::invalid(format!("no function matches these argument types: {call}"))
             .hint("cast the arguments, as in f(x::DOUBLE)"),
     )
+}
+
+/// DataFusion reports a column that is missing from GROUP BY in terms of its own plan.
+fn ungrouped_column(text: &str) -> Option<Error> {
+    let (before, _) = text.split_once("\" must appear in the GROUP BY clause")?;
+    let qualified = before.rsplit_once("olumn \"")?.1;
+    let name = qualified.split_once('.').map_or(qualified, |(_, name)| name);
+    let message =
+        format!("column '{name}' must appear in the GROUP BY clause or be used in an aggregate function");
+    Some(Error::invalid(message).about(name).hint("add it to GROUP BY, or use GROUP BY ALL"))
 }
 
 pub(crate) fn division_by_zero() -> Error {

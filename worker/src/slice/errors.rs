@@ -55,8 +55,9 @@ impl ErrorPolicy {
             0 => format!("file '{}'", file.name),
             line => format!("file '{}', {} {line}", file.name, self.unit),
         };
+        let error = Error::bad_data(message).context(place);
         Err(SliceFailure {
-            error: Error::bad_data(message).context(place),
+            error: stevedore_decode::errors::hint_for(message).into_iter().fold(error, Error::hint),
             permanent: true,
             file: Some(FileReport {
                 errors: file.errors,

@@ -146,7 +146,7 @@ async fn a_file_that_changes_after_a_reset_is_a_conflict_and_never_a_mix() {
         let error = file.read_range(10..150_000).await.unwrap_err();
         // If the library was already reading, it reports the reset, and the next attempt reports the change.
         assert_eq!(error.kind(), ErrorKind::Conflict, "{kind}: {error}");
-        assert!(error.to_string().contains("a.bin' changed while it was being read"), "{error}");
+        assert!(error.to_string().contains("a.bin' changed while it was read"), "{error}");
     }
 }
 

@@ -159,7 +159,7 @@ async fn a_local_file_that_changes_while_it_is_read_is_a_conflict_that_names_it(
     write(dir.path(), "a.csv", "one and more");
     let error = text(&open).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Conflict);
-    assert!(error.to_string().contains("a.csv' changed while it was being read"), "{error}");
+    assert!(error.to_string().contains("a.csv' changed while it was read"), "{error}");
     assert_eq!(store.open(&path, &listed.version).await.unwrap_err().kind(), ErrorKind::Conflict);
     assert!(!store.delete_if_unchanged(&path, &listed.version).await.unwrap());
     let now = store.head(&path).await.unwrap();
@@ -430,7 +430,7 @@ async fn a_bucket_is_listed_read_written_and_pinned() {
     store.put("in/b.csv", Bytes::from("longer than before\n")).await.unwrap();
     let error = file.read_range(0..4).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Conflict, "{error}");
-    assert!(error.to_string().contains("in/b.csv' changed while it was being read"), "{error}");
+    assert!(error.to_string().contains("in/b.csv' changed while it was read"), "{error}");
 
     let mut writer = store.writer("big.bin").await.unwrap();
     for _ in 0..3 {

@@ -201,7 +201,7 @@ impl FileFormat {
         for (name, value) in options {
             let option = name.to_ascii_uppercase();
             if seen.contains(&option) {
-                return Err(Error::invalid(format!("option {option} is specified more than once")));
+                return Err(Error::invalid(format!("option {option} is given twice")));
             }
             if option != "TYPE" {
                 format.set(&option, value)?;

@@ -251,6 +251,9 @@ pub enum Statement {
         /// `~` means the user's own stage.
         name: String,
     },
+    ShowCreateStage {
+        name: String,
+    },
     ShowStages {
         like: Option<String>,
     },
@@ -373,6 +376,9 @@ pub enum Statement {
         if_exists: bool,
     },
     DescTask {
+        name: String,
+    },
+    ShowCreateTask {
         name: String,
     },
     ShowTasks {
@@ -500,6 +506,7 @@ impl Statement {
             Self::ShowConnections { .. } => "SHOW CONNECTIONS",
             Self::CreateStage(_) => "CREATE STAGE",
             Self::DropStage { .. } => "DROP STAGE",
+            Self::ShowCreateStage { .. } => "SHOW CREATE STAGE",
             Self::DescStage { .. } => "DESC STAGE",
             Self::ShowStages { .. } => "SHOW STAGES",
             Self::AlterStage(_) => "ALTER STAGE",
@@ -543,6 +550,7 @@ impl Statement {
             Self::CreateTask(_) => "CREATE TASK",
             Self::AlterTask(_) => "ALTER TASK",
             Self::DropTask { .. } => "DROP TASK",
+            Self::ShowCreateTask { .. } => "SHOW CREATE TASK",
             Self::DescTask { .. } => "DESC TASK",
             Self::ShowTasks { .. } => "SHOW TASKS",
             Self::ExecuteTask { .. } => "EXECUTE TASK",

@@ -58,6 +58,11 @@ impl Expected {
     }
 }
 
+/// The names of the dialect's table functions, such as `copy_history`.
+pub fn table_functions() -> impl Iterator<Item = &'static str> {
+    crate::query::OWN_FUNCTIONS.iter().copied()
+}
+
 /// Returns the suggestions for the byte offset `place` in a text.
 pub fn expected(text: &str, place: usize) -> Expected {
     let before = text.get(..place).unwrap_or(text);
@@ -353,11 +358,11 @@ fn after_beginning(words: &[&str]) -> Option<Expected> {
         ["DESCRIBE"] => Names::Tables(None),
         ["USE"] | ["DROP", "DATABASE"] => Names::Databases,
         ["LIST" | "LS" | "REMOVE" | "RM" | "GET" | "PRESIGN"] => Names::Locations,
-        ["DROP" | "ALTER" | "DESC", "STAGE"] => Names::Stages,
+        ["DROP" | "ALTER" | "DESC", "STAGE"] | ["SHOW", "CREATE", "STAGE"] => Names::Stages,
         ["DROP" | "DESC", "STREAM"] => Names::Streams,
         ["DROP" | "DESC", "CONNECTION"] => Names::Connections,
         ["DROP", "FILE", "FORMAT"] => Names::FileFormats,
-        ["DROP" | "ALTER" | "DESC" | "EXECUTE", "TASK"] => Names::Tasks,
+        ["DROP" | "ALTER" | "DESC" | "EXECUTE", "TASK"] | ["SHOW", "CREATE", "TASK"] => Names::Tasks,
         ["DROP" | "ALTER", "USER"] => Names::Users,
         _ => return None,
     };

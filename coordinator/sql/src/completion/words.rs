@@ -57,7 +57,9 @@ const CREATABLE: &[&str] = &[
 const SHOWABLE: &[&str] = &[
     "COLUMNS FROM",
     "CONNECTIONS",
+    "CREATE STAGE",
     "CREATE TABLE",
+    "CREATE TASK",
     "DATABASES",
     "FILE FORMATS",
     "GRANTS",
@@ -95,7 +97,7 @@ pub(super) const AFTER: &[(&[&str], &[&str])] = &[
     (&["RENAME"], &["TABLE"]),
     (&["REPLACE"], &["INTO"]),
     (&["SHOW"], SHOWABLE),
-    (&["SHOW", "CREATE"], &["TABLE"]),
+    (&["SHOW", "CREATE"], &["STAGE", "TABLE", "TASK"]),
     (&["SHOW", "TABLES"], &["FROM", "LIKE"]),
     (&["SHOW", "STREAMS"], &["FROM", "LIKE"]),
     (&["TRUNCATE"], &["TABLE"]),

@@ -62,10 +62,15 @@ impl Parser<'_> {
                     self.skip_rest();
                     return Ok(Statement::NotSupportedYet(format!("SHOW CREATE {what}")));
                 }
-                if !self.eat_kw("VIEW") {
-                    self.expect_kw("TABLE")?;
+                if self.eat_kw("STAGE") {
+                    Statement::ShowCreateStage { name: self.stage_name()? }
+                } else if self.eat_kw("TASK") {
+                    Statement::ShowCreateTask { name: self.object_name("the name of a task")? }
+                } else if self.eat_kw("TABLE") || self.eat_kw("VIEW") {
+                    Statement::ShowCreateTable { table: self.object_ref("the name of a table")? }
+                } else {
+                    return Err(self.expected("TABLE, VIEW, STAGE or TASK"));
                 }
-                Statement::ShowCreateTable { table: self.object_ref("the name of a table")? }
             }
             "CONNECTIONS" => Statement::ShowConnections { like: self.like()? },
             "STAGES" => Statement::ShowStages { like: self.like()? },
@@ -109,6 +114,15 @@ impl Parser<'_> {
         if self.eat_kw("FROM") || self.eat_kw("IN") { self.database_name().map(Some) } else { Ok(None) }
     }
 
+    /// `[@]name` or `[@]~`.
+    fn stage_name(&mut self) -> Result<String> {
+        if let Some(Tok::At(at)) = self.peek().map(|token| &token.tok) {
+            self.pos += 1;
+            return Ok(if at.quoted { at.name.clone() } else { at.name.to_lowercase() });
+        }
+        if self.eat_sym("~") { Ok("~".into()) } else { self.object_name("the name of a stage") }
+    }
+
     pub(super) fn describe(&mut self) -> Result<Statement> {
         self.pos += 1;
         // A table may have the same name as one of the keywords below.
@@ -118,15 +132,7 @@ impl Parser<'_> {
                 return Ok(Statement::DescTable { table: self.object_ref("the name of a table")? });
             }
             if self.eat_kw("STAGE") {
-                if let Some(Tok::At(at)) = self.peek().map(|token| &token.tok) {
-                    let name = if at.quoted { at.name.clone() } else { at.name.to_lowercase() };
-                    self.pos += 1;
-                    return Ok(Statement::DescStage { name });
-                }
-                if self.eat_sym("~") {
-                    return Ok(Statement::DescStage { name: "~".into() });
-                }
-                return Ok(Statement::DescStage { name: self.object_name("the name of a stage")? });
+                return Ok(Statement::DescStage { name: self.stage_name()? });
             }
             if self.eat_kw("CONNECTION") {
                 return Ok(Statement::DescConnection { name: self.object_name("the name of a connection")? });

@@ -8,6 +8,7 @@ use crate::ast::{
 use crate::connection::StorageType;
 use crate::lexer::{Tok, Token};
 use crate::syntax::Parser;
+use crate::syntax::options::storage_type_of;
 
 const STAGE_OPTIONS: &str = "URL, CONNECTION, FILE_FORMAT, COPY_OPTIONS, COMMENT";
 
@@ -24,7 +25,7 @@ impl<'a> Parser<'a> {
             _ => return Err(self.expected("a URL in quotes, as in 's3://bucket/path/'")),
         };
         let wrong = |error: Error| Err(self.at_token(error, token));
-        let storage_type = match StorageType::of_uri(&url) {
+        let storage_type = match storage_type_of(&url) {
             Ok(storage_type) => storage_type,
             Err(error) => return wrong(error),
         };

@@ -214,6 +214,7 @@ impl<'a> Parser<'a> {
                 || (self.is_kw("AS") && self.peek_at(1).is_some_and(|t| t.is_sym("(")))
             {
                 let word = self.name("an attribute")?.text.to_ascii_uppercase();
+                let word = if word == "PRIMARY" { "PRIMARY KEY" } else { &word };
                 unsupported = Some(format!("{word} on a column"));
                 self.skip_to_comma_or_end();
             } else {

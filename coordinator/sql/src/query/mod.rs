@@ -24,6 +24,7 @@ use metered::Metered;
 pub(crate) use mutation::{Item, Pieces, TARGET, analyze_mutation};
 use prepare::{Prepared, prepare};
 use rewrite::Rewriter;
+pub(crate) use rewrite::relations::OWN_FUNCTIONS;
 pub(crate) use rewrite::rewritten_functions;
 use row_by_row::is_row_by_row;
 pub use scan_filter::ScanFilter;

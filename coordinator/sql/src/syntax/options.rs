@@ -2,7 +2,7 @@
 //! options.
 
 use stevedore_types::file_format::{FileFormat, FormatKind, OptionValue};
-use stevedore_types::secret::Secret;
+use stevedore_types::secret::{MASK, Secret};
 use stevedore_types::{Error, Result};
 
 use super::Parser;
@@ -33,6 +33,19 @@ pub(crate) struct OptionPair<'a> {
     /// Whether the value was double-quoted, so that it names an object exactly.
     pub(crate) exact: bool,
     pub(crate) token: &'a Token,
+}
+
+/// The storage type of a URL in a statement. A URL that was copied from masked output is refused.
+pub(crate) fn storage_type_of(url: &str) -> Result<StorageType> {
+    if url.split_once('?').is_some_and(|(_, query)| query.contains(MASK)) {
+        return Err(masked_secret());
+    }
+    StorageType::of_uri(url)
+}
+
+fn masked_secret() -> Error {
+    Error::invalid(format!("{MASK} is the mask that replaces a secret in output"))
+        .hint("write the real secret")
 }
 
 impl<'a> Parser<'a> {
@@ -230,6 +243,9 @@ impl<'a> Parser<'a> {
             .iter()
             .map(|pair| {
                 let value = pair.value.as_text(&pair.name).map_err(|e| self.at_token(e, Some(pair.token)))?;
+                if value == MASK {
+                    return Err(self.at_token(masked_secret(), Some(pair.token)));
+                }
                 Ok((pair.name.clone(), Secret::new(value.to_owned())))
             })
             .collect()
@@ -284,7 +300,7 @@ impl<'a> Parser<'a> {
     }
 
     fn uri_location(&self, text: &str, token: Option<&Token>) -> Result<LocationRef> {
-        StorageType::of_uri(text).map_err(|e| self.at_token(e, token))?;
+        storage_type_of(text).map_err(|e| self.at_token(e, token))?;
         Ok(LocationRef::Uri { url: text.to_owned(), connection: None })
     }
 

@@ -92,6 +92,7 @@ const EXAMPLES: &[&str] = &[
     "ALTER STAGE s SET COMMENT = 'x'",
     "ALTER STAGE s SET CONNECTION = (CONNECTION_NAME = 'k')",
     "DESC STAGE s",
+    "SHOW CREATE STAGE s",
     "DROP STAGE s",
     "LIST @s",
     "GET @s fs:///tmp/",
@@ -107,6 +108,7 @@ const EXAMPLES: &[&str] = &[
     "ALTER TASK j MODIFY AS SELECT * FROM @~",
     "EXECUTE TASK j",
     "DESC TASK j",
+    "SHOW CREATE TASK j",
     "DROP TASK j",
     "DROP WAREHOUSE w",
     "CREATE NOTIFICATION INTEGRATION n TYPE = WEBHOOK ENABLED = TRUE WEBHOOK = (url = 'https://example.com/')",
@@ -253,6 +255,8 @@ fn number(statement: &Statement) -> usize {
         Statement::CreateView(_) => 88,
         Statement::DropView { .. } => 89,
         Statement::ShowViews { .. } => 90,
+        Statement::ShowCreateStage { .. } => 91,
+        Statement::ShowCreateTask { .. } => 92,
         // They do nothing, and so have no example.
         Statement::NotSupportedYet(_) | Statement::NotSupported(_) => usize::MAX,
     }
@@ -511,7 +515,7 @@ fn every_statement_has_an_example() {
     let numbers: BTreeSet<usize> = parsed.map(|statement| number(&statement)).collect();
     let expected: BTreeSet<usize> = (0..numbers.len()).collect();
     assert_eq!(numbers, expected, "a statement has no example");
-    assert_eq!(numbers.len(), 91, "a statement with a new number has no example");
+    assert_eq!(numbers.len(), 93, "a statement with a new number has no example");
 }
 
 #[test]
@@ -553,6 +557,7 @@ fn errors_do_not_tell_what_there_is() {
         ("LIST @{}", "s"),
         ("DROP STAGE {}", "s"),
         ("DESC STAGE {}", "s"),
+        ("SHOW CREATE STAGE {}", "s"),
         ("DROP CONNECTION {}", "k"),
         ("COPY INTO t FROM 's3://b/' CONNECTION = (CONNECTION_NAME = '{}')", "k"),
         ("EXECUTE TASK {}", "j"),

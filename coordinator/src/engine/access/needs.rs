@@ -185,8 +185,10 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
         Statement::DropStage { name, if_exists } => {
             needs.existing(P::Ownership, On::Stage(name.clone()), *if_exists);
         }
-        Statement::DescStage { name } if name == "~" => {}
-        Statement::DescStage { name } => needs.0.push(Need::Sight(On::Stage(name.clone()))),
+        Statement::DescStage { name } | Statement::ShowCreateStage { name } if name == "~" => {}
+        Statement::DescStage { name } | Statement::ShowCreateStage { name } => {
+            needs.0.push(Need::Sight(On::Stage(name.clone())))
+        }
         Statement::CreateFileFormat { name, mode, format: _ } => {
             needs.on(P::CreateStage, On::Everything);
             needs.replacing(*mode, P::Ownership, || On::FileFormat(name.clone()));
@@ -221,7 +223,9 @@ pub(crate) fn needs(statement: &Statement) -> Needs {
             needs.existing(P::Ownership, On::Task(name.clone()), *if_exists);
         }
         Statement::ExecuteTask { name } => needs.on(P::Usage, On::Task(name.clone())),
-        Statement::DescTask { name } => needs.0.push(Need::Sight(On::Task(name.clone()))),
+        Statement::DescTask { name } | Statement::ShowCreateTask { name } => {
+            needs.0.push(Need::Sight(On::Task(name.clone())))
+        }
 
         Statement::Set { global, settings } => {
             needs.global(*global);

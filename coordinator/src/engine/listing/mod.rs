@@ -4,6 +4,7 @@
 
 mod accounts;
 mod audit_log;
+pub(crate) mod definitions;
 pub(crate) mod files;
 mod functions;
 mod health;

@@ -199,8 +199,8 @@ impl OrcFile {
                 let start = info.footer_offset();
                 let footer = reader.get_bytes(start, info.footer_length());
                 let footer = footer.map_err(|error| damaged(task, &error))?;
-                let mended = timezone::repaired(&footer, file.compression());
-                let footer = mended.map_err(|what| damaged(task, &what))?.unwrap_or(footer);
+                let patched = timezone::repaired(&footer, file.compression());
+                let footer = patched.map_err(|what| damaged(task, &what))?.unwrap_or(footer);
                 let mut reader = WithFooter { reader, start, footer };
                 Stripe::new(&mut reader, file, &self.root, info).map_err(|error| damaged(task, &error))
             },

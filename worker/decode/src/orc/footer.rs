@@ -23,7 +23,7 @@ pub(super) const OLD_SCALE: u32 = 18;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Footer {
     /// The repaired footer for the library.
-    pub(super) mended: Vec<u8>,
+    pub(super) patched: Vec<u8>,
     /// Whether it has decimals without precision and scale.
     pub(super) has_old_decimals: bool,
     /// Whether dates and timestamps before 1582-10-15 use the Julian calendar.
@@ -40,7 +40,7 @@ impl Footer {
     pub(super) fn read(plain: &[u8]) -> Result<Self, &'static str> {
         types::check(plain)?;
         let mut footer = Self {
-            mended: Vec::with_capacity(plain.len() + 8),
+            patched: Vec::with_capacity(plain.len() + 8),
             has_old_decimals: false,
             is_hybrid: false,
             is_of_java: false,
@@ -50,13 +50,13 @@ impl Footer {
         while !rest.is_empty() {
             let field = field(&mut rest).ok_or(types::UNREADABLE)?;
             match field.number {
-                STRIPES | ROWS => footer.mended.extend_from_slice(field.written),
+                STRIPES | ROWS => footer.patched.extend_from_slice(field.written),
                 TYPES => match old_decimal(field.bytes()) {
                     Some(decimal) => {
                         footer.has_old_decimals = true;
-                        write_bytes(TYPES, &decimal, &mut footer.mended);
+                        write_bytes(TYPES, &decimal, &mut footer.patched);
                     }
-                    None => footer.mended.extend_from_slice(field.written),
+                    None => footer.patched.extend_from_slice(field.written),
                 },
                 WRITER => writer = field.number_value(),
                 CALENDAR => calendar = field.number_value(),
@@ -114,9 +114,9 @@ mod tests {
     fn decimals_without_a_precision_get_that_of_hive() {
         let old = Footer::read(&footer(&[8, 14], &[])).unwrap();
         assert!(old.has_old_decimals);
-        assert_eq!(old.mended, footer(&[8, 14, 40, 38, 48, 18], &[]));
+        assert_eq!(old.patched, footer(&[8, 14, 40, 38, 48, 18], &[]));
         let new = footer(&[8, 14, 40, 10, 48, 2], &[]);
-        assert_eq!(Footer::read(&new).unwrap().mended, new);
+        assert_eq!(Footer::read(&new).unwrap().patched, new);
         assert!(!Footer::read(&footer(&[8, 4], &[])).unwrap().has_old_decimals);
     }
 

@@ -103,7 +103,7 @@ pub fn read_tail(file_size: u64, head: Option<&[u8]>, tail: &Bytes) -> Result<Ta
         NO_RECORDS => Error::not_supported(format!("this ORC file: {what}")),
         what => damaged(what),
     })?;
-    let mut reader = postscript.file_with(&footer.mended);
+    let mut reader = postscript.file_with(&footer.patched);
     let file = guarded(
         || "not an ORC file: the footer".into(),
         || read_metadata(&mut reader).map_err(|error| damaged(&error.to_string())),

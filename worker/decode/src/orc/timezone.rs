@@ -45,15 +45,15 @@ pub(super) fn repaired(footer: &Bytes, codec: Option<Compression>) -> Result<Opt
         }
     }
     let Some(known) = known else { return Ok(None) };
-    let mut mended = Vec::with_capacity(plain.len());
+    let mut patched = Vec::with_capacity(plain.len());
     let mut rest = &plain[..];
     while let Some(field) = field(&mut rest) {
         if field.number != TIMEZONE {
-            mended.extend_from_slice(field.written);
+            patched.extend_from_slice(field.written);
         }
     }
-    write_bytes(TIMEZONE, known.as_bytes(), &mut mended);
-    Ok(Some(stored(&mended, codec.is_some()).into()))
+    write_bytes(TIMEZONE, known.as_bytes(), &mut patched);
+    Ok(Some(stored(&patched, codec.is_some()).into()))
 }
 
 /// Returns the library's name for a Java time zone.

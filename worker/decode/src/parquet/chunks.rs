@@ -86,11 +86,11 @@ impl GroupBytes {
         };
         let header = PageHeader::read(&head)?;
         let at = header.compressed_at.filter(|_| !header.is_compressed)?;
-        let mut mended = head.get(..header.length)?.to_vec();
+        let mut patched = head.get(..header.length)?.to_vec();
         // The low four bits hold the field's type, which for a boolean is also its value.
-        let flag = mended.get_mut(at)?;
+        let flag = patched.get_mut(at)?;
         *flag = *flag & 0xf0 | kind::TRUE;
-        Some(mended.into())
+        Some(patched.into())
     }
 
     /// Takes the store's error, if a read failed. In that case a library error does not mean that the file is damaged.

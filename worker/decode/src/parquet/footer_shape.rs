@@ -185,24 +185,24 @@ fn repaired(metadata: &[u8], with_statistics: bool) -> Result<Cow<'_, [u8]>, &'s
     if walk.edits.is_empty() {
         return Ok(Cow::Borrowed(metadata));
     }
-    let mut mended = Vec::with_capacity(metadata.len());
+    let mut patched = Vec::with_capacity(metadata.len());
     let mut copied = 0;
     for Edit { range, field } in walk.edits {
-        mended.extend_from_slice(metadata.get(copied..range.start).ok_or(CUT_OFF)?);
+        patched.extend_from_slice(metadata.get(copied..range.start).ok_or(CUT_OFF)?);
         if let Some((id, kind)) = field {
             // Write the absolute field id instead of the delta from the previous field.
-            mended.push(kind);
+            patched.push(kind);
             let mut id = (i32::from(id) << 1 ^ i32::from(id) >> 15) as u32;
             while id >= 0x80 {
-                mended.push(id as u8 | 0x80);
+                patched.push(id as u8 | 0x80);
                 id >>= 7;
             }
-            mended.push(id as u8);
+            patched.push(id as u8);
         }
         copied = range.end;
     }
-    mended.extend_from_slice(metadata.get(copied..).ok_or(CUT_OFF)?);
-    Ok(Cow::Owned(mended))
+    patched.extend_from_slice(metadata.get(copied..).ok_or(CUT_OFF)?);
+    Ok(Cow::Owned(patched))
 }
 
 /// A change to the metadata.

@@ -56,25 +56,25 @@ pub(super) fn repair_offsets(metadata: ParquetMetaData, file_size: u64) -> Resul
     if !metadata.row_groups().iter().flat_map(RowGroupMetaData::columns).any(is_wrong) {
         return Ok(metadata);
     }
-    let mend = |chunk: &ColumnChunkMetaData| {
-        let mut mended = chunk.clone().into_builder();
+    let patch = |chunk: &ColumnChunkMetaData| {
+        let mut patched = chunk.clone().into_builder();
         let mut start = chunk.dictionary_page_offset().unwrap_or(chunk.data_page_offset());
         if has_no_dictionary(chunk) {
             start = chunk.data_page_offset();
-            mended = mended.set_dictionary_page_offset(None);
+            patched = patched.set_dictionary_page_offset(None);
         }
         if short {
             let left = i64::try_from(file_size)
                 .ok()
                 .and_then(|size| size.checked_sub(start)?.checked_sub(chunk.compressed_size()));
             let missing = left.unwrap_or_default().clamp(0, MISSING_BYTES);
-            mended = mended.set_total_compressed_size(chunk.compressed_size().saturating_add(missing));
+            patched = patched.set_total_compressed_size(chunk.compressed_size().saturating_add(missing));
         }
-        mended.build()
+        patched.build()
     };
     let mut groups = Vec::with_capacity(metadata.num_row_groups());
     for group in metadata.row_groups() {
-        let columns = group.columns().iter().map(mend).collect::<Result<Vec<_>>>()?;
+        let columns = group.columns().iter().map(patch).collect::<Result<Vec<_>>>()?;
         groups.push(group.clone().into_builder().set_column_metadata(columns).build()?);
     }
     Ok(metadata.into_builder().set_row_groups(groups).build())

@@ -101,7 +101,6 @@ impl BlockDecoder for CsvDecoder {
                 batches.reject(*row, || match problem {
                     Problem::FieldCount(found) => {
                         let expected = layout.expected.map_or(0, |expected| expected.fields);
-                        let plural = if expected == 1 { "" } else { "s" };
                         let (start, _) = tokens.field(*row, 0, self.dialect.delimiter.len());
                         let hint = match self.dialect.has_quote_after_space(bytes, start) {
                             true => {
@@ -109,7 +108,7 @@ impl BlockDecoder for CsvDecoder {
                             }
                             false => "",
                         };
-                        format!("expected {expected} column{plural}, found {found}{hint}")
+                        crate::errors::column_count(expected, found) + hint
                     }
                     other => other.describe(),
                 });

@@ -5,7 +5,7 @@
 
 mod expressions;
 mod functions;
-mod relations;
+pub(super) mod relations;
 mod subqueries;
 
 use std::collections::HashSet;

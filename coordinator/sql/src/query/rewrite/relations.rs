@@ -16,7 +16,7 @@ use crate::query::suffix::{FoundSuffix, Suffix};
 use crate::query::{read_by, table_functions};
 
 /// Table functions of the dialect.
-const OWN_FUNCTIONS: &[&str] = &[
+pub(crate) const OWN_FUNCTIONS: &[&str] = &[
     "list_stage",
     "infer_schema",
     "infer_format",
@@ -41,6 +41,15 @@ const OTHER_NAMES: &[(&str, &str)] = &[
 const NUMBERS: &str = "numbers";
 /// Table functions of the worker's engine.
 const ENGINE_FUNCTIONS: &[&str] = &["range", "generate_series", "unnest"];
+
+fn unsupported_function(what: String, name: &str) -> Error {
+    let error = Error::not_supported_yet(what);
+    match name.eq_ignore_ascii_case("flatten") {
+        true => error
+            .hint("to get one row per element of a JSON array, use SELECT unnest(v::ARRAY(VARIANT)) FROM t"),
+        false => error,
+    }
+}
 
 impl Rewriter {
     pub(super) fn table_factor(&mut self, factor: &mut TableFactor) -> Result<()> {
@@ -113,9 +122,10 @@ impl Rewriter {
                 }
                 Ok(())
             }
-            TableFactor::Function { name, .. } => {
-                Err(Error::not_supported_yet(format!("LATERAL {}", name.to_string().to_uppercase())))
-            }
+            TableFactor::Function { name, .. } => Err(unsupported_function(
+                format!("LATERAL {}", name.to_string().to_uppercase()),
+                &name.to_string(),
+            )),
             TableFactor::TableFunction { .. } => Err(Error::not_supported("TABLE(…) of this expression")),
             TableFactor::Pivot { .. } => Err(Error::not_supported_yet("PIVOT")),
             TableFactor::Unpivot { .. } => Err(Error::not_supported_yet("UNPIVOT")),
@@ -215,7 +225,9 @@ impl Rewriter {
         let function = known.map_or(function, |(_, known)| (*known).to_owned());
         let (line, column) = line_and_column_of(&ident);
         if LATER_FUNCTIONS.contains(&function.as_str()) {
-            return Err(Error::not_supported_yet(format!("the table function {function}")).at(line, column));
+            return Err(
+                unsupported_function(format!("the table function {function}"), &function).at(line, column)
+            );
         }
         if ENGINE_FUNCTIONS.contains(&function.as_str()) {
             self.reads_elsewhere = true;
