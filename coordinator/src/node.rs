@@ -507,7 +507,11 @@ impl Coordinator {
         if tokio::time::timeout(grace, stop).await.is_err() {
             tracing::warn!("aborting calls that are still open after {grace:?}");
         }
-        if result.is_ok() && self.replica.is_leader() {
+        // With other voters, the next leader writes the hints, and ours could overwrite newer ones.
+        if result.is_ok()
+            && self.replica.status().borrow().membership.voters.len() == 1
+            && self.replica.is_leader()
+        {
             let context = self.engine.context();
             let written =
                 tokio::time::timeout(LAST_CHECKPOINT, maintenance::write_last_hints(&context)).await;

@@ -10,6 +10,7 @@ use crate::api::http::{HttpError, json_response};
 /// On this code, drivers refresh their token and retry.
 pub(super) const SESSION_TOKEN_ENDED: u16 = 5101;
 pub(super) const REFRESH_TOKEN_ENDED: u16 = 5102;
+
 /// The result of a route.
 pub(super) type ApiResult = Result<Response, ApiError>;
 
