@@ -189,7 +189,7 @@ def test_tls(tmp_path):
     with Server(tmp_path / "data", arguments=pair) as server:
         driver = connect(server, sslmode="require", tls_ca_file=tmp_path / "c/ca.crt")
         assert rows(driver, "PRESIGN @~/a")[0][2].startswith(f"https://127.0.0.1:{server.http_port}/")
-        with pytest.raises(databend_driver.Error, match="requires TLS"):
+        with pytest.raises(databend_driver.Error, match="takes TLS only"):
             connect(server)
 
 

@@ -441,7 +441,7 @@ mod tests {
             ),
             (vec![("TYPE", "XML")], "allowed: CSV, TSV"),
             (vec![("SKIP_HEADER", "1")], "needs TYPE"),
-            (vec![("TYPE", "CSV"), ("TYPE", "CSV")], "specified more than once"),
+            (vec![("TYPE", "CSV"), ("TYPE", "CSV")], "given twice"),
             (vec![("TYPE", "PARQUET"), ("COMPRESSION", "GZIP")], "allowed: AUTO, NONE"),
         ] {
             let error = FileFormat::from_options(&options(&pairs)).unwrap_err().to_string();
