@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use prost::Message;
 
-const FILES: [&str; 7] = ["common", "job", "worker", "raft", "admin", "stage", "ledger"];
+const FILES: [&str; 8] = ["common", "job", "worker", "lane", "raft", "admin", "stage", "ledger"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let paths: Vec<String> = FILES.iter().map(|name| format!("stevedore/v1/{name}.proto")).collect();
@@ -15,6 +15,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(&paths, ["."])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?).join("stevedore.bin");
     std::fs::write(out, descriptors.encode_to_vec())?;
-    tonic_prost_build::configure().compile_fds(descriptors)?;
+    // Bulk data is shared instead of copied.
+    tonic_prost_build::configure()
+        .bytes(".stevedore.v1.EncodedBytes")
+        .bytes(".stevedore.v1.ArrowRows")
+        .compile_fds(descriptors)?;
     Ok(())
 }

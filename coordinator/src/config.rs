@@ -9,6 +9,7 @@ use stevedore_server::tls::{ClusterTls, ServerTls};
 use stevedore_state::members::{Description, Member};
 use stevedore_types::ids::NodeId;
 use stevedore_types::secret::Secret;
+use stevedore_types::splitting::MAX_WORK_FACTOR;
 use stevedore_types::{Error, Result};
 
 /// Below this a slice is not worth its own data files.
@@ -60,6 +61,8 @@ const MIN_ORPHANS_AFTER_MS: i64 = 3_600_000;
 
 /// A larger portion would keep the worker that writes its rows waiting.
 const MAX_PORTION: u64 = 8 << 20;
+/// The portions per core that a holder without helpers takes at a time.
+const SOLO_PORTIONS: u64 = 16;
 
 /// Limits on client requests.
 #[derive(Debug, Clone)]
@@ -150,7 +153,16 @@ impl Scheduling {
         }
     }
 
-    /// The input size of a portion of such a slice, which one worker reads for another.
+    /// The work that the holder of a lane takes at a time while it has no helper. Each portion starts a new read, but helpers
+    /// can only take what follows it. A lone worker therefore takes a whole lane of any format.
+    pub(crate) fn solo_bytes(&self, workers: u32, cores: u32) -> u64 {
+        match workers {
+            0 | 1 => self.lane_bytes().unwrap_or_default().saturating_mul(2 * MAX_WORK_FACTOR),
+            _ => SOLO_PORTIONS * self.portion_bytes() * u64::from(cores),
+        }
+    }
+
+    /// The least work in a portion of such a slice, which one worker loads for another.
     pub fn portion_bytes(&self) -> u64 {
         self.lane_bytes().map_or(MAX_PORTION, |lane| lane / 32).clamp(1, MAX_PORTION)
     }

@@ -1,8 +1,9 @@
-//! Many small files loaded by two workers produce few data files, with each row once, even if the writing worker or its helper
-//! fails.
+//! Files loaded by several workers produce few data files, with each row once, even if the writing worker or a helper fails.
 //!
-//! One slice contains all files. The worker that holds it writes, and the other worker reads portions for it. The timing is
+//! One slice contains all files. The worker that holds it writes, and the other workers load portions for it. The timing is
 //! deterministic: the store serves some requests and holds the rest until the test has injected its fault.
+
+mod same_results;
 
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,8 @@ const FILES: usize = 400;
 const ROWS: usize = 100;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const HELPS: &str = "reading a portion for another worker";
+
+const MERGES: &str = "merging rows for another worker";
 
 async fn run(client: &Client, sql: &str) -> Vec<Vec<String>> {
     let batches = timeout(TIMEOUT, client.query(sql)).await.expect("the statement ends");
@@ -41,6 +44,9 @@ async fn cluster_with_files(table: &str) -> (Cluster, S3Server) {
 }
 
 const TABLE: &str = "CREATE TABLE t (file INT, row INT, payload STRING)";
+/// Every file has rows of all four partitions.
+const PARTITIONED: &str =
+    "CREATE TABLE t (file INT, row INT, payload STRING) PARTITION BY (truncate(25, row))";
 
 /// Starts the load and returns midway: some files are done, and both workers are blocked reading others. Returns the load, the
 /// writing worker and its helper.
@@ -82,8 +88,7 @@ async fn two_workers_fill_one_data_file() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn two_workers_fill_one_data_file_a_partition() {
-    let table = "CREATE TABLE t (file INT, row INT, payload STRING) PARTITION BY (truncate(25, row))";
-    let (cluster, s3) = cluster_with_files(table).await;
+    let (cluster, s3) = cluster_with_files(PARTITIONED).await;
     let (load, ..) = load_halfway(&cluster, &s3).await;
     s3.release();
     assert_loaded(&cluster, load, 4).await;
@@ -107,6 +112,40 @@ async fn the_worker_that_helps_is_killed_halfway() {
     let (mut cluster, s3) = cluster_with_files(TABLE).await;
     let (load, _, helper) = load_halfway(&cluster, &s3).await;
     cluster.kill_worker(helper);
+    s3.release();
+    assert_loaded(&cluster, load, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_helper_is_killed_while_it_retains_the_rows_of_many_partitions() {
+    let (mut cluster, s3) = cluster_with_files(PARTITIONED).await;
+    // The last file blocks one reader, and the others finish all earlier portions.
+    s3.hold(Operation::Read, &format!("/bucket/in/{:04}", FILES - 1), 0);
+    let client = cluster.client(0).await;
+    let load = tokio::spawn(async move { run(&client, "COPY INTO t FROM @s/in/").await.len() });
+    let writer = cluster.busy_worker().await;
+    // The second request is the overdue portion, repeated by a reader that has nothing else to do.
+    s3.wait_until_held(2).await;
+    cluster.kill_worker(1 - writer);
+    s3.release();
+    assert_loaded(&cluster, load, 4).await;
+    assert!(cluster.worker_log(writer).contains("a helper's rows are lost"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_worker_that_joins_during_a_load_gets_work() {
+    let (mut cluster, s3) = cluster_with_files(TABLE).await;
+    let (load, _, helper) = load_halfway(&cluster, &s3).await;
+    let helped = |cluster: &Cluster| cluster.worker_log(helper).matches(HELPS).count();
+    cluster.kill_worker(helper);
+    let (before, start) = (helped(&cluster), Instant::now());
+    cluster.restart_worker(helper);
+    while helped(&cluster) == before {
+        assert!(start.elapsed() < TIMEOUT, "the new process gets no work");
+        sleep(Duration::from_millis(20)).await;
+    }
     s3.release();
     assert_loaded(&cluster, load, 1).await;
 }

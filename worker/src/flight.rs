@@ -1,12 +1,12 @@
 //! The worker's Flight service, which serves query results and receives a client's rows.
 //!
-//! Takes a `QuerySpec`: a query, a check of what a COPY would do, or a portion of another worker's slice. In a ticket, the spec
+//! Takes a `QuerySpec`: a query, or a check of what a COPY would do. In a ticket, the spec
 //! is run and its rows are streamed; in a descriptor's command, only its schema is returned. Results are Arrow batches in
 //! messages of bounded size, produced at the reader's pace. The query stops if the reader disconnects. Rows from DoPut are
 //! passed undecoded, with backpressure, to the attempt named in their descriptor ([`crate::inbox`]). All other calls are
 //! unimplemented.
 //!
-//! Only coordinators and workers are meant to call this service. Specs contain credentials and are never logged.
+//! Only coordinators are meant to call this service. Specs contain credentials and are never logged.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -123,9 +123,8 @@ impl FlightService for WorkerFlight {
         let spec = spec(&request.into_inner().ticket)?;
         let span = tracing::info_span!("query");
         span.set_parent_from(&spec.traceparent);
-        if let Some(portion) = spec.portion {
-            let portion = self.runner.clone().portion(portion, spec.settings);
-            return Ok(Response::new(span.in_scope(|| portion).map_err(status_of)?));
+        if spec.portion.is_some() {
+            return Err(status_of(Error::not_supported("reading for a worker of an earlier version")));
         }
         let progress = Arc::default();
         let (schema, stream) = match &spec.check {

@@ -16,6 +16,7 @@ pub mod read;
 pub mod session;
 pub mod slice;
 mod spare_memory;
+mod spool;
 pub mod storage_access;
 pub mod transform;
 mod unload;

@@ -18,11 +18,6 @@ use stevedore_types::{Error, Result};
 /// Batches are split into messages of about this size. A larger row is sent in its own message.
 pub(crate) const TARGET_MESSAGE_BYTES: usize = 2 << 20;
 
-/// The message that ends a stream.
-pub(crate) fn end_message(metadata: Vec<u8>) -> FlightData {
-    FlightData { app_metadata: metadata.into(), ..FlightData::default() }
-}
-
 /// Whether a stream was complete, known once it has ended.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Completion(Arc<OnceLock<Bytes>>);
@@ -104,7 +99,7 @@ mod tests {
         let (rows, completion) = read(messages().await).await;
         assert_eq!((rows, completion.metadata()), (vec![batch()], None));
         let mut complete = messages().await;
-        complete.push(end_message(b"told".to_vec()));
+        complete.push(FlightData::new().with_app_metadata(b"told".to_vec()));
         // Messages after the end marker are ignored.
         complete.extend(messages().await);
         let (rows, completion) = read(complete).await;

@@ -27,7 +27,7 @@ use crate::health::WorkFolder;
 use crate::query::{EngineConfig, QueryEngine};
 use crate::read::{ReadLimits, WorkerResources};
 use crate::session::{SessionConfig, run_session};
-use crate::slice::{LaneResources, SliceRunner, StageFiles};
+use crate::slice::{LaneResources, LaneServer, SliceRunner, StageFiles};
 use crate::write::Encoders;
 use crate::{spare_memory, worker_metrics};
 
@@ -36,6 +36,9 @@ const SPILL_BYTES: u64 = 64 << 30;
 
 /// How long calls have to finish after the grace period ends.
 const CLOSING: Duration = Duration::from_secs(1);
+
+/// A caller that does not respond for twice this long is gone, and the rows retained for it are freed.
+const CALLER_SILENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone)]
 pub struct WorkerConfig {
@@ -193,9 +196,15 @@ impl Worker {
         let closing = CancellationToken::new();
         let grace = self.session.stop_grace;
         let flight = tonic::transport::Server::builder()
+            .http2_keepalive_interval(Some(CALLER_SILENCE))
+            .http2_keepalive_timeout(Some(CALLER_SILENCE))
             .layer(tls_interceptor(self.tls.as_ref()))
             .add_service(InterceptedService::new(
                 WorkerFlight::new(self.engine, self.runner.clone()).into_server(),
+                self.runner.token.guard(),
+            ))
+            .add_service(InterceptedService::new(
+                LaneServer::of(self.runner.clone()),
                 self.runner.token.guard(),
             ))
             .serve_with_incoming_shutdown(

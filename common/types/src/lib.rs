@@ -20,6 +20,7 @@ pub mod scan_optimizations;
 pub mod schema;
 pub mod sealed_file;
 pub mod secret;
+pub mod splitting;
 pub mod sql_type;
 pub mod storage_type;
 pub mod unloaded_file;

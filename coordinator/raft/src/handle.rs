@@ -156,6 +156,7 @@ impl RaftHandle {
         if bytes == 0 || bytes > MAX_COMMAND_BYTES {
             return Err(ProposeError::WrongSize { bytes, limit: MAX_COMMAND_BYTES });
         }
+        metrics::counter!("stevedore_raft_proposed_bytes_total").increment(bytes as u64);
         let weight = u32::try_from(bytes + 64).unwrap_or(u32::MAX);
         let budget = Arc::clone(&self.shared.budget);
         // If tokio forced the task to yield here, the task's next proposal could overtake this one.

@@ -145,6 +145,9 @@ impl WorkerSessions {
                             scanned: progress.scanned,
                         };
                         self.progress.note(attempt, sums);
+                        if let Some(wanted) = progress.helpers_wanted {
+                            self.driver.set_helpers_wanted(attempt.slice, wanted);
+                        }
                     }
                 }
                 // The worker waits for the response to a chunk before it sends the next, so the chunks of a slice stay in order

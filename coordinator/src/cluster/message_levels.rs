@@ -32,7 +32,10 @@ pub fn of_slice(spec: &SliceSpec) -> u32 {
         recompress: _,
         helpers: _,
         helper_tokens: _,
+        // Older workers load the slice alone.
+        lane: _,
         portion_bytes: _,
+        solo_bytes: _,
         // Older workers report everything in level 0 terms, which every level understands.
         feature_level: _,
         source,

@@ -290,6 +290,17 @@ impl Workers {
             .collect()
     }
 
+    /// How other workers reach each of these, unless it has left.
+    pub(crate) fn peers(&self, ids: &[WorkerId]) -> Vec<v1::WorkerPeer> {
+        let inner = self.inner.lock();
+        let peer = |Worker { info, .. }: &Worker| v1::WorkerPeer {
+            address: info.flight_address.clone(),
+            token: info.flight_token.expose().clone(),
+            cores: info.cores,
+        };
+        ids.iter().filter_map(|id| inner.workers.get(id)).map(peer).collect()
+    }
+
     /// The attempts of a job that are running.
     pub fn attempts_of(&self, job: JobId) -> Vec<AttemptKey> {
         let inner = self.inner.lock();
@@ -330,6 +341,11 @@ impl Workers {
     /// Whether some live session holds the attempt.
     pub fn holds(&self, attempt: AttemptKey) -> bool {
         self.inner.lock().workers.values().any(|worker| worker.running.contains_key(&attempt))
+    }
+
+    /// Like [`Workers::holds`], for the worker that leased the attempt.
+    pub(crate) fn is_held_by(&self, attempt: AttemptKey, id: &WorkerId) -> bool {
+        self.inner.lock().workers.get(id).is_some_and(|worker| worker.running.contains_key(&attempt))
     }
 
     /// Whether the process that leased a slice is known to have stopped running it: its report omits the attempt, or another

@@ -19,7 +19,7 @@ const MALFORMED: u8 = 0xff;
 const PIECE: usize = 256 << 10;
 
 /// Returns the UTF-16 variant whose byte order mark starts `head`. These bytes never occur in UTF-8.
-fn utf_16(head: &[u8]) -> Option<&'static Encoding> {
+pub(crate) fn utf_16(head: &[u8]) -> Option<&'static Encoding> {
     Encoding::for_bom(head).map(|(encoding, _)| encoding).filter(|encoding| *encoding != UTF_8)
 }
 

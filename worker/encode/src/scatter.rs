@@ -29,6 +29,7 @@ pub fn scatter(batches: &[RecordBatch], part_of: &[Vec<u32>], parts: usize) -> R
             (DataType::Utf8, _) => dealer.texts(&arrays)?,
             (ty, Some(4)) => dealer.numbers::<u32>(&arrays, ty)?,
             (ty, Some(8)) => dealer.numbers::<u64>(&arrays, ty)?,
+            (ty @ DataType::Decimal128(..), _) => dealer.numbers::<i128>(&arrays, ty)?,
             _ => places.iter().map(|places| interleave(&arrays, places)).collect::<Result<_, _>>()?,
         };
         columns.iter_mut().zip(dealt).for_each(|(columns, array)| columns.push(array));

@@ -277,7 +277,8 @@ pub(crate) async fn first_record_fields(
     let spec = Arc::new(spec);
     for task in files.iter().filter(|task| task.size > 0).take(FILE_CONCURRENCY) {
         // Dropping the stream stops the read.
-        let mut batches = read_file(task.clone(), store.clone(), Arc::clone(&spec), resources.clone());
+        let whole = FileTask { range_start: 0, range_end: 0, lines_before: 0, ..task.clone() };
+        let mut batches = read_file(whole, store.clone(), Arc::clone(&spec), resources.clone());
         while let Some(Ok(batch)) = batches.next().await {
             if let Some(record) = batch.batch.column(0).as_list::<i32>().iter().flatten().next() {
                 return Some(record.len());

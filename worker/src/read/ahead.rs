@@ -66,18 +66,13 @@ impl Sequential {
         self.most_chunk_bytes * (self.first.ahead as u64 + 3)
     }
 
-    /// Streams the bytes of a range in order. The consumer will stop soon after `wanted_end`.
-    pub(super) fn chunks(
-        self,
-        file: PinnedFile,
-        range: Range<u64>,
-        wanted_end: u64,
-    ) -> BoxStream<'static, Result<Bytes>> {
+    /// Streams the bytes of a range in order.
+    pub(super) fn chunks(self, file: PinnedFile, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
         if !file.can_split() || self.most_chunk_bytes == self.first.chunk_bytes {
             return file.chunks(range, self.first);
         }
         let ahead = self.first.ahead;
-        futures::stream::iter(self.requests(range, wanted_end))
+        futures::stream::iter(self.requests(range))
             .map(move |request| {
                 let file = file.clone();
                 // Spawn a task, so that the response arrives while the consumer is busy.
@@ -88,9 +83,9 @@ impl Sequential {
             .boxed()
     }
 
-    fn requests(self, range: Range<u64>, wanted_end: u64) -> impl Iterator<Item = Range<u64>> {
+    fn requests(self, range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
         let from = move |start: u64| {
-            let bytes = ((start - range.start) / 2).min(wanted_end.saturating_sub(start));
+            let bytes = (start - range.start) / 2;
             let end = start + bytes.clamp(self.first.chunk_bytes, self.most_chunk_bytes);
             (start < range.end).then_some(start..end.min(range.end))
         };
@@ -103,11 +98,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_grow_up_to_their_limit_and_are_small_again_behind_what_is_wanted() {
+    fn requests_grow_up_to_their_limit() {
         let reading = Sequential { first: ReadAhead { chunk_bytes: 10, ahead: 4 }, most_chunk_bytes: 40 };
-        let requests: Vec<Range<u64>> = reading.requests(100..325, 300).collect();
+        let requests: Vec<Range<u64>> = reading.requests(100..325).collect();
         let starts: Vec<u64> = requests.iter().map(|request| request.start).collect();
-        assert_eq!(starts, [100, 110, 120, 130, 145, 167, 200, 240, 280, 300, 310, 320]);
+        assert_eq!(starts, [100, 110, 120, 130, 145, 167, 200, 240, 280, 320]);
         assert!(requests.into_iter().flatten().eq(100..325));
     }
 }

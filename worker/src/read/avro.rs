@@ -73,7 +73,7 @@ pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
     let _base = job.resources.memory.reserve_base(size.min(reading.memory_bytes()), &job.turn).await;
     let mut chunks = match job.fetched.clone() {
         Some(whole) => stream::iter([Ok(whole)]).boxed(),
-        None => reading.chunks(open(job).await?, 0..size, size),
+        None => reading.chunks(open(job).await?, 0..size),
     };
     let cpu = job.resources.cpu.clone();
     let (header, first) = header(&mut chunks, size, &cpu).await?;

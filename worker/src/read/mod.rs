@@ -24,6 +24,7 @@ mod small;
 #[cfg(test)]
 mod tests;
 mod text;
+mod text_part;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -50,6 +51,7 @@ use stevedore_storage::Store;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::sql_type::SqlType;
 use stevedore_types::{Error, ErrorKind, Result};
+pub(crate) use text_part::{count_lines, guess_start};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -119,7 +121,7 @@ pub struct FileTotals {
     pub lines: u64,
     /// Rows, including rejected ones.
     pub rows: u64,
-    /// Bytes as stored.
+    /// Bytes as stored. A part of a CSV file extends to the end of its last record.
     pub bytes: u64,
     /// A note for the user; usually empty.
     pub note: String,

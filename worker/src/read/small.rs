@@ -11,14 +11,14 @@ use bytes::Bytes;
 use stevedore_decode::blocks::TextBlock;
 use stevedore_decode::parquet::PassthroughTarget;
 use stevedore_decode::spec::{DecodeSpec, DecodedBatch};
-use stevedore_decode::text::{BlockDecoder, RowNumbering, text_decoder};
+use stevedore_decode::text::{BlockDecoder, RowNumbering, TextInput, text_decoder};
 use stevedore_proto::v1::FileTask;
 use stevedore_types::file_format::FormatKind;
 use stevedore_types::{Error, Result};
 
 use super::open::{part_of, version_of};
 use super::pieces::Decoder;
-use super::text::{DECODED_FACTOR, TextReader, note_of};
+use super::text::{DECODED_FACTOR, note_of, whole_input};
 use super::{FileJob, FileTotals, Item, Reservation, avro, columnar, joined, orc};
 
 /// The maximum stored size of a small file.
@@ -120,7 +120,7 @@ async fn decode_each(jobs: &[FileJob], text: Option<Arc<dyn BlockDecoder>>, mut 
     let Some(first) = jobs.first() else { return Vec::new() };
     let spec = Arc::clone(&first.spec);
     let input = |job: &FileJob| {
-        let front = text.as_ref().map(|_| TextReader::new(job)).transpose().ok()?;
+        let front = text.as_ref().map(|_| whole_input(job)).transpose().ok()?;
         Some((front, job.stored.clone(), job.fetched.clone()?))
     };
     let inputs: Vec<_> = jobs.iter().map_while(input).collect();
@@ -162,7 +162,7 @@ fn decode_binary(
 
 /// Decodes a whole text file. Returns `None` if it exceeds the remaining `room`.
 fn decode_text(
-    mut front: TextReader,
+    mut front: TextInput,
     bytes: &Bytes,
     decoder: &dyn BlockDecoder,
     room: &mut usize,

@@ -5,10 +5,9 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
-use stevedore_decode::blocks::{BlockSplitter, TextBlock};
-use stevedore_decode::decompress::tar;
+use stevedore_decode::blocks::TextBlock;
 use stevedore_decode::errors::some_names;
 use stevedore_decode::header::Header;
 use stevedore_decode::limits::TextLimits;
@@ -21,6 +20,7 @@ use tokio::sync::mpsc;
 use super::ahead::Sequential;
 use super::open::{open, part_of};
 use super::resources::{CpuPool, Reservation, WorkerResources};
+use super::text_part::{PartSplitter, WINDOW_BYTES, on_demand};
 use super::{FileJob, FileTotals};
 
 /// The memory needed to decode a block, as a multiple of its text size.
@@ -30,16 +30,10 @@ pub(super) const DECODED_FACTOR: u64 = 3;
 /// many columns, or an error.
 const DECODED_BYTES: usize = 8 << 20;
 
-const BOM: &[u8] = b"\xef\xbb\xbf";
-
 /// The pipeline that turns stored bytes into blocks.
-pub(super) enum TextReader {
+enum TextReader {
     Whole(Box<TextInput>),
-    /// A part of an uncompressed UTF-8 file.
-    Part {
-        cutter: Box<BlockSplitter>,
-        at_start: bool,
-    },
+    Part(Box<PartSplitter>),
 }
 
 fn limits_of(job: &FileJob) -> TextLimits {
@@ -56,101 +50,63 @@ pub(super) fn whole_input(job: &FileJob) -> Result<TextInput> {
 }
 
 impl TextReader {
-    pub(super) fn new(job: &FileJob) -> Result<Self> {
-        let format = &job.spec.format;
-        Ok(match part_of(&job.task) {
-            None => Self::Whole(Box::new(whole_input(job)?)),
-            Some(_) if format.compression.resolve(&job.task.path) != Compression::None => {
-                return Err(Error::internal(format!("'{}' is compressed and was split", job.task.name)));
-            }
-            Some((start, end)) => Self::Part {
-                cutter: Box::new(BlockSplitter::for_range(format, limits_of(job), start, end)?),
-                at_start: start == 0,
-            },
-        })
-    }
-
-    fn read_from(&self) -> u64 {
-        match self {
-            Self::Whole(_) => 0,
-            Self::Part { cutter, .. } => cutter.read_from(),
-        }
-    }
-
     fn is_done(&self) -> bool {
-        matches!(self, Self::Part { cutter, .. } if cutter.is_done())
+        matches!(self, Self::Part(part) if part.is_done())
     }
 
     fn push(&mut self, bytes: &Bytes, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
         match self {
             Self::Whole(input) => input.push(bytes, each),
-            Self::Part { cutter, at_start } => {
-                cutter.count_input(bytes.len() as u64);
-                cutter.push_shared(bytes, &mut |block| each(without_mark(block, at_start)))
-            }
+            Self::Part(part) => part.push(bytes, each),
         }
     }
 
-    /// Feeds the last bytes and ends the file.
-    pub(super) fn finish_with(
-        &mut self,
-        bytes: &Bytes,
-        each: &mut dyn FnMut(TextBlock) -> Result<()>,
-    ) -> Result<()> {
+    /// Ends the input. For a part, returns the offset at which the next part starts.
+    fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<Option<u64>> {
         match self {
-            Self::Whole(input) => input.finish_with(bytes, each),
-            Self::Part { .. } => self.push(bytes, each).and_then(|()| self.finish(each)),
+            Self::Whole(input) => input.finish(each).map(|()| None),
+            Self::Part(part) => part.finish(each).map(|()| Some(part.next_start())),
         }
     }
-
-    fn finish(&mut self, each: &mut dyn FnMut(TextBlock) -> Result<()>) -> Result<()> {
-        match self {
-            Self::Whole(input) => input.finish(each),
-            Self::Part { cutter, at_start } => {
-                cutter.finish(&mut |block| each(without_mark(block, at_start)))
-            }
-        }
-    }
-}
-
-/// Strips the byte order mark from a file's first block. It cannot be stripped earlier, because parts depend on byte offsets.
-fn without_mark(mut block: TextBlock, at_start: &mut bool) -> TextBlock {
-    if std::mem::take(at_start) && block.bytes.starts_with(BOM) {
-        block.bytes.advance(BOM.len());
-    }
-    block
 }
 
 pub(super) async fn read(job: &FileJob) -> Result<FileTotals> {
-    let settings = &job.resources.settings;
+    let (task, settings) = (&job.task, &job.resources.settings);
     // Create the decoder first, so that an unsupported spec fails without opening the file.
     let decoder: Arc<dyn BlockDecoder> = Arc::from(text_decoder(Arc::clone(&job.spec))?);
-    let front = TextReader::new(job)?;
-    // A part's last record may extend an unknown distance past its end, so the splitter decides when to stop.
-    let end = job.task.size;
-    let start = front.read_from().min(end);
+    let mut front = TextReader::Whole(Box::new(whole_input(job)?));
     let reading = Sequential::new(&job.store, &job.resources);
-    let base = (end - start).min(reading.memory_bytes()) + (end - start).min(2 * settings.block_bytes as u64);
+    let bytes = part_of(task).map_or(task.size, |(start, end)| end.saturating_sub(start));
+    let base = bytes.min(reading.memory_bytes()) + bytes.min(2 * settings.block_bytes as u64);
     let _base = job.resources.memory.reserve_base(base, &job.turn).await;
     let file = open(job).await?;
-    // Each part of an archive must fail, not only the one with its header.
-    if matches!(front, TextReader::Part { .. }) && end.is_multiple_of(tar::BLOCK_BYTES as u64) {
-        tar::refuse(&file.read_range(0..tar::BLOCK_BYTES as u64).await?)?;
-    }
-    let wanted_end = part_of(&job.task).map_or(end, |(_, end)| end);
-    let mut totals = match file.cached(start..end) {
-        Some(cached) => {
-            let step = settings.chunk_bytes.max(1);
-            let starts = (start..end).step_by(step as usize);
-            cut_and_decode(job, front, decoder, starts.map(move |at| cached.read(at..end.min(at + step))))
-                .await?
+    let mut range = 0..task.size;
+    if let Some((start, end)) = part_of(task) {
+        let format = Arc::new(job.spec.format.clone());
+        if format.compression.resolve(&task.path) != Compression::None {
+            return Err(Error::internal(format!("'{}' is compressed and was split", task.name)));
         }
-        None => fetched_ahead(job, front, decoder, reading.chunks(file, start..end, wanted_end)).await?,
+        match PartSplitter::open(&file, task, &format, limits_of(job), &job.resources).await? {
+            Some(part) if !part.is_done() => {
+                let first = part.offset().min(task.size);
+                range = first..(end.max(first) + WINDOW_BYTES).min(task.size);
+                front = TextReader::Part(Box::new(part));
+            }
+            None if start == 0 => {}
+            _ => return Ok(FileTotals::default()),
+        }
+    }
+    // A part's last record may extend any distance past its end.
+    let rest = on_demand(file.clone(), range.end);
+    let mut totals = match file.cached(range.clone()) {
+        Some(cached) => {
+            let (step, end) = (settings.chunk_bytes.max(1), range.end);
+            let chunks = range.step_by(step as usize).map(move |at| cached.read(at..end.min(at + step)));
+            cut_and_decode(job, front, decoder, chunks.chain(rest)).await?
+        }
+        None => fetched_ahead(job, front, decoder, reading.chunks(file, range), rest).await?,
     };
-    totals.bytes = match part_of(&job.task) {
-        Some((start, end)) => end.min(job.task.size).saturating_sub(start),
-        None => job.task.size,
-    };
+    totals.lines = totals.lines.saturating_sub(task.lines_before);
     Ok(totals)
 }
 
@@ -179,6 +135,7 @@ async fn fetched_ahead(
     front: TextReader,
     decoder: Arc<dyn BlockDecoder>,
     mut chunks: BoxStream<'static, Result<Bytes>>,
+    rest: impl Iterator<Item = Result<Bytes>> + Send + 'static,
 ) -> Result<FileTotals> {
     let (feed, mut fed) = mpsc::channel::<Feed>(2);
     let fed = std::iter::from_fn(move || match fed.blocking_recv() {
@@ -197,7 +154,7 @@ async fn fetched_ahead(
         let _ = feed.send(Feed::End).await;
         Ok::<(), Error>(())
     };
-    let ((), totals) = tokio::try_join!(feeding, cut_and_decode(job, front, decoder, fed))?;
+    let ((), totals) = tokio::try_join!(feeding, cut_and_decode(job, front, decoder, fed.chain(rest)))?;
     Ok(totals)
 }
 
@@ -211,8 +168,10 @@ async fn cut_and_decode(
     let (cut, blocks) = mpsc::channel::<TextBlock>(1);
     let cutting = tokio::task::spawn_blocking(move || cut_blocks(front, chunks, &cut));
     let totals = decode_blocks(job, decoder, blocks).await?;
-    cutting.await.map_err(|e| Error::internal(format!("splitting the file into blocks failed: {e}")))??;
-    Ok(totals)
+    let end = cutting
+        .await
+        .map_err(|e| Error::internal(format!("splitting the file into blocks failed: {e}")))??;
+    Ok(FileTotals { bytes: end.unwrap_or(job.task.size).saturating_sub(job.task.range_start), ..totals })
 }
 
 fn gone() -> Error {
@@ -223,7 +182,7 @@ fn cut_blocks(
     mut front: TextReader,
     mut chunks: impl Iterator<Item = Result<Bytes>>,
     cut: &mpsc::Sender<TextBlock>,
-) -> Result<()> {
+) -> Result<Option<u64>> {
     let mut each = |block: TextBlock| cut.blocking_send(block).map_err(|_| gone());
     let guarded = std::panic::AssertUnwindSafe(|| {
         while !front.is_done()

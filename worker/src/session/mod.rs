@@ -256,6 +256,7 @@ impl Session {
                 bytes: counters.bytes.load(Ordering::Relaxed),
                 errors: counters.errors.load(Ordering::Relaxed),
                 scanned: counters.scanned.fraction(),
+                helpers_wanted: *counters.lane.wanted.lock(),
             };
             // Losing a progress message is harmless.
             let _ = outgoing.try_send(message_of(ToCoordinator::Progress(progress)));
@@ -271,6 +272,7 @@ impl Session {
                     self.running.stop(&SliceId::from(&slice));
                 }
             }
+            FromCoordinator::Helpers(helpers) => self.running.set_helpers(helpers),
             FromCoordinator::ReportAnswer(answer) => self.running.deliver_response(answer).await,
             FromCoordinator::HeartbeatAnswer(answer) => {
                 if has_told {

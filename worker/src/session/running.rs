@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use stevedore_proto::v1::{ReportAnswer, SliceRef};
+use stevedore_proto::v1::{LaneHelpers, ReportAnswer, SliceRef};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
@@ -107,6 +107,13 @@ impl Running {
 
     pub(super) fn counters(&self) -> Vec<(SliceRef, Arc<SliceCounters>)> {
         self.held.lock().values().map(|held| (held.slice.clone(), held.counters.clone())).collect()
+    }
+
+    pub(super) fn set_helpers(&self, helpers: LaneHelpers) {
+        let Some(id) = helpers.slice.as_ref().map(SliceId::from) else { return };
+        if let Some(held) = self.held.lock().get(&id) {
+            held.counters.lane.helpers.send_replace(Some(helpers));
+        }
     }
 
     /// Passes a response to the slice that is waiting for it.

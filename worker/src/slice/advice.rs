@@ -43,9 +43,10 @@ impl FormatAdvisor {
         match event {
             Ready::Rows(mut rows) => {
                 // An error in the first record suggests wrong options, as does invalid UTF-8 in any record.
-                let is_telling = |error: &RowError| error.row == 0 || error.message.contains("UTF-8");
-                if task.part == 0
-                    && let Some(first) = rows.errors.first_mut().filter(|error| is_telling(error))
+                let is_telling = |error: &RowError| {
+                    (error.row == 0 && task.range_start == 0) || error.message.contains("UTF-8")
+                };
+                if let Some(first) = rows.errors.first_mut().filter(|error| is_telling(error))
                     && self.advised.swap(task.file, Ordering::Relaxed) != task.file
                     && let Some(advice) = self.advice(task).await.or_else(|| encoding_advice(first))
                 {
@@ -63,7 +64,7 @@ impl FormatAdvisor {
                 }))
             }
             Ready::Other(FileEvent::Finished(totals))
-                if totals.rows == 0 && task.size > 0 && task.parts <= 1 =>
+                if totals.rows == 0 && task.size > 0 && task.range_end == 0 =>
             {
                 match self.missed(task).await {
                     Some(error) => Ready::Other(FileEvent::Failed(error)),

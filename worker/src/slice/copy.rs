@@ -16,7 +16,7 @@ use futures::stream::{BoxStream, Fuse};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use stevedore_decode::spec::{ExpectedColumns, RowError};
-use stevedore_proto::v1::{CopySource, FileReport, FileTask, StageScan, TableTarget};
+use stevedore_proto::v1::{CopySource, FileReport, FileTask, StageScan, TableTarget, TaskEnd};
 use stevedore_storage::Store;
 use stevedore_types::file_format::{FileFormat, FormatKind};
 use stevedore_types::schema::{Column, TableSchema};
@@ -330,7 +330,7 @@ pub(super) enum Prepared {
 }
 
 impl SliceRunner {
-    /// Loads the files of a slice into the sink. Returns a report for each file, in order.
+    /// Loads files into the sink. Returns a report for each file, in order, and where the first file's part ended.
     pub(super) async fn copy(
         &self,
         source: &CopySource,
@@ -339,7 +339,7 @@ impl SliceRunner {
         settings: &HashMap<String, String>,
         sink: &mut dyn BatchSink,
         counters: &SliceCounters,
-    ) -> Result<Vec<FileReport>, SliceFailure> {
+    ) -> Result<TaskEnd, SliceFailure> {
         let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
         let (_, format) = self.source_of(scan)?;
         let mut policy = ErrorPolicy::new(source.on_error.as_ref(), format.kind);
@@ -355,16 +355,16 @@ impl SliceRunner {
                     policy.file(file, &error)?;
                 }
                 SliceCounters::add(&counters.files_done, states.len() as u64);
-                return Ok(states.iter().map(FileState::report).collect());
+                return Ok(end_of(&states, &scan.files));
             }
         };
         match SkipRule::of(source.on_error.as_ref()) {
             Some(rule) => whole_files::load(&input, rule, &mut states, sink, counters).await?,
             None => load_rows(&input, &mut policy, &mut states, sink, counters).await?,
         }
-        let mut reports: Vec<FileReport> = states.iter().map(FileState::report).collect();
-        add_notes(&mut reports, input.transforms.iter().flat_map(|transforms| transforms.rules.notes()));
-        Ok(reports)
+        let mut end = end_of(&states, &scan.files);
+        add_notes(&mut end.files, input.transforms.iter().flat_map(|transforms| transforms.rules.notes()));
+        Ok(end)
     }
 
     /// The store and file format of a scan.
@@ -492,6 +492,11 @@ impl SliceRunner {
             None => Ok(Err(unreadable)),
         }
     }
+}
+
+fn end_of(states: &[FileState], tasks: &[FileTask]) -> TaskEnd {
+    let part = states.first().zip(tasks.first()).map(|(state, task)| state.part_end(task.range_start));
+    TaskEnd { files: states.iter().map(FileState::report).collect(), part, ..TaskEnd::default() }
 }
 
 /// Adds slice-wide notes to the file reports. A report has a single note field, so each note goes to the report whose note is

@@ -1,7 +1,7 @@
 //! ON_ERROR: how a bad row or file affects its slice.
 
 use stevedore_decode::spec::RowError;
-use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError};
+use stevedore_proto::v1::{ErrorMode, FileOutcome, FileReport, FileTask, OnError, PartEnd};
 use stevedore_types::Error;
 use stevedore_types::file_format::FormatKind;
 
@@ -119,6 +119,7 @@ pub(super) struct FileState {
     name: String,
     pub(super) rows: u64,
     lines: u64,
+    bytes: u64,
     /// The file's total rows, including rejected and filtered ones. Known once the file ends.
     records: u64,
     /// The file was read completely.
@@ -140,6 +141,7 @@ impl FileState {
             name: task.name.clone(),
             rows: 0,
             lines: 0,
+            bytes: 0,
             records: 0,
             whole: false,
             left_out: false,
@@ -173,7 +175,12 @@ impl FileState {
     /// Records that the file was read completely.
     pub(super) fn finished(&mut self, totals: FileTotals) {
         (self.lines, self.records, self.whole) = (totals.lines, totals.rows, true);
-        self.note = totals.note;
+        (self.bytes, self.note) = (totals.bytes, totals.note);
+    }
+
+    /// How the read ended, if it began at offset `start`.
+    pub(super) fn part_end(&self, start: u64) -> PartEnd {
+        PartEnd { start, end: start + self.bytes, read_error: self.read_error.clone().unwrap_or_default() }
     }
 
     /// Counts an error and keeps the first one. Line 0 means that the error has no line.
@@ -209,11 +216,7 @@ impl FileState {
             None => (0, String::new()),
         };
         let note = match &self.read_error {
-            Some(error) if outcome == FileOutcome::Loaded => format!(
-                "file '{}' is partially loaded: it could not be read to the end, and later COPYs will skip \
-                 it ({error})",
-                self.name
-            ),
+            Some(error) if outcome == FileOutcome::Loaded => partial_load_note(&self.name, error),
             _ => self.note.clone(),
         };
         FileReport {
@@ -228,6 +231,13 @@ impl FileState {
             note,
         }
     }
+}
+
+/// The note for a file whose first rows were loaded before a read failed.
+pub(super) fn partial_load_note(name: &str, error: &str) -> String {
+    format!(
+        "file '{name}' is partially loaded: it could not be read to the end, and later COPYs will skip it ({error})"
+    )
 }
 
 #[cfg(test)]

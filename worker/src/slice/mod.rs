@@ -13,7 +13,6 @@ mod check;
 mod copy;
 mod errors;
 mod filtered_files;
-mod held_rows;
 mod ingest;
 mod insert;
 mod lane;
@@ -36,6 +35,7 @@ pub use check::Checked;
 use futures::future::BoxFuture;
 use iceberg::spec::{PartitionSpec, Schema};
 pub use lane::LaneResources;
+pub(crate) use lane::{LaneLink, LaneServer};
 use mutate::Mutated;
 pub use report::SliceReport;
 pub use stage_files::StageFiles;
@@ -72,6 +72,7 @@ pub struct SliceCounters {
     pub errors: AtomicU64,
     /// The scan progress of the query whose rows are inserted or unloaded.
     pub scanned: Arc<ScanProgress>,
+    pub(crate) lane: LaneLink,
 }
 
 impl SliceCounters {
@@ -145,7 +146,7 @@ pub struct SliceRunner {
     pub stages: Arc<dyn StageReader>,
     /// Receives the rows that clients send.
     pub inbox: Arc<Inbox>,
-    /// Resources for sharing a slice's reads with other workers.
+    /// Resources for sharing a slice's work with other workers.
     pub lanes: LaneResources,
     /// The spill directory.
     pub folder: Arc<WorkFolder>,
@@ -199,12 +200,8 @@ impl SliceRunner {
                         mutated = self.mutate(source, target, &parsed.table, &mut sink, counters).await?;
                         Vec::new()
                     }
-                    Some(Source::Copy(source)) if !spec.helpers.is_empty() => {
-                        self.copy_with_helpers(&spec, source, target, &parsed.table, &mut sink, counters)
-                            .await?
-                    }
                     Some(Source::Copy(source)) => {
-                        self.copy(source, target, &parsed.table, &spec.settings, &mut sink, counters).await?
+                        self.load_lane(&spec, source, target, &parsed.table, &mut sink, counters).await?
                     }
                     Some(Source::Query(query)) => {
                         let mut query = query.clone();

@@ -10,21 +10,21 @@ use std::time::Instant;
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use iceberg::spec::Struct;
-use object_store::path::Path;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use stevedore_decode::parquet::{EncodedRowGroup, RowGroupColumn};
+use stevedore_proto::v1::{EncodedEnd, LaneOutput, lane_output};
 use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::WrittenFile;
 use super::encode::{Encoders, Encoding, RowGroup, encode_inline};
 use super::memory::{Account, bytes_of};
 use super::stats::{Finished, NanCounts, data_file_json};
 use super::table_writer::{ChunkSize, WriteContext};
-use super::upload::{self, PartSink, Upload};
+use super::upload::{self, Output, PartSink, Upload};
+use super::{EncodedFile, WrittenFile};
 
 /// Batches with fewer rows are concatenated before encoding.
 const FEW_ROWS: usize = 32;
@@ -39,8 +39,7 @@ const FOOTER_BYTES: usize = 1 << 10;
 /// A file being written. Dropping it abandons the file.
 pub(super) struct FileWriter {
     context: Arc<WriteContext>,
-    location: String,
-    path: Path,
+    name: String,
     partition: Struct,
     chunk: Vec<RecordBatch>,
     chunk_rows: usize,
@@ -88,13 +87,10 @@ enum NotWritten {
 
 impl FileWriter {
     pub(super) fn new(context: Arc<WriteContext>, name: &str, partition: Struct) -> Self {
-        let location = format!("{}/{name}", context.data_location);
-        let path = context.folder.clone().join(name);
         let account = context.encoders.memory().account();
         Self {
             context,
-            location,
-            path,
+            name: name.to_owned(),
             partition,
             chunk: Vec::new(),
             chunk_rows: 0,
@@ -180,8 +176,9 @@ impl FileWriter {
         if !file_full && (rows >= context.row_group_rows || encoded >= context.row_group_bytes || too_much) {
             open.end_row_group().await?;
         }
-        let group =
-            open.group.get_or_insert_with(|| RowGroup::new(context.file_layout.clone(), &context.encoders));
+        let group = open
+            .group
+            .get_or_insert_with(|| RowGroup::new(context.table.file_layout.clone(), &context.encoders));
         open.encoding.push_back((group.encode(chunk), chunk_bytes));
         self.count_held();
         Ok(file_full)
@@ -190,16 +187,41 @@ impl FileWriter {
     /// Appends an encoded row group. Any earlier rows become a separate row group. Returns whether the file has reached its
     /// target size.
     pub(super) async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<bool> {
+        let (rows, columns) = (group.rows, group.columns);
+        let bytes = columns.iter().map(RowGroupColumn::bytes).sum();
+        self.append_with(rows, bytes, |writer| write_row_group(writer, columns, rows)).await
+    }
+
+    /// Like [`FileWriter::write_stored`], for all row groups of a file.
+    pub(super) async fn append(&mut self, file: EncodedFile) -> Result<bool> {
+        let (rows, bytes, nans) = (file.rows(), file.bytes(), file.nans());
+        let append = |writer| write_blocking(writer, nans, move |parquet| file.append_to(parquet));
+        self.append_with(rows, bytes, append).await
+    }
+
+    /// Starts writing encoded rows, after everything before them has been written. Their memory is accounted to their source
+    /// until they are dropped.
+    async fn append_with<F>(
+        &mut self,
+        rows: u64,
+        bytes: u64,
+        write: impl FnOnce(ParquetFile) -> F,
+    ) -> Result<bool>
+    where
+        F: Future<Output = Result<(ParquetFile, NanCounts), NotWritten>> + Send + 'static,
+    {
         self.encode_chunk().await?;
-        self.rows += group.rows;
-        let context = self.context.clone();
+        self.rows += rows;
         if self.open.is_none() {
             self.open = Some(self.start()?);
         }
         let open = self.open.as_mut().ok_or_else(closed)?;
         open.end_row_group().await?;
-        open.append(group).await?;
-        let full = open.bytes() >= context.target_file_bytes;
+        let writer = open.idle_writer().await?;
+        open.ended_groups += 1;
+        open.leaving_bytes = bytes as usize;
+        open.writer = Writer::Writing(AbortOnDropHandle::new(tokio::spawn(write(writer))));
+        let full = open.bytes() >= self.context.target_file_bytes;
         self.count_held();
         Ok(full)
     }
@@ -208,10 +230,9 @@ impl FileWriter {
         let context = &self.context;
         let created_by = concat!("stevedore version ", env!("CARGO_PKG_VERSION")).to_owned();
         let properties = Arc::new(WriterProperties::builder().set_created_by(created_by).build());
-        let (sink, upload) =
-            upload::start(context.store.clone(), self.path.clone(), context.local, &context.part_buffers);
+        let (sink, upload) = upload::start(&context.output, &self.name, &context.part_buffers);
         // The files carry Iceberg's field ids. An embedded Arrow schema would only be one more thing for readers to disagree on.
-        let schema = context.file_layout.parquet_schema().root_schema_ptr();
+        let schema = context.table.file_layout.parquet_schema().root_schema_ptr();
         let parquet = SerializedFileWriter::new(sink, schema, properties).map_err(|e| parquet_failed(&e))?;
         Ok(OpenFile {
             begun_at: Instant::now(),
@@ -232,7 +253,7 @@ impl FileWriter {
         let context = self.context.clone();
         let mut only_group = None;
         if self.open.is_none() && !self.chunk.is_empty() && self.chunk_bytes <= SMALL_BYTES {
-            let (chunk, layout) = (std::mem::take(&mut self.chunk), context.file_layout.clone());
+            let (chunk, layout) = (std::mem::take(&mut self.chunk), context.table.file_layout.clone());
             only_group = Some(context.encoders.run(move || encode_inline(&chunk, &layout)).await?);
             self.open = Some(self.start()?);
         }
@@ -258,16 +279,22 @@ impl FileWriter {
             Err(error) => return Err(upload.finished().await.err().unwrap_or(error)),
         };
         upload.finished().await?;
+        let location = format!("{}/{}", context.data_location, self.name);
         let file = Finished {
-            location: &self.location,
+            location: &location,
             bytes,
             metadata: &metadata,
             nans: &nans,
             partition: self.partition,
-            spec_id: context.spec.spec_id(),
+            spec_id: context.table.spec.spec_id(),
         };
-        let json = data_file_json(&file, &context.schema, &context.partition_type)?;
-        Ok(Some(WrittenFile { json, rows: self.rows, bytes, location: self.location }))
+        let json = data_file_json(&file, &context.table.schema, &context.table.partition_type)?;
+        if let Output::Lane(out) = &context.output {
+            let end = EncodedEnd { file: self.name, data_file: json.clone(), rows, nans: nans.into_counts() };
+            let end = LaneOutput { output: Some(lane_output::Output::File(end)) };
+            out.send(end).await.map_err(|_| Error::cancelled("the holder of the lane has stopped"))?;
+        }
+        Ok(Some(WrittenFile { json, rows, bytes, location }))
     }
 }
 
@@ -293,7 +320,7 @@ impl OpenFile {
         let chunks: usize = self.encoding.iter().map(|(_, bytes)| bytes).sum();
         let group = self.group.as_ref().map_or(0, |group| group.bytes().1);
         let rows = chunks + group + self.leaving_held;
-        if context.spec.is_unpartitioned() {
+        if !context.table.is_partitioned() {
             return rows + upload::held_by(self.bytes(), context.part_buffers.buffer_bytes());
         }
         rows + self.held_at_rest(context)
@@ -357,27 +384,23 @@ impl OpenFile {
         self.writer = Writer::Writing(AbortOnDropHandle::new(tokio::spawn(task)));
         Ok(())
     }
-
-    /// Starts writing an encoded row group, after the previous one has been written.
-    async fn append(&mut self, stored: EncodedRowGroup) -> Result<()> {
-        let writer = self.idle_writer().await?;
-        self.ended_groups += 1;
-        // Its memory is accounted to the reader until it is dropped.
-        self.leaving_bytes = stored.columns.iter().map(RowGroupColumn::bytes).sum::<u64>() as usize;
-        let task = write_row_group(writer, stored.columns, stored.rows);
-        self.writer = Writer::Writing(AbortOnDropHandle::new(tokio::spawn(task)));
-        Ok(())
-    }
 }
 
-/// Writes one row group. This mostly waits for the upload, so it does not run on an encoder thread.
 async fn write_row_group(
-    mut writer: ParquetFile,
+    writer: ParquetFile,
     columns: Vec<RowGroupColumn>,
     rows: u64,
 ) -> Result<(ParquetFile, NanCounts), NotWritten> {
-    let nans = nans_of(&columns);
-    tokio::task::spawn_blocking(move || append_row_group(&mut writer, columns, rows).map(|()| (writer, nans)))
+    write_blocking(writer, nans_of(&columns), move |parquet| append_row_group(parquet, columns, rows)).await
+}
+
+/// Writing mostly waits for the upload, so it does not run on an encoder thread.
+async fn write_blocking(
+    mut writer: ParquetFile,
+    nans: NanCounts,
+    write: impl FnOnce(&mut ParquetFile) -> Result<()> + Send + 'static,
+) -> Result<(ParquetFile, NanCounts), NotWritten> {
+    tokio::task::spawn_blocking(move || write(&mut writer).map(|()| (writer, nans)))
         .await
         .map_err(|e| NotWritten::File(Error::internal(format!("writing a row group failed: {e}"))))?
         .map_err(NotWritten::File)
@@ -415,6 +438,6 @@ fn closed() -> Error {
     Error::internal("a data file was written to after it was closed")
 }
 
-fn parquet_failed(error: &ParquetError) -> Error {
+pub(super) fn parquet_failed(error: &ParquetError) -> Error {
     Error::internal(format!("writing Parquet: {error}"))
 }

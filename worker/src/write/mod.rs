@@ -11,6 +11,7 @@
 
 mod column;
 mod encode;
+mod encoded_file;
 mod file_names;
 mod file_writer;
 mod local_file;
@@ -23,6 +24,7 @@ mod spill;
 mod split;
 mod stats;
 mod storage_arrays;
+mod table_layout;
 mod table_writer;
 mod upload;
 
@@ -31,12 +33,15 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
 pub use encode::Encoders;
+pub(crate) use encoded_file::EncodedFile;
 pub use file_names::FileNames;
 pub(crate) use file_names::is_written_by_worker;
 pub(crate) use partition_values::TransformedField;
+pub(crate) use split::{Partitions, Splitter};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
 use stevedore_types::{Error, Result};
 pub(crate) use storage_arrays::{foreign_types, to_storage};
+pub(crate) use table_layout::TableLayout;
 pub use table_writer::{TableWriter, WriteTarget};
 
 /// A data file that is durable but not yet in any snapshot.
@@ -50,7 +55,7 @@ pub struct WrittenFile {
     pub bytes: u64,
 }
 
-/// A destination for rows: data files, or a writer fed by several readers.
+/// A destination for rows: data files, or the holder of a lane.
 #[async_trait]
 pub trait BatchSink: Send {
     /// Accepts the next rows, and returns when the sink can accept more.

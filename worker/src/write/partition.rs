@@ -22,7 +22,7 @@ use super::partition_key::PartitionKey;
 use super::spill::{Drained, Spill};
 use super::split::{FEW_BYTES, PartitionRows, Splitter};
 use super::table_writer::WriteContext;
-use super::{FileNames, WrittenFile};
+use super::{EncodedFile, FileNames, WrittenFile};
 
 /// The maximum number of started files. Each has encoded rows, and so holds an upload or a file descriptor.
 const BEGUN_FILES: usize = 64;
@@ -44,7 +44,7 @@ pub(super) struct PartitionedFiles {
     /// In input order.
     splitting: VecDeque<Split>,
     open: HashMap<PartitionKey, Box<FileWriter>>,
-    /// Never contains a partition that is in `open`.
+    /// Contains a partition that is in `open` only if encoded rows were appended to its file.
     spill: Spill,
     /// Files that have all their rows and are being finished.
     finishing: JoinSet<Result<Option<WrittenFile>>>,
@@ -58,7 +58,7 @@ struct Split {
 
 impl PartitionedFiles {
     pub(super) fn new(context: Arc<WriteContext>) -> Result<Self> {
-        let splitter = Arc::new(Splitter::new(&context)?);
+        let splitter = Arc::new(Splitter::new(&context.table)?);
         Ok(Self {
             unsplit: Vec::new(),
             unsplit_bytes: context.encoders.memory().account(),
@@ -86,6 +86,28 @@ impl PartitionedFiles {
         self.distribute_splits(SPLITS_AHEAD, names, written).await?;
         self.free_memory(names, written).await?;
         self.limit_begun(written).await
+    }
+
+    /// Appends encoded rows to the file of their partition.
+    pub(super) async fn append(
+        &mut self,
+        encoded: EncodedFile,
+        names: &mut FileNames,
+        written: &mut Vec<WrittenFile>,
+    ) -> Result<()> {
+        let partition = PartitionKey(encoded.partition(&self.context.table)?);
+        if self.file(&partition, names).append(encoded).await? {
+            self.finish_file(&partition, written).await?;
+        }
+        self.free_memory(names, written).await?;
+        self.limit_begun(written).await
+    }
+
+    /// Returns the file of a partition, and creates one if there is none.
+    fn file(&mut self, partition: &PartitionKey, names: &mut FileNames) -> &mut FileWriter {
+        self.open.entry(partition.clone()).or_insert_with(|| {
+            Box::new(FileWriter::new(self.context.clone(), &names.next_name(), partition.0.clone()))
+        })
     }
 
     /// How many bytes of rows to split at a time.
@@ -131,7 +153,7 @@ impl PartitionedFiles {
             for (partition, rows) in parts {
                 let has_begun = self.open.get(&partition).is_some_and(|file| file.begun_at().is_some());
                 let rows = match rows {
-                    PartitionRows::Batch(rows) if !self.spill.has(&partition) => rows,
+                    PartitionRows::Batch(rows) if has_begun || !self.spill.has(&partition) => rows,
                     PartitionRows::Packed(rows) if has_begun => {
                         let packer = self.splitter.packer.clone();
                         self.context.encoders.run(move || packer.unpack(&rows)).await?
@@ -163,10 +185,7 @@ impl PartitionedFiles {
         written: &mut Vec<WrittenFile>,
     ) -> Result<()> {
         let chunks = self.context.chunk_size(!self.may_all_begin());
-        let file = self.open.entry(partition.clone()).or_insert_with(|| {
-            Box::new(FileWriter::new(self.context.clone(), &names.next_name(), partition.0.clone()))
-        });
-        if file.write(rows, chunks).await? {
+        if self.file(partition, names).write(rows, chunks).await? {
             self.finish_file(partition, written).await?;
         }
         Ok(())

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
+use iceberg::spec::Struct;
 use stevedore_encode::{Packer, scatter};
 use stevedore_types::{Error, Result};
 
-use super::column;
 use super::memory::bytes_of;
 use super::partition_key::PartitionKey;
 use super::partition_values::PartitionValues;
-use super::table_writer::WriteContext;
+use super::{TableLayout, column};
 
 /// A partition has few rows if it gets fewer bytes than this per column.
 pub(super) const FEW_BYTES: usize = 512;
@@ -35,7 +35,16 @@ impl PartitionRows {
     }
 }
 
-pub(super) struct Splitter {
+/// Rows in their storage types, with their partitions.
+pub(crate) struct Partitions {
+    pub(crate) batches: Vec<RecordBatch>,
+    /// The distinct partition values.
+    pub(crate) values: Vec<Struct>,
+    /// For each row of each batch, its index into `values`.
+    pub(crate) part_of: Vec<Vec<u32>>,
+}
+
+pub(crate) struct Splitter {
     values: PartitionValues,
     schema: SchemaRef,
     leaves: usize,
@@ -43,14 +52,24 @@ pub(super) struct Splitter {
 }
 
 impl Splitter {
-    pub(super) fn new(context: &WriteContext) -> Result<Self> {
-        let schema = context.file_layout.schema().clone();
+    pub(crate) fn new(table: &TableLayout) -> Result<Self> {
+        let schema = table.file_layout.schema().clone();
         Ok(Self {
-            values: PartitionValues::new(&context.schema, &context.spec)?,
+            values: PartitionValues::new(&table.schema, &table.spec)?,
             packer: Arc::new(Packer::new(schema.clone())?),
             schema,
-            leaves: context.leaves(),
+            leaves: table.leaves(),
         })
+    }
+
+    /// Finds the partition of each row.
+    ///
+    /// # Errors
+    /// Bad data, for a value that cannot be stored or has no partition.
+    pub(crate) fn partitions(&self, batches: &[RecordBatch]) -> Result<Partitions> {
+        let batches = batches.iter().map(|batch| self.as_stored(batch)).collect::<Result<Vec<_>>>()?;
+        let (values, part_of) = self.values.of(&batches)?;
+        Ok(Partitions { batches, values, part_of })
     }
 
     /// Returns the rows of each partition, in input order and in their storage types. Rows are packed only if more than `many`
@@ -63,9 +82,8 @@ impl Splitter {
         batches: &[RecordBatch],
         many: usize,
     ) -> Result<Vec<(PartitionKey, PartitionRows)>> {
-        let batches = batches.iter().map(|batch| self.as_stored(batch)).collect::<Result<Vec<_>>>()?;
-        let (partitions, part_of) = self.values.of(&batches)?;
-        let partitions: Vec<_> = partitions.into_iter().map(PartitionKey).collect();
+        let Partitions { batches, values, part_of } = self.partitions(batches)?;
+        let partitions: Vec<_> = values.into_iter().map(PartitionKey).collect();
         if let [partition] = partitions.as_slice() {
             return Ok(batches
                 .into_iter()

@@ -5,22 +5,21 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
-use iceberg::arrow::schema_to_arrow_schema;
-use iceberg::spec::{PartitionSpec, PartitionSpecRef, Schema, SchemaRef, Struct, StructType};
+use iceberg::spec::{PartitionSpec, Schema, Struct};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use stevedore_decode::parquet::{EncodedRowGroup, ParquetLayout};
-use stevedore_encode::{FileLayout, PageOptions};
+use stevedore_proto::v1::LaneOutput;
 use stevedore_storage::buffers::BufferPool;
 use stevedore_types::ids::AttemptKey;
 use stevedore_types::{Error, Result};
+use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::column::TableEncoders;
 use super::file_writer::FileWriter;
-use super::parquet_schema::parquet_schema;
 use super::partition::PartitionedFiles;
-use super::{BatchSink, Encoders, FileNames, WrittenFile, upload};
+use super::upload::Output;
+use super::{BatchSink, EncodedFile, Encoders, FileNames, TableLayout, WrittenFile};
 
 /// Small enough that most of a file is written while the rest is still being encoded.
 const ROW_GROUP_ROWS: usize = 512 << 10;
@@ -68,18 +67,10 @@ pub(super) struct ChunkSize {
 
 /// State shared by all files of a writer.
 pub(super) struct WriteContext {
-    pub(super) schema: SchemaRef,
-    pub(super) spec: PartitionSpecRef,
-    pub(super) partition_type: StructType,
-    pub(super) file_layout: Arc<FileLayout>,
-    /// Set if encoded row groups can be accepted.
-    pub(super) layout: Option<Arc<ParquetLayout>>,
+    pub(super) table: Arc<TableLayout>,
     pub(super) data_location: String,
-    pub(super) store: Arc<dyn ObjectStore>,
-    /// Whether the store is the local file system.
-    pub(super) local: bool,
+    pub(super) output: Output,
     pub(super) part_buffers: BufferPool,
-    pub(super) folder: Path,
     pub(super) spill_folder: PathBuf,
     pub(super) encoders: Encoders,
     pub(super) target_file_bytes: usize,
@@ -90,46 +81,31 @@ pub(super) struct WriteContext {
 }
 
 impl WriteContext {
-    fn new(target: WriteTarget, encoders: Encoders) -> Result<Self> {
-        let schema: SchemaRef = Arc::new(target.schema);
-        let options = PageOptions { compatible: target.compatible_encodings, compressed: true };
-        let arrow_schema = Arc::new(schema_to_arrow_schema(&schema)?);
-        let parquet_schema = parquet_schema(&schema, &arrow_schema)?;
-        let file_layout = Arc::new(FileLayout::with_parquet_schema(arrow_schema, parquet_schema, options)?);
-        let target_file_bytes = match usize::try_from(target.target_file_bytes) {
+    fn new(
+        table: Arc<TableLayout>,
+        output: Output,
+        target_file_bytes: u64,
+        spill_folder: PathBuf,
+        encoders: Encoders,
+    ) -> Self {
+        let target_file_bytes = match usize::try_from(target_file_bytes) {
             Ok(0) | Err(_) => TARGET_FILE_BYTES,
             Ok(bytes) => bytes,
         };
-        let partitions = !target.spec.is_unpartitioned();
-        let layout = (!partitions).then(|| {
-            let encoders = TableEncoders {
-                layout: file_layout.clone(),
-                recompress: target.recompress,
-                compatible_encodings: target.compatible_encodings,
-            };
-            Arc::new(ParquetLayout::new(file_layout.parquet_schema(), Arc::new(encoders)))
-        });
+        let partitions = table.is_partitioned();
         let divided_by = if partitions { PARTITIONED } else { 1 };
-        let local = target.data_location.starts_with("file:");
-        let row_group_bytes = (ROW_GROUP_BYTES / divided_by).min(target_file_bytes);
-        Ok(Self {
-            partition_type: target.spec.partition_type(&schema)?,
-            spec: Arc::new(target.spec),
-            schema,
-            file_layout,
-            layout,
-            local,
-            part_buffers: upload::part_buffers(local),
-            data_location: target.data_location.trim_end_matches('/').to_owned(),
-            store: target.store,
-            folder: target.folder,
-            spill_folder: target.spill_folder,
+        Self {
+            table,
+            data_location: String::new(),
+            part_buffers: output.part_buffers(),
+            output,
+            spill_folder,
             encoders,
             target_file_bytes,
             row_group_rows: ROW_GROUP_ROWS,
-            row_group_bytes,
+            row_group_bytes: (ROW_GROUP_BYTES / divided_by).min(target_file_bytes),
             chunks_encoded: if partitions { 1 } else { 2 },
-        })
+        }
     }
 
     pub(super) fn chunk_size(&self, has_many_partitions: bool) -> ChunkSize {
@@ -139,7 +115,7 @@ impl WriteContext {
 
     /// The number of column chunks in a row group.
     pub(super) fn leaves(&self) -> usize {
-        self.file_layout.parquet_schema().num_columns()
+        self.table.leaves()
     }
 }
 
@@ -197,13 +173,64 @@ impl TableWriter {
     /// # Errors
     /// Unsupported for a table that cannot be written.
     pub fn new(target: WriteTarget, attempt: AttemptKey, encoders: Encoders) -> Result<Self> {
-        let context = Arc::new(WriteContext::new(target, encoders)?);
-        let files = if context.spec.is_unpartitioned() {
-            Files::One(OneFile::default())
-        } else {
+        let table =
+            TableLayout::new(target.schema, target.spec, target.compatible_encodings, target.recompress)?;
+        let output = match target.data_location.starts_with("file:") {
+            true => Output::Local(target.store, target.folder),
+            false => Output::Store(target.store, target.folder),
+        };
+        let context = WriteContext {
+            data_location: target.data_location.trim_end_matches('/').to_owned(),
+            ..WriteContext::new(
+                Arc::new(table),
+                output,
+                target.target_file_bytes,
+                target.spill_folder,
+                encoders,
+            )
+        };
+        Self::with_context(context, attempt)
+    }
+
+    /// A writer that sends its files to the holder of a lane, who passes them to [`TableWriter::append`].
+    pub(crate) fn sending(
+        table: Arc<TableLayout>,
+        out: mpsc::Sender<LaneOutput>,
+        attempt: AttemptKey,
+        spill_folder: PathBuf,
+        encoders: Encoders,
+    ) -> Result<Self> {
+        Self::with_context(WriteContext::new(table, Output::Lane(out), 0, spill_folder, encoders), attempt)
+    }
+
+    fn with_context(context: WriteContext, attempt: AttemptKey) -> Result<Self> {
+        let context = Arc::new(context);
+        let files = if context.table.is_partitioned() {
             Files::Partitioned(Box::new(PartitionedFiles::new(context.clone())?))
+        } else {
+            Files::One(OneFile::default())
         };
         Ok(Self { context, names: FileNames::new(attempt), files, written: Vec::new() })
+    }
+
+    pub(crate) fn layout(&self) -> &Arc<TableLayout> {
+        &self.context.table
+    }
+
+    /// Appends the row groups of a file that was encoded for this table, without decoding them.
+    ///
+    /// # Errors
+    /// As [`BatchSink::write`].
+    pub(crate) async fn append(&mut self, encoded: EncodedFile) -> Result<()> {
+        match &mut self.files {
+            Files::One(file) => {
+                if file.open(&self.context, &mut self.names).append(encoded).await? {
+                    file.finish_open(&mut self.written).await?;
+                }
+                Ok(())
+            }
+            Files::Partitioned(files) => files.append(encoded, &mut self.names, &mut self.written).await,
+        }
     }
 }
 
@@ -213,11 +240,11 @@ impl BatchSink for TableWriter {
         if batch.num_rows() == 0 {
             return Ok(());
         }
-        if batch.num_columns() != self.context.file_layout.schema().fields().len() {
+        if batch.num_columns() != self.context.table.file_layout.schema().fields().len() {
             return Err(Error::internal(format!(
                 "a batch has {} columns, but the table has {}",
                 batch.num_columns(),
-                self.context.file_layout.schema().fields().len()
+                self.context.table.file_layout.schema().fields().len()
             )));
         }
         match &mut self.files {
@@ -236,7 +263,7 @@ impl BatchSink for TableWriter {
     }
 
     fn stored_layout(&self) -> Option<Arc<ParquetLayout>> {
-        self.context.layout.clone()
+        self.context.table.passthrough.clone()
     }
 
     async fn write_stored(&mut self, group: EncodedRowGroup) -> Result<()> {
@@ -275,10 +302,13 @@ impl BatchSink for TableWriter {
             }
             Files::Partitioned(files) => files.abandon(&mut self.written).await,
         }
+        let (Output::Store(store, folder) | Output::Local(store, folder)) = &self.context.output else {
+            return;
+        };
         for file in std::mem::take(&mut self.written) {
             let Some(name) = file.location.rsplit('/').next() else { continue };
-            let path = self.context.folder.clone().join(name);
-            if let Err(error) = self.context.store.delete(&path).await {
+            let path = folder.clone().join(name);
+            if let Err(error) = store.delete(&path).await {
                 tracing::debug!(%path, %error, "a data file of an ended attempt was left behind");
             }
         }

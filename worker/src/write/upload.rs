@@ -3,6 +3,7 @@
 //! Encoding threads write to a [`PartSink`]. Full parts pass through a bounded channel to a task that uploads several
 //! concurrently. A small file is a single put. The file exists only after [`PartSink::complete`] and the task's successful
 //! result; dropping the sink earlier aborts the upload. For a local file, the thread that fills a part also writes it.
+//! A lane's helper sends its parts to the holder instead.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
+use stevedore_proto::v1::{EncodedBytes, LaneOutput, lane_output};
 use stevedore_storage::buffers::{BufferPool, PooledBuffer};
 use stevedore_types::{Error, Result};
 use tokio::runtime::Handle;
@@ -30,6 +32,24 @@ const WAITING_PARTS: usize = 2;
 /// The number of parts uploaded concurrently.
 const PARTS_IN_FLIGHT: usize = 4;
 
+/// Where a writer's files go.
+pub(super) enum Output {
+    /// A directory of an object store.
+    Store(Arc<dyn ObjectStore>, Path),
+    /// A directory of the local file system.
+    Local(Arc<dyn ObjectStore>, Path),
+    /// The holder of a lane.
+    Lane(mpsc::Sender<LaneOutput>),
+}
+
+impl Output {
+    /// The buffer pool for the parts of a writer's files.
+    pub(super) fn part_buffers(&self) -> BufferPool {
+        let part_bytes = if matches!(self, Self::Store(..)) { PART_BYTES } else { LOCAL_PART_BYTES };
+        BufferPool::new(part_bytes, WAITING_PARTS + PARTS_IN_FLIGHT)
+    }
+}
+
 enum Piece {
     Part(Bytes),
     Last(Bytes),
@@ -47,6 +67,7 @@ pub(super) struct PartSink {
 enum Destination {
     Store(mpsc::Sender<Piece>),
     Local(LocalUpload),
+    Lane { file: String, out: mpsc::Sender<LaneOutput> },
 }
 
 impl Destination {
@@ -55,6 +76,15 @@ impl Destination {
         let is_taken = match self {
             Self::Store(pieces) => pieces.blocking_send(piece).is_ok(),
             Self::Local(upload) => upload.send(piece),
+            Self::Lane { file, out } => {
+                let data = match piece {
+                    Piece::Part(data) => data,
+                    // A copy, so that a tiny file does not keep a whole buffer while it waits for its turn.
+                    Piece::Last(data) => Bytes::copy_from_slice(&data),
+                };
+                let bytes = lane_output::Output::Bytes(EncodedBytes { file: file.clone(), data });
+                out.blocking_send(LaneOutput { output: Some(bytes) }).is_ok()
+            }
         };
         is_taken
             .then_some(())
@@ -110,35 +140,34 @@ impl Upload {
     }
 }
 
-/// The buffer pool for the parts of a writer's files. `local` is set if the store is the local file system.
-pub(super) fn part_buffers(local: bool) -> BufferPool {
-    let part_bytes = if local { LOCAL_PART_BYTES } else { PART_BYTES };
-    BufferPool::new(part_bytes, WAITING_PARTS + PARTS_IN_FLIGHT)
-}
-
 /// The maximum memory held by an upload after `written` bytes: the part being filled, the waiting parts and those in flight.
 /// Buffers are kept for later parts.
 pub(super) fn held_by(written: usize, part_bytes: usize) -> usize {
     written.min((1 + WAITING_PARTS + PARTS_IN_FLIGHT) * part_bytes)
 }
 
-/// Starts the upload of a file. `local` is set if the store is the local file system.
-pub(super) fn start(
-    store: Arc<dyn ObjectStore>,
-    path: Path,
-    local: bool,
-    buffers: &BufferPool,
-) -> (PartSink, Upload) {
-    let context = format!("writing data file '{path}'");
-    let (destination, durable) = if local {
-        let (answer, answered) = oneshot::channel();
-        let target = std::path::Path::new("/").join(path.as_ref());
-        let upload = LocalUpload { target, file: None, answer: Some(answer), runtime: Handle::current() };
-        (Destination::Local(upload), async { answered.await.map_err(|_| abandoned_error())? }.boxed())
-    } else {
-        let (pieces, received) = mpsc::channel(WAITING_PARTS);
-        (Destination::Store(pieces), async move { upload(store.as_ref(), &path, received).await }.boxed())
+/// Starts the upload of a file.
+pub(super) fn start(output: &Output, name: &str, buffers: &BufferPool) -> (PartSink, Upload) {
+    let (path, destination, durable) = match output {
+        Output::Store(store, folder) => {
+            let (store, path) = (store.clone(), folder.clone().join(name));
+            let (pieces, received) = mpsc::channel(WAITING_PARTS);
+            let shown = path.to_string();
+            (shown, Destination::Store(pieces), async move { upload(&*store, &path, received).await }.boxed())
+        }
+        Output::Local(_, folder) => {
+            let (path, (answer, answered)) = (folder.clone().join(name), oneshot::channel());
+            let target = std::path::Path::new("/").join(path.as_ref());
+            let upload = LocalUpload { target, file: None, answer: Some(answer), runtime: Handle::current() };
+            let durable = async { answered.await.map_err(|_| abandoned_error())? };
+            (path.to_string(), Destination::Local(upload), durable.boxed())
+        }
+        Output::Lane(out) => {
+            let destination = Destination::Lane { file: name.to_owned(), out: out.clone() };
+            (name.to_owned(), destination, std::future::ready(Ok(())).boxed())
+        }
     };
+    let context = format!("writing data file '{path}'");
     let upload = tokio::spawn(async { durable.await.map_err(|e| e.context(context)) });
     let (buffers, part_bytes) = (buffers.clone(), buffers.buffer_bytes());
     (PartSink { buffer: buffers.take(part_bytes), part_bytes, buffers, destination }, Upload(upload))
@@ -259,10 +288,11 @@ mod tests {
     #[tokio::test]
     async fn files_of_one_and_of_many_parts_arrive_whole() {
         let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
-        let buffers = part_buffers(false);
+        let output = Output::Store(store.clone(), Path::default());
+        let buffers = output.part_buffers();
         for size in [0, 10, PART_BYTES, 2 * PART_BYTES, 6 * PART_BYTES + 5] {
             let path = Path::from(format!("f{size}"));
-            let (mut sink, upload) = start(store.clone(), path.clone(), false, &buffers);
+            let (mut sink, upload) = start(&output, path.as_ref(), &buffers);
             let data: Vec<u8> = (0..size).map(|n| (n / 1000) as u8).collect();
             let written = data.clone();
             tokio::task::spawn_blocking(move || {
@@ -284,8 +314,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let in_the_way = folder.path().join("data");
         std::fs::write(&in_the_way, "").unwrap();
-        let path = Path::from_absolute_path(in_the_way.join("f.parquet")).unwrap();
-        let (mut sink, upload) = start(Arc::new(InMemory::new()), path, true, &part_buffers(true));
+        let output = Output::Local(Arc::new(InMemory::new()), Path::from_absolute_path(&in_the_way).unwrap());
+        let (mut sink, upload) = start(&output, "f.parquet", &output.part_buffers());
         assert!(sink.write_all(&vec![1; LOCAL_PART_BYTES]).is_err());
         std::fs::remove_file(&in_the_way).unwrap();
         assert!(sink.complete().is_err() && !in_the_way.exists());
@@ -297,7 +327,8 @@ mod tests {
     async fn a_dropped_sink_leaves_no_file() {
         let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         let path = Path::from("f");
-        let (mut sink, upload) = start(store.clone(), path.clone(), false, &part_buffers(false));
+        let output = Output::Store(store.clone(), Path::default());
+        let (mut sink, upload) = start(&output, "f", &output.part_buffers());
         tokio::task::spawn_blocking(move || sink.write_all(&vec![1; PART_BYTES + 1]).unwrap()).await.unwrap();
         assert_eq!(upload.finished().await.unwrap_err().kind(), stevedore_types::ErrorKind::Cancelled);
         assert!(store.head(&path).await.is_err());

@@ -90,5 +90,6 @@ pub(super) fn file_task(index: u32, path: &str, name: &str, version: &FileVersio
         range_end: 0,
         part: 0,
         parts: 1,
+        lines_before: 0,
     }
 }

@@ -18,4 +18,5 @@ pub mod slices;
 pub mod slots;
 pub mod spec;
 pub mod splitting;
+pub(crate) mod spread;
 mod symlinks;

@@ -8,12 +8,13 @@
 use std::time::Instant;
 
 use stevedore_state::command::{Command, NewSlice};
-use stevedore_state::jobs::{self, ErrorMode, Job, JobFile, SliceFile};
+use stevedore_state::jobs::{self, Job, JobFile, SliceFile};
 use stevedore_state::view::ReadView;
 use stevedore_types::Result;
 use stevedore_types::file_format::FileFormat;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::{JobId, SliceIndex};
+use stevedore_types::splitting::{SplitRule, work_factor};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,7 +23,8 @@ use super::copy::{Claimed, PROPOSAL_CONCURRENCY, record_of};
 use super::plan::CopyPlan;
 use super::slice_commands::{SliceCommands, planned, propose_in_order};
 use super::slices::{FilePart, PackFile, PackRule, PackedSlice, Packer, PlannedParts};
-use super::splitting::{can_split, may_be_split};
+use super::splitting::{can_split_under, split_rule};
+use super::spread::fitted;
 use crate::cluster::replica::Replica;
 use crate::cluster::workers::WorkerCapacity;
 use crate::config::Scheduling;
@@ -44,8 +46,9 @@ pub async fn plan_and_seal(
     claimed: Claimed,
 ) -> Result<()> {
     let started = Instant::now();
-    let (format, on_error) = (plan.format.clone(), plan.on_error.mode);
-    let files = ClaimedFiles { replica: replica.clone(), job, format, on_error };
+    let SplitRule { format, skips_files, transform } = split_rule(plan);
+    let (format, transform) = (format.clone(), transform.to_owned());
+    let files = ClaimedFiles { replica: replica.clone(), job, format, skips_files, transform };
     let (files, slices) = plan_rest(replica, scheduling, fleet, files, claimed.notes).await?;
     tracing::info!(
         %job,
@@ -107,12 +110,15 @@ struct ClaimedFiles {
     replica: Replica,
     job: JobId,
     format: FileFormat,
-    on_error: ErrorMode,
+    skips_files: bool,
+    transform: String,
 }
 
 impl ClaimedFiles {
     /// Passes each file to `take`, in order. Returns the number of files.
     fn each(&self, mut take: impl FnMut(&dyn ReadView, PackFile) -> Result<()>) -> Result<u32> {
+        let rule =
+            SplitRule { format: &self.format, skips_files: self.skips_files, transform: &self.transform };
         let (mut files, mut after) = (0, None);
         loop {
             let view = self.replica.local();
@@ -122,10 +128,20 @@ impl ClaimedFiles {
             files += page.len() as u32;
             for (file, JobFile { path, version, .. }) in page {
                 let entry = FileEntry { path, version };
-                let splittable = can_split(&self.format, self.on_error, &entry);
+                let splittable = can_split_under(rule, &entry);
                 take(&*view, PackFile { file, size: entry.version.size, splittable })?;
             }
         }
+    }
+
+    /// Estimates the work of files that total `bytes`, from the first page of them.
+    fn work(&self, bytes: u64) -> Result<u64> {
+        let (mut size, mut work) = (0u128, 0u128);
+        for (_, file) in jobs::job_files(&*self.replica.local(), self.job, None, FILES_A_PAGE)? {
+            size += u128::from(file.version.size);
+            work += u128::from(file.version.size) * u128::from(work_factor(&self.format, &file.path));
+        }
+        Ok(u64::try_from(work * u128::from(bytes) / size.max(1)).unwrap_or(u64::MAX))
     }
 
     /// Packs the files that have no slice yet. Returns the total number of files.
@@ -136,18 +152,7 @@ impl ClaimedFiles {
         mut add: impl FnMut(PackedSlice) -> Result<()>,
     ) -> Result<u32> {
         let bytes = record.bytes;
-        let mut whole = bytes;
-        if rule.lane_bytes.is_some()
-            && bytes > rule.split_above_bytes
-            && may_be_split(&self.format, self.on_error)
-        {
-            self.each(|_, file| {
-                let cut = if rule.is_cut(bytes, &file) { file.size } else { 0 };
-                whole = whole.saturating_sub(cut);
-                Ok(())
-            })?;
-        }
-        let mut packer = Packer::new(rule, bytes, whole);
+        let mut packer = Packer::new(fitted(rule, bytes, self.work(bytes)?), bytes, bytes);
         let files = self.each(|view, file| {
             // Parts that a previous leader has planned.
             let planned = match record.planned_files > 0 {
@@ -212,7 +217,7 @@ mod tests {
     }
 
     const SMALL: u32 = 3_000;
-    const LARGE: u64 = 10 << 30;
+    const LARGE: u64 = 40 << 30;
 
     /// A COPY that has claimed a large file, many small ones, and another large one.
     async fn claimed_job(replica: &Replica) -> JobId {
@@ -280,7 +285,8 @@ mod tests {
             replica: replica.clone(),
             job,
             format: FileFormat::defaults(FormatKind::Parquet),
-            on_error: ErrorMode::Abort,
+            skips_files: false,
+            transform: String::new(),
         };
         plan_rest(replica, &Scheduling::default(), fleet, files, Vec::new()).await.map(|_| ())
     }
@@ -340,7 +346,8 @@ mod tests {
                         replica: replica.clone(),
                         job,
                         format: FileFormat::defaults(FormatKind::Parquet),
-                        on_error: ErrorMode::Abort,
+                        skips_files: false,
+                        transform: String::new(),
                     },
                 );
                 let sent = ReceiverStream::new(receiver).collect().await;

@@ -8,10 +8,10 @@
 //! their data files are small. The packer aims for an equal share per slot, between [`MIN_SLICE_BYTES`] and the configured
 //! size (which takes precedence). It fills slices in file order, and splits files above the split size.
 //!
-//! Where allowed, unsplit files form lanes: slices large enough to produce data files of a good size. If several workers
-//! could work on a lane, all of them read for it (see `worker/src/slice/lane.rs`), so there is no need for a slice per
-//! worker. A single worker reads the files of a slice on all its cores, but one slice does not keep many cores busy. It
-//! therefore gets at least as many slices as the load's [effective slots](super::slots).
+//! Where allowed, slices are lanes: large enough to produce data files of a good size. Idle workers help with a lane (see
+//! `worker/src/slice/lane`), so there is no need for a slice per worker. A single worker reads the files of a slice on all its
+//! cores, but one slice does not keep many cores busy. It therefore gets at least as many slices as the load's
+//! [effective slots](super::slots).
 
 use std::convert::Infallible;
 
@@ -66,7 +66,7 @@ pub struct PackRule {
     /// Files larger than this are split if possible.
     pub split_above_bytes: u64,
     pub workers: u32,
-    /// The target input size of a lane of whole files. If `None`, whole files are packed to the same size as file parts.
+    /// The target input size of a lane. If `None`, slices have at most `slice_bytes`.
     pub lane_bytes: Option<u64>,
 }
 
@@ -84,7 +84,7 @@ impl PackRule {
         file.splittable && file.size > self.split_above_bytes.max(self.aim(bytes))
     }
 
-    /// The target size and the file limit for slices of whole files. `aim` is the target size without lanes.
+    /// The target size and the file limit of slices. `aim` is the target size without lanes.
     fn lanes(&self, whole: u64, aim: u64) -> (u64, usize) {
         let Some(lane) = self.lane_bytes.map(|bytes| bytes.max(1)) else { return (aim, self.slice_files) };
         let mut lanes = whole.div_ceil(lane);
@@ -109,8 +109,9 @@ pub struct PlannedParts {
 pub struct Packer {
     rule: PackRule,
     bytes: u64,
-    aim: u64,
     lane_aim: u64,
+    /// By how much the lanes so far exceed their target.
+    excess: i64,
     most_files: usize,
     open: PackedSlice,
     /// The number of runs of consecutive files in the current slice.
@@ -118,11 +119,10 @@ pub struct Packer {
 }
 
 impl Packer {
-    /// `bytes` is the total size of the files, and `whole` is the size of those that are not split.
+    /// `bytes` is the total size of the files, and `whole` is the size that is divided into lanes.
     pub fn new(rule: PackRule, bytes: u64, whole: u64) -> Self {
-        let aim = rule.aim(bytes);
-        let (lane_aim, most_files) = rule.lanes(whole, aim);
-        Self { rule, bytes, aim, lane_aim, most_files, open: PackedSlice::default(), runs: 0 }
+        let (lane_aim, most_files) = rule.lanes(whole, rule.aim(bytes));
+        Self { rule, bytes, lane_aim, excess: 0, most_files, open: PackedSlice::default(), runs: 0 }
     }
 
     /// Packs the parts of the next file that have no slice yet, and passes each full slice to `add`.
@@ -137,8 +137,8 @@ impl Packer {
     ) -> Result<(), E> {
         match planned {
             Some(PlannedParts { planned, parts }) => add_parts(file, planned, parts, add),
-            None if self.rule.is_cut(self.bytes, &file) => {
-                let parts = file.size.div_ceil(self.aim);
+            None if self.rule.is_cut(self.bytes, &file) && file.size > self.lane_aim => {
+                let parts = file.size.div_ceil(self.lane_aim);
                 add_parts(file, 0, u32::try_from(parts).unwrap_or(u32::MAX), add)
             }
             None => self.push_whole(file, add),
@@ -152,13 +152,19 @@ impl Packer {
     ) -> Result<(), E> {
         let last = self.open.parts.last();
         let follows = last.is_some_and(|last| last.file.0.checked_add(1) == Some(file.file.0));
+        // Lanes make up for each other's excess, so that they come out even and in the planned number.
+        let is_too_large = match self.rule.lane_bytes {
+            Some(_) => (self.open.bytes + file.size / 2).saturating_add_signed(self.excess) > self.lane_aim,
+            None => self.open.bytes + file.size > self.lane_aim + self.lane_aim / 8,
+        };
         let full = !self.open.parts.is_empty()
-            && (self.open.bytes + file.size > self.lane_aim + self.lane_aim / 8
+            && (is_too_large
                 || self.open.parts.len() >= self.most_files.max(1)
                 // A run of files is encoded as its first index and its length. The list of runs must stay small.
                 || (!follows && self.runs >= self.rule.slice_files.max(1)));
         if full {
-            self.runs = 0;
+            let (aim, bytes) = (self.lane_aim as i64, self.open.bytes as i64);
+            (self.runs, self.excess) = (0, (self.excess + bytes - aim).clamp(-aim / 2, aim / 2));
             add(std::mem::take(&mut self.open))?;
         }
         self.runs += usize::from(!follows || self.open.parts.is_empty());
@@ -196,8 +202,7 @@ fn add_parts<E>(
 /// Packs files into slices.
 pub fn pack(files: &[PackFile], rule: PackRule) -> Vec<PackedSlice> {
     let bytes = files.iter().map(|file| file.size).sum();
-    let whole = files.iter().filter(|file| !rule.is_cut(bytes, file)).map(|file| file.size).sum();
-    let mut packer = Packer::new(rule, bytes, whole);
+    let mut packer = Packer::new(rule, bytes, bytes);
     let mut slices = Vec::new();
     let mut add = |slice| {
         slices.push(slice);
@@ -246,9 +251,9 @@ mod tests {
         assert_eq!(pack(&files(&[50_000; 1_000], false), lanes(1, 16)).len(), 2);
         let large = files(&[50 * MIB; 100], false);
         assert_eq!(pack(&large, lanes(2, 4)).len(), 10);
-        // Parts of files still become ordinary slices.
+        // The parts of a file are lanes too.
         let parts = pack(&files(&[4096 * MIB], true), lanes(2, 4));
-        assert_eq!(parts.len(), 32);
+        assert_eq!(parts.len(), 8);
     }
 
     #[test]

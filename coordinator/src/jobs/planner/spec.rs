@@ -89,6 +89,8 @@ pub async fn slice(
         recompress: options.get(RECOMPRESS).is_none_or(|value| value != "false"),
         helpers: Vec::new(),
         helper_tokens: Vec::new(),
+        lane: None,
+        solo_bytes: 0,
         portion_bytes: context.scheduling.portion_bytes(),
         feature_level: feature_level(view)?,
     })
@@ -144,6 +146,8 @@ async fn unload_slice(
         recompress: false,
         helpers: Vec::new(),
         helper_tokens: Vec::new(),
+        lane: None,
+        solo_bytes: 0,
         portion_bytes: 0,
         feature_level: feature_level(view)?,
     })

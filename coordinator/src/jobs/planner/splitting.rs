@@ -1,30 +1,34 @@
 //! Decides which files can be split into parts that several slices load.
 
 use stevedore_state::jobs::ErrorMode;
-use stevedore_types::file_format::{Compression, FileFormat, Parts};
+use stevedore_types::file_format::{FileFormat, Parts};
 use stevedore_types::file_identity::FileEntry;
+use stevedore_types::splitting::SplitRule;
 
-/// Whether parts of a file can be read and loaded independently.
+use super::plan::CopyPlan;
+
+/// Whether parts of a file can be read and loaded independently, by a COPY without a SELECT.
 pub fn can_split(format: &FileFormat, on_error: ErrorMode, file: &FileEntry) -> bool {
-    let by_lines = format.kind.traits().parts == Parts::Lines;
-    may_be_split(format, on_error)
-        && (!by_lines || format.compression.resolve(&file.path) == Compression::None)
-        && file.version.has_validator()
+    can_split_under(SplitRule { format, skips_files: on_error.takes_whole_files(), transform: "" }, file)
 }
 
-/// Whether any file of this format can be split.
-pub(super) fn may_be_split(format: &FileFormat, on_error: ErrorMode) -> bool {
-    let format_allows = match format.kind.traits().parts {
+pub(crate) fn split_rule(plan: &CopyPlan) -> SplitRule<'_> {
+    let transform = plan.transform.as_ref().map_or("", |transform| &transform.sql);
+    SplitRule { format: &plan.format, skips_files: plan.on_error.mode.takes_whole_files(), transform }
+}
+
+pub(crate) fn can_split_under(rule: SplitRule<'_>, file: &FileEntry) -> bool {
+    may_be_split(rule.format) && rule.obstacle(&file.path, &file.version).is_none()
+}
+
+/// Whether any file of this format can span several slices. Other files are split only within a slice, by its holder, who
+/// checks each part against the one before it.
+fn may_be_split(format: &FileFormat) -> bool {
+    match format.kind.traits().parts {
         Parts::Indexed => true,
-        Parts::Lines => format.skip_header == 0 && !format.parse_header && is_utf8(&format.encoding),
+        Parts::Lines => format.skip_header == 0 && !format.parse_header,
         Parts::None => false,
-    };
-    // With skip_file, the whole file must be checked before any of it is loaded.
-    format_allows && !on_error.takes_whole_files()
-}
-
-fn is_utf8(label: &str) -> bool {
-    matches!(label.to_ascii_lowercase().as_str(), "utf-8" | "utf8")
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! state (which tasks are running, which leases it granted) is in memory only, so a new leader starts from the state alone.
 //! A step is retried after a transient failure. A step that cannot succeed aborts its job.
 
+mod lanes;
+
 use std::collections::{HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
@@ -19,8 +21,7 @@ use stevedore_state::event::Event;
 use stevedore_state::jobs::{self, FileReport, Job, JobKind, JobPhase, SliceState};
 use stevedore_state::result::CommandResult;
 use stevedore_state::view::ReadView;
-use stevedore_types::ids::{AttemptKey, JobId, SliceKey, WorkerId};
-use stevedore_types::secret::Secret;
+use stevedore_types::ids::{AttemptKey, JobId, SliceKey};
 use stevedore_types::{Error, ErrorKind, Result};
 use tokio::sync::{Notify, broadcast};
 use tokio::task::JoinSet;
@@ -28,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cleanup::JobCleanup;
 use super::decide::{Assignment, JobView, assign};
+use super::helpers::{Helpers, LaneView};
 use super::outages::{Outages, Verdict};
 use super::phases;
 use super::waits::Waits;
@@ -68,6 +70,7 @@ pub struct Driver {
     levels: Mutex<HashMap<JobId, u32>>,
     /// Failed attempts for which it is still being decided whether the failure counts.
     failing: Mutex<HashSet<AttemptKey>>,
+    helpers: Mutex<Helpers>,
     outages: Outages,
     waits: Waits,
     supervisor: Supervisor,
@@ -90,6 +93,7 @@ impl Driver {
             plans: Mutex::default(),
             levels: Mutex::default(),
             failing: Mutex::default(),
+            helpers: Mutex::default(),
             outages,
             waits: Waits::default(),
             supervisor: Supervisor::default(),
@@ -121,6 +125,7 @@ impl Driver {
     async fn lead(self: Arc<Self>, term: CancellationToken) {
         tracing::info!("leading: driving jobs");
         self.leasing.lock().clear();
+        *self.helpers.lock() = Helpers::default();
         let led_since = self.context.replica.now_ms();
         let mut events = self.context.replica.events();
         let mut jobs: JoinSet<JobId> = JoinSet::new();
@@ -220,9 +225,9 @@ impl Driver {
         // After a leader change, workers have one lease period to reconnect.
         let settled = now - led_since > lease_ms;
         let is_small = |job| small.get(&job) == Some(&true);
-        let mut views = Vec::new();
+        let (mut views, mut lanes) = (Vec::new(), Vec::new());
         for job in &running {
-            let leased = self.leased(view, job, settled)?;
+            let leased = self.leased(view, job, settled, &mut lanes)?;
             if self.outages.is_paused(job.id) {
                 continue;
             }
@@ -244,12 +249,22 @@ impl Driver {
             });
         }
         self.waits.note(&views, Instant::now());
-        for assignment in assign(&views, &self.workers.views(is_small)) {
-            if self.leasing.lock().insert(assignment.slice) {
-                self.workers.promise(&assignment.worker, assignment.slice);
-                let driver = self.clone();
-                self.spawn(async move { driver.lease(assignment).await });
+        let mut assignments = assign(&views, &self.workers.views(is_small));
+        assignments.retain(|assignment| self.leasing.lock().insert(assignment.slice));
+        for Assignment { slice, worker } in &assignments {
+            self.workers.promise(worker, *slice);
+            let job = running.iter().find(|job| job.id == slice.job).filter(|job| !is_small(job.id));
+            // A slice that cannot be read here still runs, without helpers.
+            if let Some(job) = job
+                && let Ok(Some(record)) = jobs::slice(view, slice.job, slice.slice)
+            {
+                lanes.extend(self.lane(job, *slice, &record, worker, None));
             }
+        }
+        self.lend_helpers(lanes, is_small);
+        for assignment in assignments {
+            let driver = self.clone();
+            self.spawn(async move { driver.lease(assignment).await });
         }
         Ok(())
     }
@@ -258,8 +273,14 @@ impl Driver {
         self.leasing.lock().iter().any(|slice| slice.job == job) || !self.workers.attempts_of(job).is_empty()
     }
 
-    /// Counts a job's leased slices, and releases leases that no worker holds.
-    fn leased(self: &Arc<Self>, view: &dyn ReadView, job: &Job, settled: bool) -> Result<u32> {
+    /// Counts a job's leased slices, collects its lanes, and releases leases that no worker holds.
+    fn leased(
+        self: &Arc<Self>,
+        view: &dyn ReadView,
+        job: &Job,
+        settled: bool,
+        lanes: &mut Vec<LaneView>,
+    ) -> Result<u32> {
         let mut count = 0;
         let mut after = None;
         loop {
@@ -270,9 +291,12 @@ impl Driver {
                 let key = SliceKey { job: job.id, slice: index };
                 let attempt = AttemptKey { slice: key, attempt: slice.attempt };
                 let SliceState::Leased { worker, incarnation, .. } = &slice.state else { continue };
-                let is_held = self.workers.holds(attempt)
-                    || self.failing.lock().contains(&attempt)
-                    || self.leasing.lock().contains(&key);
+                let is_leasing = self.leasing.lock().contains(&key);
+                let is_running = self.workers.is_held_by(attempt, worker);
+                if is_running && !is_leasing {
+                    lanes.extend(self.lane(job, key, &slice, worker, Some(attempt)));
+                }
+                let is_held = is_running || is_leasing || self.failing.lock().contains(&attempt);
                 if is_held || !(settled || self.workers.has_dropped(attempt, worker, incarnation)) {
                     count += 1;
                 } else {
@@ -336,10 +360,7 @@ impl Driver {
         let failure = match spec {
             Ok(mut spec) => {
                 let level = message_levels::of_slice(&spec);
-                for (address, token) in self.helpers(&job, worker, level) {
-                    spec.helpers.push(address);
-                    spec.helper_tokens.push(token.expose().clone());
-                }
+                self.add_helpers(&mut spec, attempt, worker, &job);
                 // An older worker would misinterpret the spec. Remember the level, so that the next worker is chosen
                 // accordingly.
                 let is_understood = self.workers.level(worker) >= level;
@@ -420,16 +441,6 @@ impl Driver {
                 Some(Command::FailSlice { attempt, error, permanent: true, file: None })
             }
         }
-    }
-
-    /// The workers that may read for the holder of a slice: all others in the job's group, if the job has fewer slices than
-    /// workers.
-    fn helpers(&self, job: &Job, holder: &WorkerId, level: u32) -> Vec<(String, Secret<String>)> {
-        let fleet = self.workers.fleet(&job.group);
-        if self.context.scheduling.lane_bytes().is_none() || job.slices >= fleet.workers {
-            return Vec::new();
-        }
-        self.workers.others(holder, level)
     }
 
     async fn spec(&self, attempt: AttemptKey) -> Result<stevedore_proto::v1::SliceSpec> {

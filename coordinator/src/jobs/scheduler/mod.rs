@@ -1,6 +1,6 @@
 //! The leader's scheduler. It decides which slice runs where, and moves every job through its phases.
 //!
-//! - [`decide`] is the pure assignment logic, and [`job_driver`] polls the state and acts on it.
+//! - [`decide`] is the pure assignment logic, `helpers` lends idle workers to lanes, and [`job_driver`] polls the state and acts on it.
 //! - [`phases`] has the steps of a job that the leader executes itself, and `columns` those of a load that adds columns.
 //! - [`table_commits`] commits jobs to their tables, and `loaded_files` builds the load record of a commit.
 //! - `outages` makes jobs wait for the warehouse, and `cleanup` does the background work.
@@ -10,6 +10,7 @@
 mod cleanup;
 mod columns;
 pub mod decide;
+mod helpers;
 mod job_change;
 pub mod job_driver;
 mod loaded_files;

@@ -32,9 +32,9 @@ impl Head {
         }
     }
 
-    /// Disables skipping, for text that starts in the middle of a file.
-    pub(super) fn skip_nothing(&mut self) {
-        self.skip = 0;
+    /// The state for text that starts after the skipped lines and the header.
+    pub(super) fn passed(header: Option<Arc<Header>>) -> Self {
+        Self { skip: 0, wants_header: false, header, again_at: 0 }
     }
 
     /// Whether all skipped lines and the header have been consumed.

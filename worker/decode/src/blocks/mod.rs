@@ -13,12 +13,15 @@
 mod blank_lines;
 pub(crate) mod elements;
 mod head;
+mod parts;
 mod record_ends;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use head::Head;
+pub use parts::{FileHead, ParsedHead, guess_record_start, has_quoted_line_breaks};
 use record_ends::{RecordEnds, ends_record};
 use stevedore_types::file_format::{FileFormat, Parts};
 use stevedore_types::{Error, Result};
@@ -99,8 +102,8 @@ pub struct BlockSplitter {
     dialect: Dialect,
     limits: TextLimits,
     head: Head,
-    /// Whether the last non-empty record had several fields. Used by formats in which empty lines are records.
-    after_fields: bool,
+    /// Whether the last non-empty record, if any, had several fields. Used by formats in which empty lines are records.
+    after_fields: Option<bool>,
     buffer: Vec<u8>,
     /// The line of the buffer's first byte.
     line: u64,
@@ -124,12 +127,11 @@ struct Part {
 impl BlockSplitter {
     /// Creates a splitter for a whole file or stream.
     pub fn new(format: &FileFormat, limits: TextLimits) -> Self {
-        let dialect = if format.kind.is_delimited() { Dialect::new(format) } else { Dialect::lines() };
         Self {
-            dialect,
+            dialect: Dialect::of(format),
             limits: TextLimits { block_bytes: limits.block_bytes.clamp(1, LARGEST_BLOCK), ..limits },
             head: Head::new(format),
-            after_fields: false,
+            after_fields: None,
             buffer: Vec::new(),
             line: 1,
             ends: RecordEnds::new(limits.record_bytes()),
@@ -138,7 +140,7 @@ impl BlockSplitter {
         }
     }
 
-    /// Whether uncompressed UTF-8 files of this format can be read in parts.
+    /// Whether uncompressed UTF-8 files of this format can be read in parts without knowing their [`FileHead`].
     pub fn is_splittable(format: &FileFormat) -> bool {
         // Only the first part has a header.
         format.kind.traits().parts == Parts::Lines && !format.parse_header
@@ -155,22 +157,38 @@ impl BlockSplitter {
             let header = if format.parse_header { " with a header" } else { "" };
             return Err(Error::not_supported(format!("reading a {} file{header} in parts", format.kind)));
         }
-        let mut cutter = Self::new(format, limits);
         if start > 0 {
-            cutter.head.skip_nothing();
+            return Ok(Self::for_part(format, limits, &FileHead::default(), start..end, 0));
         }
-        let look_back = if cutter.dialect.backslash { LOOK_BACK } else { 1 };
-        cutter.part = Some(Part {
-            buffer_at: start.saturating_sub(look_back),
-            start,
-            end,
-            found_start: false,
-            found_end: start >= end,
-        });
-        Ok(cutter)
+        let part = Part { buffer_at: 0, start, end, found_start: false, found_end: end == 0 };
+        Ok(Self { part: Some(part), ..Self::new(format, limits) })
     }
 
-    /// The offset in the file of the first byte to push.
+    /// Like [`BlockSplitter::for_range`], for CSV, TSV and NDJSON with any options. If the format
+    /// [has quoted line breaks](has_quoted_line_breaks), the range must start at 0 or exactly at a record. Line numbers continue
+    /// after `lines_before`.
+    pub fn for_part(
+        format: &FileFormat,
+        limits: TextLimits,
+        head: &FileHead,
+        range: Range<u64>,
+        lines_before: u64,
+    ) -> Self {
+        let whole = Self::new(format, limits);
+        // The first record always belongs to the first part.
+        let end = range.end.max(head.records_at + 1);
+        let (start, lines_before, found_start) = match range.start {
+            0 => (head.records_at, head.lines, true),
+            start if whole.dialect.quote.is_some() => (start, lines_before, true),
+            start => (start.max(head.records_at + 1), lines_before, false),
+        };
+        let look_back = if whole.dialect.backslash { LOOK_BACK } else { 1 };
+        let buffer_at = if found_start { start } else { start.saturating_sub(look_back) };
+        let part = Part { buffer_at, start, end, found_start, found_end: start >= end || range.is_empty() };
+        Self { head: Head::passed(head.header.clone()), line: 1 + lines_before, part: Some(part), ..whole }
+    }
+
+    /// The offset in the file of the first byte to push. After [`BlockSplitter::finish`], the offset at which the part ended.
     pub fn read_from(&self) -> u64 {
         self.part.as_ref().map_or(0, |part| part.buffer_at)
     }
@@ -367,7 +385,7 @@ impl BlockSplitter {
         let end = blank_lines::before(&self.dialect, text, text.len());
         let header = self.head.header.as_ref().is_some_and(|header| header.fields().len() > 1);
         let after_fields = blank_lines::follow_fields(&self.dialect, &text[..end]);
-        if after_fields.unwrap_or(self.after_fields || header) { end } else { text.len() }
+        if after_fields.or(self.after_fields).unwrap_or(header) { end } else { text.len() }
     }
 
     /// Wraps the next bytes in a block.
@@ -375,7 +393,7 @@ impl BlockSplitter {
         if self.dialect.has_blank_records
             && let Some(after_fields) = blank_lines::follow_fields(&self.dialect, &bytes)
         {
-            self.after_fields = after_fields;
+            self.after_fields = Some(after_fields);
         }
         let first_line = self.line;
         self.line += self.dialect.count_lines(&bytes);
@@ -470,16 +488,37 @@ impl BlockSplitter {
             }
         }
         let Some(part) = &self.part else { return Ok(()) };
-        if !part.found_end
-            && part.buffer_at + self.buffer.len() as u64 >= part.end
-            && let Some(at) = self.boundary(part.end)?
-        {
+        if part.found_end || part.buffer_at + (self.buffer.len() as u64) < part.end {
+            return Ok(());
+        }
+        let end = match self.dialect.quote {
+            Some(_) => self.quoted_boundary(part.end.saturating_sub(part.buffer_at) as usize, at_end),
+            None => self.boundary(part.end)?,
+        };
+        if let (Some(at), Some(part)) = (end, &mut self.part) {
             self.buffer.truncate(at);
-            if let Some(part) = &mut self.part {
-                part.found_end = true;
-            }
+            self.ends.restart();
+            part.found_end = true;
         }
         Ok(())
+    }
+
+    /// For formats with quotes, returns the offset of the first record that starts at or after `offset` in the buffer.
+    fn quoted_boundary(&mut self, offset: usize, at_end: bool) -> Option<usize> {
+        // The scan is incremental, so a long record is walked only once it is complete.
+        self.ends.scan(&self.dialect, &self.buffer);
+        if self.ends.last_end < offset && !at_end {
+            return None;
+        }
+        let mut at = 0;
+        while at < offset {
+            let record = self.dialect.walk(&self.buffer, at, |_| ());
+            if record.ending != Ending::Delimiter {
+                return None;
+            }
+            at = record.next;
+        }
+        Some(at)
     }
 
     /// Discards the bytes before the part's first record, except those that may escape the next line break.

@@ -105,6 +105,11 @@ impl Dialect {
         }
     }
 
+    /// The dialect that divides any text format into records.
+    pub(crate) fn of(format: &FileFormat) -> Self {
+        if format.kind.is_delimited() { Self::new(format) } else { Self::lines() }
+    }
+
     /// The dialect that the block splitter uses for NDJSON: each line is a record.
     pub(crate) fn lines() -> Self {
         Self {

@@ -22,6 +22,7 @@ mod escapes;
 mod header;
 mod joined;
 mod json;
+mod parts;
 mod shapes;
 mod values;
 

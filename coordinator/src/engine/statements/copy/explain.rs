@@ -15,6 +15,7 @@ use stevedore_state::result::ClaimOutcome;
 use stevedore_types::file_identity::FileEntry;
 use stevedore_types::ids::FileIndex;
 use stevedore_types::schema::{Column, TableSchema};
+use stevedore_types::splitting::work_factor;
 use stevedore_types::worker_group::WorkerGroup;
 use stevedore_types::{Error, Result};
 
@@ -34,7 +35,8 @@ use crate::jobs::planner::planning::pack_rule;
 use crate::jobs::planner::screening::{Screened, Screening, fingerprint};
 use crate::jobs::planner::slices::{PackFile, pack};
 use crate::jobs::planner::slots;
-use crate::jobs::planner::splitting::can_split;
+use crate::jobs::planner::splitting::{can_split_under, split_rule};
+use crate::jobs::planner::spread::{Spread, fitted};
 use crate::tables::stores::{LocationPlan, SourcePlan};
 
 /// The maximum number of files listed.
@@ -103,6 +105,7 @@ struct ListingSummary {
     counts: BTreeMap<&'static str, (u64, u64)>,
     shown: BTreeMap<&'static str, Vec<ListedFileRow>>,
     packed: Vec<PackFile>,
+    spread: Spread,
     first: Vec<FileEntry>,
     notes: Vec<String>,
 }
@@ -208,7 +211,10 @@ impl Engine {
                 shown.push((source.name_of(&file.path).to_owned(), file.version.size, detail));
             }
             if is_new {
-                let splittable = can_split(&bound.plan.format, bound.plan.on_error.mode, &file);
+                let rule = split_rule(&bound.plan);
+                let work = file.version.size.saturating_mul(work_factor(rule.format, &file.path));
+                found.spread.add(source.name_of(&file.path), work, rule.obstacle(&file.path, &file.version));
+                let splittable = can_split_under(rule, &file);
                 found.packed.push(PackFile { file: FileIndex(taken), size: file.version.size, splittable });
                 taken += 1;
             }
@@ -241,8 +247,13 @@ impl Engine {
             }
         };
         let fleet = for_load(WorkerCapacity { workers: u32::try_from(workers).unwrap_or(u32::MAX), slots });
-        let slices = pack(&found.packed, pack_rule(&self.scheduling, fleet)).len();
-        report.fact("slices", Some(slices as u64), Some("units of work for the workers".to_owned()));
+        let rule = fitted(pack_rule(&self.scheduling, fleet), bytes, found.spread.work());
+        let slices = pack(&found.packed, rule).len() as u64;
+        report.fact("slices", Some(slices), Some("units of work for the workers".to_owned()));
+        let portion_bytes = rule.lane_bytes.map(|_| self.scheduling.portion_bytes());
+        if let Some((most, cause)) = found.spread.limit(files, slices, portion_bytes) {
+            report.fact("parallelism", Some(most), Some(format!("workers that the load can use, {cause}")));
+        }
         let of_group = if group.is_default() { String::new() } else { format!(", warehouse {group}") };
         report.fact("workers", Some(workers as u64), Some(format!("{slots} slices at a time{of_group}")));
         for note in &found.notes {

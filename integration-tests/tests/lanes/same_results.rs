@@ -1,0 +1,209 @@
+//! A load that three workers share has the same rows, in the same order, and the same report as a sequential one.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, Float64Array, Int64Array, ListArray, RecordBatch, StringArray};
+use arrow::datatypes::Int32Type;
+use parquet::arrow::ArrowWriter;
+use parquet::file::properties::WriterProperties;
+
+use super::*;
+
+/// Portions of 512 KiB, which hold enough short rows for a row group.
+const LANE_BYTES: u64 = 16 << 20;
+const LINES: usize = 150_000;
+const COLUMNS: &str = "(id BIGINT, text VARCHAR)";
+
+struct Loads {
+    cluster: Cluster,
+    client: Client,
+}
+
+impl Loads {
+    async fn start() -> Self {
+        let config = ClusterConfig {
+            coordinators: 1,
+            workers: 4,
+            groups: vec!["alone"],
+            lane_bytes: LANE_BYTES,
+            lease_ms: 10_000,
+            ..ClusterConfig::default()
+        };
+        let cluster = Cluster::start(config).await;
+        let client = cluster.client(0).await;
+        run(&client, &format!("CREATE STAGE s URL = 'fs://{}/'", cluster.files().display())).await;
+        Self { cluster, client }
+    }
+
+    fn helped(&self) -> usize {
+        (1..4).map(|worker| self.cluster.worker_log(worker).matches(HELPS).count()).sum()
+    }
+
+    /// Loads a file into the tables `alone` and `shared`. Returns the report or the error, which must be the same.
+    async fn compare(&self, name: &str, content: impl AsRef<[u8]>, table: &str, rest: &str) -> String {
+        files::write(&self.cluster.files().join(name), content);
+        let (helped, mut results) = (self.helped(), Vec::new());
+        for (target, warehouse) in [("alone", "alone"), ("shared", "default")] {
+            run(&self.client, &format!("CREATE OR REPLACE TABLE {target} {table}")).await;
+            let copy =
+                format!("SETTINGS (warehouse = '{warehouse}') COPY INTO {target} FROM @s/{name} {rest}");
+            let report = match timeout(TIMEOUT, self.client.query(&copy)).await.expect("the load ends") {
+                Ok(report) => format!("{:?}", show::rows(&report)),
+                Err(error) => error.message_with_context(),
+            };
+            let oracle = Oracle::new(self.cluster.url(0));
+            let mut rows = show::rows(&oracle.batches(target).await);
+            if table.contains("PARTITION BY") {
+                rows.sort();
+            }
+            results.push((report, oracle.data_files(target).await.len(), rows));
+        }
+        assert!(self.helped() > helped, "{name}: no worker helped");
+        let [(report, files, rows), (shared_report, shared_files, shared_rows)] = results.try_into().unwrap();
+        assert_eq!((&report, files), (&shared_report, shared_files), "{name} {rest}");
+        assert!(rows == shared_rows, "{name} {rest}: {} rows, shared {}", rows.len(), shared_rows.len());
+        report
+    }
+}
+
+fn text(line: impl Fn(usize) -> String) -> String {
+    (0..LINES).map(line).collect()
+}
+
+/// Some fields hold 200 KB of what looks like records, so that guesses of a record's start are wrong.
+fn quoted_record(n: usize) -> String {
+    match n {
+        _ if n % 20_000 == 7 => format!("{n},\"{}\"\n", "1,looks like a record\n".repeat(10_000)),
+        _ if n.is_multiple_of(10) => format!("{n},\"a\n\"\"b\"\"\"\r\n"),
+        _ => format!("{n},text {}\n", n % 1000),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn text_files() {
+    let loads = Loads::start().await;
+    let all_rows = format!("\"{LINES}\", \"0\"");
+    let quoted = "\u{feff}title\nid,text\n".to_owned() + &text(quoted_record);
+    let format = "FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1 PARSE_HEADER = TRUE)";
+    assert!(loads.compare("quoted.csv", quoted, COLUMNS, format).await.contains(&all_rows));
+    let tabs = "text\tid\n".to_owned() + &text(|n| format!("two\\\nlines\t{n}\n")) + "\n\n";
+    let format = "FILE_FORMAT = (TYPE = TSV PARSE_HEADER = TRUE)";
+    assert!(loads.compare("tabs.tsv", tabs, COLUMNS, format).await.contains(&all_rows));
+    let objects = text(|n| format!("{{\"id\":{n},\"text\":\"x\"}}\n"));
+    let format = "FILE_FORMAT = (TYPE = NDJSON)";
+    assert!(loads.compare("objects.ndjson", &objects, COLUMNS, format).await.contains(&all_rows));
+    let wide: Vec<u8> =
+        ("\u{feff}".to_owned() + &objects).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert!(loads.compare("utf16.ndjson", wide, COLUMNS, format).await.contains(&all_rows));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn errors() {
+    let loads = Loads::start().await;
+    let bad = text(|n| if n >= 90_000 && n % 15_000 == 1 { "x,bad\n".to_owned() } else { quoted_record(n) });
+    let line = bad.lines().position(|line| line == "x,bad").unwrap() + 1;
+    let csv = "FILE_FORMAT = (TYPE = CSV)";
+    let aborted = loads.compare("bad.csv", &bad, COLUMNS, csv).await;
+    assert!(aborted.contains(&format!("line {line}:")), "{aborted}");
+    let continued = loads.compare("bad.csv", &bad, COLUMNS, &format!("{csv} ON_ERROR = CONTINUE")).await;
+    assert!(
+        continued.contains(&format!("\"{}\", \"4\"", LINES - 4))
+            && continued.contains(&format!("\"{line}\"")),
+        "{continued}"
+    );
+    let third = loads.compare("bad.csv", &bad, COLUMNS, &format!("{csv} ON_ERROR = ABORT_3")).await;
+    assert!(third.contains("invalid value 'x'") && third != aborted, "{third}");
+    let unclosed = text(|n| if n == 100_000 { format!("{n},\"open\n") } else { format!("{n},some text\n") });
+    let continued =
+        loads.compare("unclosed.csv", unclosed, COLUMNS, &format!("{csv} ON_ERROR = CONTINUE")).await;
+    assert!(continued.contains("\"100000\", \"1\"") && continued.contains("100001"), "{continued}");
+    // With these line breaks, the skipped header is the whole file.
+    let returns = text(|n| format!("{n},some text\r"));
+    let refused =
+        loads.compare("returns.csv", returns, COLUMNS, "FILE_FORMAT = (TYPE = CSV SKIP_HEADER = 1)").await;
+    assert!(refused.contains("RECORD_DELIMITER"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn row_groups_keep_their_values_and_statistics() {
+    let loads = Loads::start().await;
+    let ids = || 0..2 * LINES as i64;
+    let lists = ListArray::from_iter_primitive::<Int32Type, _, _>(
+        ids().map(|n| (n % 5 > 0).then_some([Some(n as i32), None])),
+    );
+    let columns: [(&str, ArrayRef); 4] = [
+        ("id", Arc::new(Int64Array::from_iter_values(ids()))),
+        (
+            "x",
+            Arc::new(Float64Array::from_iter_values(
+                ids().map(|n| if n == 200_000 { f64::NAN } else { n as f64 }),
+            )),
+        ),
+        ("text", Arc::new(StringArray::from_iter_values(ids().map(|n| format!("{:x}", n * 7919))))),
+        ("list", Arc::new(lists)),
+    ];
+    let batch = RecordBatch::try_from_iter(columns).unwrap();
+    let properties = WriterProperties::builder().set_max_row_group_row_count(Some(70_000)).build();
+    let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), Some(properties)).unwrap();
+    writer.write(&batch).unwrap();
+    let table = "(id BIGINT, x DOUBLE, text VARCHAR, list ARRAY(INT))";
+    loads
+        .compare("groups.parquet", writer.into_inner().unwrap(), table, "FILE_FORMAT = (TYPE = PARQUET)")
+        .await;
+    // NaN is greater than every number. Statistics that omit it would prune the file.
+    assert_eq!(run(&loads.client, "SELECT id FROM shared WHERE x > 1e9").await, [["200000"]]);
+    assert_eq!(run(&loads.client, "SELECT min(id), max(id) FROM shared").await, [["0", "299999"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn partitioned_tables_get_one_file_per_partition() {
+    let loads = Loads::start().await;
+    let csv = "FILE_FORMAT = (TYPE = CSV)";
+    let table = format!("{COLUMNS} PARTITION BY (text)");
+    let merges =
+        || (1..4).map(|worker| loads.cluster.worker_log(worker).matches(MERGES).count()).sum::<usize>();
+    loads.compare("sorted.csv", text(|n| format!("{n},part {}\n", n / 100_000)), &table, csv).await;
+    assert_eq!(merges(), 0, "sorted rows are encoded where they are read");
+    loads.compare("mixed.csv", text(|n| format!("{n},part {}\n", n % 100)), &table, csv).await;
+    assert!(merges() > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_file_that_spans_slices_has_the_line_numbers_of_a_sequential_read() {
+    let loads = Loads::start().await;
+    // Above 512 MiB.
+    let padding = " ".repeat(100_000);
+    let line =
+        |n| format!("{{\"id\":{}}}{padding}\n", if n == 5_000 { "\"x\"".into() } else { format!("{n}") });
+    files::write(&loads.cluster.files().join("large.ndjson"), (1..=5_400).map(line).collect::<String>());
+    run(&loads.client, "CREATE TABLE t (id INT)").await;
+    let copy = "COPY INTO t FROM @s FILE_FORMAT = (TYPE = NDJSON)";
+    let plan = run(&loads.client, &format!("EXPLAIN {copy}")).await;
+    assert!(plan.iter().any(|row| row[1] == "slices" && row[3] != "1"), "{plan:?}");
+    let error = loads.client.query(copy).await.unwrap_err().message_with_context();
+    assert!(error.contains("line 5000:"), "{error}");
+    let report = run(&loads.client, &format!("{copy} ON_ERROR = CONTINUE")).await;
+    assert_eq!([&report[0][1], &report[0][2], &report[0][4]], ["5399", "1", "5000"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn explain_shows_what_limits_parallelism() {
+    let loads = Loads::start().await;
+    files::write(&loads.cluster.files().join("a.csv"), "1,abcde\n".repeat(1 << 19));
+    run(&loads.client, &format!("CREATE TABLE t {COLUMNS}")).await;
+    for (options, workers, cause) in [
+        ("", "8", "the size of the load"),
+        ("ON_ERROR = SKIP_FILE", "1", "file 'a.csv': files are not split"),
+    ] {
+        let explain = format!("EXPLAIN COPY INTO t FROM @s FILE_FORMAT = (TYPE = CSV) {options}");
+        let plan = run(&loads.client, &explain).await;
+        let row = plan.iter().find(|row| row[1] == "parallelism").expect("a row for parallelism");
+        assert!(row[3] == workers && row[4].contains(cause), "{row:?}");
+    }
+}

@@ -1,0 +1,359 @@
+//! The holder's side of a lane: accepts the outputs of tasks in order, and does itself what no helper can do.
+
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
+
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use stevedore_decode::blocks::has_quoted_line_breaks;
+use stevedore_proto::v1::slice_spec::Source;
+use stevedore_proto::v1::{
+    CopySource, ErrorMode, FileReport, FileTask, LaneTask, OnError, ReadPortion, SliceSpec, StageScan,
+    TableTarget, TaskEnd, lane_task,
+};
+use stevedore_status::error_of;
+use stevedore_types::file_format::FileFormat;
+use stevedore_types::schema::TableSchema;
+use stevedore_types::splitting::{MAX_HELPERS, PORTION_FILES, SplitRule, work_factor};
+use stevedore_types::{Error, Result};
+
+use super::board::{Board, Step, Work};
+use super::output::TaskOutput;
+use super::portions::{LaneFile, Portion, Portions, Split, range_of};
+use super::readers::tasks_at_a_time;
+use super::reports::{Reports, part_task};
+use super::rounds::{Merge, Place, RetainedPortion, Round};
+use crate::read::{count_lines, version_of};
+use crate::slice::errors::SkipRule;
+use crate::slice::{SliceCounters, SliceFailure, SliceRunner, missing};
+use crate::write::TableWriter;
+
+/// Retained rows are dealt into this many buckets per reader.
+const BUCKETS_A_READER: usize = 3;
+const MAX_BUCKETS: usize = 256;
+/// The number of files opened at a time to learn whether their store serves ranges.
+const PROBES: usize = 16;
+
+/// What the holder and its readers share.
+pub(super) struct Lane<'a> {
+    pub(super) runner: &'a SliceRunner,
+    pub(super) spec: &'a SliceSpec,
+    pub(super) counters: &'a SliceCounters,
+    pub(super) board: Board,
+    target: &'a TableTarget,
+    table: &'a TableSchema,
+    tasks: &'a [FileTask],
+    format: FileFormat,
+    /// The slice's source without its files.
+    source: CopySource,
+    /// Fixed by the first task.
+    buckets: OnceLock<u32>,
+}
+
+impl SliceRunner {
+    /// Loads the files of a slice, together with its helpers if it has any. Returns a report for each file, in order.
+    pub(in crate::slice) async fn load_lane(
+        &self,
+        spec: &SliceSpec,
+        source: &CopySource,
+        target: &TableTarget,
+        table: &TableSchema,
+        writer: &mut TableWriter,
+        counters: &SliceCounters,
+    ) -> Result<Vec<FileReport>, SliceFailure> {
+        let scan = source.scan.as_ref().ok_or_else(|| missing("its files"))?;
+        let (_, format) = self.source_of(scan)?;
+        let portion_bytes = spec.portion_bytes.max(1);
+        let portions =
+            Portions::new(self.lane_files(spec, source, scan).await?, portion_bytes / PORTION_FILES);
+        let is_shared = spec.lane.is_some()
+            && portions.count(portion_bytes, 3) > 1
+            && portions.work_left() >= 2 * portion_bytes;
+        let without_files = StageScan {
+            files: Vec::new(),
+            storage: scan.storage.clone(),
+            file_format: scan.file_format.clone(),
+            ..*scan
+        };
+        let lane = Lane {
+            runner: self,
+            spec,
+            counters,
+            board: Board::new(portions, portion_bytes, tasks_at_a_time(self.resources.cpu.threads())),
+            target,
+            table,
+            tasks: &scan.files,
+            source: CopySource {
+                scan: Some(without_files),
+                transform: source.transform.clone(),
+                relation: source.relation.clone(),
+                ..*source
+            },
+            format,
+            buckets: OnceLock::new(),
+        };
+        let reports = Reports::new(lane.tasks, &lane.format);
+        let holder = Holder { lane: &lane, writer, reports, round: Round::default() };
+        if !is_shared {
+            *counters.lane.wanted.lock() = Some(0);
+            return holder.load_all().await;
+        }
+        tokio::select! {
+            biased;
+            never = lane.run_readers() => match never {},
+            reports = holder.accept_all() => reports,
+        }
+    }
+
+    async fn lane_files(
+        &self,
+        spec: &SliceSpec,
+        source: &CopySource,
+        scan: &StageScan,
+    ) -> Result<Vec<LaneFile>> {
+        let (store, format) = self.source_of(scan)?;
+        let skips_files = SkipRule::of(source.on_error.as_ref()).is_some();
+        let rule = SplitRule { format: &format, skips_files, transform: &source.transform };
+        let split = if format.kind.is_text() { Split::Text } else { Split::Indexed };
+        let file = |task: &FileTask| LaneFile {
+            range: range_of(task),
+            factor: work_factor(&format, &task.path),
+            split: Split::Never,
+        };
+        let mut files: Vec<LaneFile> = scan.files.iter().map(file).collect();
+        let (store, mut probes) = (&store, Vec::new());
+        for (file, task) in files.iter_mut().zip(&scan.files).filter(|_| spec.lane.is_some()) {
+            let is_large = (file.range.end - file.range.start) * file.factor > spec.portion_bytes;
+            if let Some(version) = is_large.then(|| version_of(task))
+                && rule.obstacle(&task.path, &version).is_none()
+            {
+                probes.push(async move {
+                    if store.open(&task.path, &version).await.is_ok_and(|opened| opened.can_split()) {
+                        file.split = split;
+                    }
+                });
+            }
+        }
+        stream::iter(probes).buffer_unordered(PROBES).count().await;
+        Ok(files)
+    }
+}
+
+impl Lane<'_> {
+    /// The slice's source for some of its files, after `errors` errors in earlier ones.
+    fn source(&self, files: Vec<FileTask>, errors: u64) -> CopySource {
+        let mut source = self.source.clone();
+        source.scan.iter_mut().zip([files]).for_each(|(scan, files)| scan.files = files);
+        if let Some(on_error) = source.on_error.as_mut().filter(|on| on.mode() == ErrorMode::AbortN) {
+            on_error.limit = on_error.limit.saturating_sub(errors);
+        }
+        source
+    }
+
+    fn buckets(&self) -> u32 {
+        *self.buckets.get_or_init(|| (BUCKETS_A_READER * self.board.readers()).min(MAX_BUCKETS) as u32)
+    }
+
+    pub(super) fn task(&self, work: &Work) -> LaneTask {
+        match work {
+            Work::Read(Portion::Files(files)) => {
+                self.read_task(self.tasks[files.clone()].to_vec(), false, false)
+            }
+            Work::Read(Portion::Part { file, range }) => {
+                let guess =
+                    range.start > 0 && self.format.kind.is_text() && has_quoted_line_breaks(&self.format);
+                self.read_task(vec![part_task(&self.tasks[*file], range)], guess, false)
+            }
+            Work::Merge(merge) => {
+                let named = self.counters.lane.helpers.borrow();
+                let holder = named.as_ref().or(self.spec.lane.as_ref()).and_then(|lane| lane.holder.as_ref());
+                self.task_with(None, lane_task::Work::Merge(merge.request(holder)))
+            }
+        }
+    }
+
+    fn read_task(&self, files: Vec<FileTask>, guess_start: bool, must_retain: bool) -> LaneTask {
+        let read = ReadPortion { guess_start, buckets: self.buckets(), must_retain };
+        self.task_with(Some(Source::Copy(self.source(files, 0))), lane_task::Work::Read(read))
+    }
+
+    fn task_with(&self, source: Option<Source>, work: lane_task::Work) -> LaneTask {
+        let spec = self.spec;
+        let slice = SliceSpec {
+            slice: spec.slice.clone(),
+            target: Some(TableTarget { warehouse: None, ..self.target.clone() }),
+            source,
+            settings: spec.settings.clone(),
+            traceparent: spec.traceparent.clone(),
+            lease_ms: spec.lease_ms,
+            compatible_encodings: spec.compatible_encodings,
+            recompress: spec.recompress,
+            ..SliceSpec::default()
+        };
+        LaneTask { slice: Some(slice), work: Some(work) }
+    }
+}
+
+struct Holder<'a> {
+    lane: &'a Lane<'a>,
+    writer: &'a mut TableWriter,
+    reports: Reports<'a>,
+    round: Round,
+}
+
+impl Holder<'_> {
+    /// Loads a slice that is not shared.
+    async fn load_all(mut self) -> Result<Vec<FileReport>, SliceFailure> {
+        self.read(Portion::Files(0..self.lane.tasks.len()), None).await?;
+        Ok(self.reports.finish())
+    }
+
+    async fn accept_all(mut self) -> Result<Vec<FileReport>, SliceFailure> {
+        let Lane { board, counters, spec, .. } = self.lane;
+        loop {
+            let step = board.next_step(spec.solo_bytes.max(spec.portion_bytes)).await;
+            let wanted = board.helpers_wanted() + self.round.merges_needed();
+            *counters.lane.wanted.lock() = Some(wanted.min(MAX_HELPERS.into()) as u32);
+            let is_drained = matches!(step, Step::Drained);
+            match step {
+                Step::Accept(Work::Read(portion), output) => self.read(portion, Some(*output)).await?,
+                Step::Run(Work::Read(portion)) => self.read(portion, None).await?,
+                Step::Accept(Work::Merge(merge), output) => self.merge(merge, Some(*output)).await?,
+                Step::Run(Work::Merge(merge)) => self.merge(merge, None).await?,
+                Step::Drained if self.round.is_empty() => return Ok(self.reports.finish()),
+                Step::Drained => {}
+            }
+            if is_drained || self.round.is_full() {
+                board.push(self.round.merges(self.lane.buckets(), board.readers()));
+            }
+        }
+    }
+
+    /// Accepts a portion's output if a sequential read would give the same. Otherwise reads the portion directly.
+    async fn read(&mut self, portion: Portion, output: Option<TaskOutput>) -> Result<(), SliceFailure> {
+        let exact = self.reports.exact_tasks(&portion);
+        let verified = output.and_then(|mut output| {
+            output.end = self.reports.verified(&exact, std::mem::take(&mut output.end))?;
+            Some(output).filter(|output| !self.reaches_error_limit(&output.end))
+        });
+        let end = match verified {
+            Some(output) => self.accept(exact, output).await?,
+            None if exact.is_empty() => TaskEnd::default(),
+            None => self.read_directly(exact).await?,
+        };
+        self.reports.add(&portion, end);
+        if let Some(whole) = self.reports.take_back_empty(&portion) {
+            let end = self.read_directly(self.reports.exact_tasks(&whole)).await?;
+            self.reports.add(&whole, end);
+        }
+        self.lane.counters.files_done.store(self.reports.files_done() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn reaches_error_limit(&self, end: &TaskEnd) -> bool {
+        let errors = self.reports.errors() + end.files.iter().map(|file| file.errors).sum::<u64>();
+        let is_reached = |on: OnError| on.mode() == ErrorMode::AbortN && errors >= on.limit.max(1);
+        self.lane.source.on_error.is_some_and(is_reached)
+    }
+
+    async fn accept(&mut self, files: Vec<FileTask>, mut output: TaskOutput) -> Result<TaskEnd> {
+        let (counters, mut end) = (self.lane.counters, std::mem::take(&mut output.end));
+        if let Some(rows) = end.retained.take() {
+            let place = Place { worker: output.worker.take(), rows, _retention: output.retention.take() };
+            self.round.add(RetainedPortion { files, place: Mutex::new(place) });
+        }
+        self.append(output).await?;
+        SliceCounters::add(&counters.bytes, end.bytes);
+        SliceCounters::add(&counters.rows, end.files.iter().map(|file| file.rows).sum());
+        SliceCounters::add(&counters.errors, end.files.iter().map(|file| file.errors).sum());
+        Ok(end)
+    }
+
+    async fn append(&mut self, output: TaskOutput) -> Result<()> {
+        let (runner, TaskOutput { files, rows, .. }) = (self.lane.runner, output);
+        if !rows.is_empty() {
+            runner.write_streams(runner.read_spooled(rows).try_collect().await?, self.writer).await?;
+        }
+        for file in files {
+            self.writer.append(file).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy(&mut self, files: Vec<FileTask>) -> Result<TaskEnd, SliceFailure> {
+        let Lane { runner, target, table, spec, counters, .. } = self.lane;
+        let source = self.lane.source(files, self.reports.errors());
+        runner.copy(&source, target, table, &spec.settings, self.writer, counters).boxed().await
+    }
+
+    /// Reads files straight into the writer.
+    async fn read_directly(&mut self, files: Vec<FileTask>) -> Result<TaskEnd, SliceFailure> {
+        let later_part =
+            files.first().filter(|task| task.part > 0 && self.lane.format.kind.is_text()).cloned();
+        let mut failure = match self.copy(files).await {
+            Ok(end) => return Ok(end),
+            Err(failure) => failure,
+        };
+        if let Some(part) = later_part.filter(|_| failure.file.is_some()) {
+            failure = self.with_lines_of_file(part).await.unwrap_or(failure);
+        }
+        if let Some(file) = &mut failure.file {
+            file.errors += self.reports.errors_of_file();
+        }
+        Err(failure)
+    }
+
+    /// Repeats a failed read with line numbers that count from the start of the file, although other slices have that start.
+    async fn with_lines_of_file(&mut self, part: FileTask) -> Option<SliceFailure> {
+        let Lane { runner, source, .. } = self.lane;
+        let (store, format) = runner.source_of(source.scan.as_ref()?).ok()?;
+        let before = FileTask { lines_before: 0, ..part_task(&part, &(0..part.range_start)) };
+        let lines_before = count_lines(before, store, format, runner.resources.clone()).await.ok()?;
+        let mut failure = self.copy(vec![FileTask { lines_before, ..part }]).await.err()?;
+        // The coordinator would add the lines of the parts that it knows.
+        let file = failure.file.as_mut()?;
+        if let line @ 1.. = std::mem::take(&mut file.first_error_line) {
+            file.first_error = format!("line {line}: {}", file.first_error);
+        }
+        Some(failure)
+    }
+
+    /// Accepts the output of a merge. Without one, runs the merge here, after replacing rows that were lost with their worker.
+    async fn merge(&mut self, merge: Merge, output: Option<TaskOutput>) -> Result<(), SliceFailure> {
+        let mut output = output.filter(|output| output.end.error.is_none());
+        loop {
+            let output = match output.take() {
+                Some(output) => output,
+                None => self.lane.runner.run_here(self.lane.task(&Work::Merge(merge.clone()))).await?,
+            };
+            let Some(error) = output.end.error.as_ref().map(error_of) else {
+                return Ok(self.append(output).await?);
+            };
+            let is_lost = |place: &Place| place.worker.is_some() && output.end.lost.contains(&place.rows.id);
+            let lost: Vec<_> =
+                merge.portions.iter().filter(|portion| is_lost(&portion.place.lock())).collect();
+            if lost.is_empty() {
+                return Err(error.into());
+            }
+            tracing::info!(portions = lost.len(), %error, "a helper's rows are lost; reading them again");
+            for portion in lost {
+                self.read_again(portion).await?;
+            }
+            self.lane.board.repeat_failed_merges();
+        }
+    }
+
+    /// Some buckets of the portion may be written already, so every row must go to the same bucket as before.
+    async fn read_again(&self, portion: &RetainedPortion) -> Result<()> {
+        let output =
+            self.lane.runner.run_here(self.lane.read_task(portion.files.clone(), false, true)).await?;
+        let mut place = portion.place.lock();
+        let rows =
+            output.end.retained.filter(|rows| rows.checksum == place.rows.checksum).ok_or_else(|| {
+                Error::unavailable("a helper was lost, and reading its files again gave other rows")
+                    .retryable(true)
+            })?;
+        *place = Place { worker: None, rows, _retention: output.retention };
+        Ok(())
+    }
+}

@@ -1,0 +1,76 @@
+//! Lanes: several workers read and encode the files of a slice, and its holder appends the results to a few large data files.
+//!
+//! The holder divides the slice into [`portions`]: runs of files, or byte ranges of one. The leader names idle workers as
+//! helpers, at any time. Helpers and the holder itself take portions from the [`board`] and run them as [`task`]s, which return
+//! finished Parquet row groups. Rows of many partitions are first exchanged between the workers ([`shuffle`]).
+//!
+//! Exactly once: a task's output is held back until it is complete, and the [`holder`] accepts one output per portion, in file
+//! order. Only the holder writes to the warehouse, under its own attempt, so lanes add nothing to the replicated state. A
+//! helper's failure never fails the slice. Whenever an output is in doubt, the holder reads that portion itself, so errors are
+//! those of a sequential read.
+
+mod board;
+mod holder;
+mod output;
+mod peers;
+mod portion_sink;
+mod portions;
+mod readers;
+mod reports;
+mod retained;
+mod rounds;
+mod service;
+mod shuffle;
+mod task;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use peers::Peers;
+use retained::RetainedRows;
+pub(crate) use service::LaneServer;
+use stevedore_proto::v1::LaneHelpers;
+use stevedore_types::ids::AttemptKey;
+use tokio::sync::{Semaphore, watch};
+
+use crate::write::TableLayout;
+
+/// A worker's resources for lanes.
+#[derive(Debug)]
+pub struct LaneResources {
+    /// Limits how many tasks this worker runs concurrently for other workers.
+    pub helping: Arc<Semaphore>,
+    peers: Peers,
+    retained: RetainedRows,
+    /// The layouts of the most recent lanes.
+    layouts: Mutex<VecDeque<(AttemptKey, Arc<TableLayout>)>>,
+}
+
+impl LaneResources {
+    /// Sized for a worker with `threads` threads.
+    pub fn new(threads: usize) -> Self {
+        Self {
+            helping: Arc::new(Semaphore::new(readers::tasks_at_a_time(threads))),
+            peers: Peers::default(),
+            retained: RetainedRows::default(),
+            layouts: Mutex::default(),
+        }
+    }
+}
+
+/// What a running slice and the session exchange about helpers.
+#[derive(Default)]
+pub(crate) struct LaneLink {
+    /// The leader's latest list. It contains tokens.
+    pub(crate) helpers: watch::Sender<Option<LaneHelpers>>,
+    /// How many helpers the lane can still keep busy.
+    pub(crate) wanted: Mutex<Option<u32>>,
+}
+
+impl fmt::Debug for LaneLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LaneLink").field("wanted", &self.wanted).finish_non_exhaustive()
+    }
+}

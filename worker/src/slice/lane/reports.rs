@@ -1,0 +1,150 @@
+//! Builds a slice's file reports from its portions, in order, and checks each part of a file against the one before it. Pure
+//! logic.
+
+use std::ops::Range;
+
+use stevedore_decode::blocks::has_quoted_line_breaks;
+use stevedore_proto::v1::{FileOutcome, FileReport, FileTask, TaskEnd};
+use stevedore_types::file_format::FileFormat;
+
+use super::portions::{Portion, range_of};
+use crate::slice::errors::partial_load_note;
+
+pub(super) struct Reports<'a> {
+    tasks: &'a [FileTask],
+    is_text: bool,
+    /// Whether a part must start exactly where the previous one ended.
+    is_chained: bool,
+    done: Vec<FileReport>,
+    /// The sum of the accepted parts of the next file.
+    open: FileReport,
+    /// The offset after the last record of those parts.
+    end: u64,
+    /// Why the rest of that file cannot be read.
+    read_error: String,
+    errors: u64,
+}
+
+/// The task for a byte range of a file.
+pub(super) fn part_task(task: &FileTask, range: &Range<u64>) -> FileTask {
+    FileTask { range_start: range.start, range_end: range.end, ..task.clone() }
+}
+
+impl<'a> Reports<'a> {
+    pub(super) fn new(tasks: &'a [FileTask], format: &FileFormat) -> Self {
+        let is_text = format.kind.is_text();
+        Self {
+            tasks,
+            is_text,
+            is_chained: is_text && has_quoted_line_breaks(format),
+            done: Vec::with_capacity(tasks.len()),
+            open: FileReport::default(),
+            end: 0,
+            read_error: String::new(),
+            errors: 0,
+        }
+    }
+
+    pub(super) fn files_done(&self) -> usize {
+        self.done.len()
+    }
+
+    /// The errors in all accepted portions.
+    pub(super) fn errors(&self) -> u64 {
+        self.errors
+    }
+
+    /// The errors in the accepted parts of the current file.
+    pub(super) fn errors_of_file(&self) -> u64 {
+        self.open.errors
+    }
+
+    /// The tasks that read the next portion as a sequential read would. Empty if earlier parts have left nothing of it.
+    pub(super) fn exact_tasks(&self, portion: &Portion) -> Vec<FileTask> {
+        match portion {
+            Portion::Files(files) => self.tasks[files.clone()].to_vec(),
+            Portion::Part { file, range } => {
+                let start = if self.is_chained { self.end } else { range.start };
+                if !self.read_error.is_empty() || start >= range.end {
+                    return Vec::new();
+                }
+                let lines_before = if self.is_text { self.open.lines } else { 0 };
+                vec![FileTask { lines_before, ..part_task(&self.tasks[*file], &(start..range.end)) }]
+            }
+        }
+    }
+
+    /// Converts the result of a task that did not know where the previous part ended to that of `exact`. Returns `None` if the
+    /// portion must be read again.
+    pub(super) fn verified(&self, exact: &[FileTask], mut end: TaskEnd) -> Option<TaskEnd> {
+        if end.error.is_some() || end.files.len() != exact.len() {
+            return None;
+        }
+        let (task, part, report) = (exact.first()?, end.part.as_ref()?, end.files.first_mut()?);
+        if part.start != task.range_start {
+            return None;
+        }
+        if task.lines_before > 0 {
+            // Some messages name further lines, and those cannot be corrected.
+            let is_reported = self.open.first_error.is_empty();
+            if !part.read_error.is_empty() || (is_reported && report.first_error.contains("line")) {
+                return None;
+            }
+            if report.first_error_line > 0 {
+                report.first_error_line += task.lines_before;
+            }
+        }
+        Some(end)
+    }
+
+    /// Adds the result of a portion's [exact tasks](Self::exact_tasks).
+    pub(super) fn add(&mut self, portion: &Portion, end: TaskEnd) {
+        self.errors += end.files.iter().map(|file| file.errors).sum::<u64>();
+        let Portion::Part { file, range } = portion else { return self.done.extend(end.files) };
+        let (task, open) = (&self.tasks[*file], &mut self.open);
+        if let (Some(part), Some(report)) = (end.part, end.files.into_iter().next()) {
+            (self.end, self.read_error) = (part.end, part.read_error);
+            (open.rows, open.errors) = (open.rows + report.rows, open.errors + report.errors);
+            open.lines += report.lines;
+            if report.outcome() == FileOutcome::Loaded {
+                open.outcome = report.outcome;
+            }
+            if open.first_error.is_empty() {
+                (open.first_error, open.first_error_line) = (report.first_error, report.first_error_line);
+            }
+            if open.note.is_empty() {
+                open.note = report.note;
+            }
+        }
+        if range.end < range_of(task).end {
+            return;
+        }
+        let mut report = FileReport { file: task.file, part: task.part, ..std::mem::take(open) };
+        let read_error = std::mem::take(&mut self.read_error);
+        report.set_outcome(match report.outcome() {
+            _ if report.rows == 0 && report.errors > 0 => FileOutcome::LeftOut,
+            FileOutcome::Loaded => FileOutcome::Loaded,
+            _ => FileOutcome::Empty,
+        });
+        if !read_error.is_empty() && report.rows > 0 {
+            report.note = partial_load_note(&task.name, &read_error);
+        }
+        self.end = 0;
+        self.done.push(report);
+    }
+
+    /// If the portion ended a file whose parts had no records, takes back its report and returns the file as one portion. Only
+    /// a read of the whole file can tell whether the format options are wrong.
+    pub(super) fn take_back_empty(&mut self, portion: &Portion) -> Option<Portion> {
+        let Portion::Part { file, .. } = *portion else { return None };
+        self.done.get(file).filter(|report| report.outcome() == FileOutcome::Empty)?;
+        self.done.pop().map(|_| Portion::Files(file..file + 1))
+    }
+
+    pub(super) fn finish(mut self) -> Vec<FileReport> {
+        // The coordinator adds the lines of earlier parts to an error's line, but row numbers already count from the file's start.
+        let parts = self.done.iter_mut().zip(self.tasks).filter(|(_, task)| task.parts > 1 && !self.is_text);
+        parts.for_each(|(report, _)| report.lines = 0);
+        self.done
+    }
+}

@@ -1,0 +1,198 @@
+//! Runs one task of a lane, on a helper or on the holder. A task has no effect other than its output and the rows it retains.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use stevedore_proto::v1::lane_output::Output;
+use stevedore_proto::v1::lane_task::Work;
+use stevedore_proto::v1::slice_spec::Source;
+use stevedore_proto::v1::{
+    FetchRows, LaneOutput, LaneTask, MergeRows, ReadPortion, RetainedSource, SliceSpec, TaskEnd,
+};
+use stevedore_status::{error_info, error_of_status};
+use stevedore_types::{Error, ErrorKind, Result};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::output::{TaskOutput, from_streams};
+use super::portion_sink::PortionSink;
+use super::retained::Retained;
+use crate::read::guess_start;
+use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_key, missing, parse_target};
+use crate::spool::{Spool, Spooled};
+use crate::write::{BatchSink, TableLayout, TableWriter};
+
+/// The number of messages that may wait to be sent.
+pub(super) const OUTPUTS_READY: usize = 8;
+const LAYOUTS_KEPT: usize = 4;
+/// The number of workers from which a merge fetches at a time.
+const SOURCES_AT_A_TIME: usize = 8;
+/// Fetched rows are decoded in amounts of this size.
+const DECODED_BYTES: usize = 1 << 20;
+
+pub(super) async fn send(out: &mpsc::Sender<LaneOutput>, output: Output) -> Result<()> {
+    let sent = out.send(LaneOutput { output: Some(output) }).await;
+    sent.map_err(|_| Error::cancelled("the holder of the lane has stopped"))
+}
+
+impl SliceRunner {
+    pub(super) fn spool(&self) -> Spool {
+        Spool::new(self.resources.memory.clone(), self.folder.path())
+    }
+
+    /// Runs a task and sends its output. Returns the guard of the rows that it retained.
+    ///
+    /// # Errors
+    /// Failures that another worker might not have. Those caused by the data are part of the output.
+    pub(super) async fn run_task(
+        &self,
+        task: LaneTask,
+        out: &mpsc::Sender<LaneOutput>,
+    ) -> Result<Option<Retained>> {
+        let spec = task.slice.ok_or_else(|| missing("its spec"))?;
+        let writer = self.sending_writer(&spec, out)?;
+        let ended = match task.work.ok_or_else(|| missing("its work"))? {
+            Work::Read(read) => {
+                self.read_portion(spec, read, PortionSink::new(self, writer, out, read)?).await
+            }
+            Work::Merge(merge) => {
+                self.merge(&spec, merge, writer).await.map(|end| (end, None)).map_err(Into::into)
+            }
+        };
+        let (end, retained) = match ended {
+            Ok(ended) => ended,
+            Err(failure) if failure.file.is_some() || failure.error.kind() == ErrorKind::BadData => {
+                (TaskEnd { error: Some(error_info(&failure.error)), ..TaskEnd::default() }, None)
+            }
+            Err(failure) => return Err(failure.error),
+        };
+        send(out, Output::End(end)).await.map(|()| retained)
+    }
+
+    /// Runs a task on this worker and collects its output.
+    pub(super) async fn run_here(&self, task: LaneTask) -> Result<TaskOutput> {
+        let (out, messages) = mpsc::channel(OUTPUTS_READY);
+        let mut messages = ReceiverStream::new(messages).map(Ok);
+        let (retained, output) = tokio::try_join!(
+            self.run_task(task, &out).boxed(),
+            TaskOutput::collect(&mut messages, self.spool())
+        )?;
+        Ok(TaskOutput { retention: retained.map(|retained| Box::new(retained) as _), ..output })
+    }
+
+    fn sending_writer(&self, spec: &SliceSpec, out: &mpsc::Sender<LaneOutput>) -> Result<TableWriter> {
+        let attempt = attempt_key(spec.slice.as_ref().ok_or_else(|| missing("its number"))?)?;
+        let known = self.lanes.layouts.lock().iter().find(|(of, _)| *of == attempt).cloned();
+        let layout = match known {
+            Some((_, layout)) => layout,
+            None => {
+                let table = parse_target(spec.target.as_ref().ok_or_else(|| missing("the target table"))?)?;
+                let layout =
+                    TableLayout::new(table.schema, table.spec, spec.compatible_encodings, spec.recompress)?;
+                let (layout, mut layouts) = (Arc::new(layout), self.lanes.layouts.lock());
+                layouts.push_front((attempt, layout.clone()));
+                layouts.truncate(LAYOUTS_KEPT);
+                layout
+            }
+        };
+        TableWriter::sending(
+            layout,
+            out.clone(),
+            attempt,
+            self.folder.path().to_owned(),
+            self.encoders.clone(),
+        )
+    }
+
+    async fn read_portion(
+        &self,
+        spec: SliceSpec,
+        read: ReadPortion,
+        mut sink: PortionSink<'_>,
+    ) -> Result<(TaskEnd, Option<Retained>), SliceFailure> {
+        let target = spec.target.as_ref().ok_or_else(|| missing("the target table"))?;
+        let Some(Source::Copy(mut source)) = spec.source else { return Err(missing("its files").into()) };
+        if let Some(scan) = source.scan.as_mut().filter(|_| read.guess_start) {
+            let (store, format) = self.source_of(scan)?;
+            let part = scan.files.first_mut().ok_or_else(|| missing("its files"))?;
+            part.range_start = guess_start(part, &store, format, &self.resources).await?;
+        }
+        let (table, counters) = (parse_target(target)?.table, SliceCounters::default());
+        let end = self.copy(&source, target, &table, &spec.settings, &mut sink, &counters).await?;
+        sink.finish().await?;
+        let (retained, guard) = sink.retain().unzip();
+        Ok((TaskEnd { bytes: counters.bytes.load(Ordering::Relaxed), retained, ..end }, guard))
+    }
+
+    async fn merge(&self, spec: &SliceSpec, merge: MergeRows, mut writer: TableWriter) -> Result<TaskEnd> {
+        let (bucket, lease_ms) = (merge.bucket, spec.lease_ms);
+        let fetches: Vec<_> =
+            merge.sources.into_iter().map(|source| self.fetch(source, bucket, lease_ms)).collect();
+        // Responses are read one after another. Meanwhile, flow control bounds those that have started.
+        let mut sources = stream::iter(fetches).buffer_unordered(SOURCES_AT_A_TIME);
+        let (mut streams, mut bytes) = (Vec::new(), 0);
+        while let Some((ids, mut rows)) = sources.next().await {
+            while let Some(stream) = rows.next().await {
+                let stream = match stream {
+                    Ok(stream) => stream,
+                    Err(error) => {
+                        return Ok(TaskEnd {
+                            error: Some(error_info(&error)),
+                            lost: ids,
+                            ..TaskEnd::default()
+                        });
+                    }
+                };
+                bytes += stream.len();
+                streams.push(stream);
+                if bytes >= DECODED_BYTES {
+                    bytes = 0;
+                    self.write_streams(std::mem::take(&mut streams), &mut writer).await?;
+                }
+            }
+        }
+        self.write_streams(streams, &mut writer).await?;
+        writer.finish().await.map(|_| TaskEnd::default())
+    }
+
+    /// Decodes Arrow IPC streams and writes their rows.
+    pub(super) async fn write_streams(&self, streams: Vec<Bytes>, writer: &mut TableWriter) -> Result<()> {
+        match self.resources.cpu.run_writing(move || from_streams(streams)).await? {
+            Some(rows) => writer.write(rows).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Starts fetching a bucket from one worker. Returns the ids, and the Arrow IPC streams or the failure.
+    async fn fetch(
+        &self,
+        source: RetainedSource,
+        bucket: u32,
+        lease_ms: u64,
+    ) -> (Vec<String>, BoxStream<'static, Result<Bytes>>) {
+        let fetched = async {
+            if let Ok(pieces) = self.lanes.retained.bucket(&source.ids, bucket) {
+                return Ok(self.read_spooled(pieces));
+            }
+            let worker = source.worker.as_ref().ok_or_else(|| missing("the place of its rows"))?;
+            let mut client = self.lanes.peers.client(&self.dialer, worker, lease_ms)?;
+            let response = client.fetch(FetchRows { bucket, ids: source.ids.clone() }).await;
+            let rows = response.map_err(|status| error_of_status(&status))?.into_inner();
+            Ok(rows.map_ok(|rows| rows.stream).map_err(|status| error_of_status(&status)).boxed())
+        };
+        let rows = fetched.await.unwrap_or_else(|error: Error| stream::iter([Err(error)]).boxed());
+        (source.ids, rows)
+    }
+
+    pub(super) fn read_spooled(&self, pieces: Vec<Spooled>) -> BoxStream<'static, Result<Bytes>> {
+        let folder = self.folder.clone();
+        let read = move |piece: Spooled| {
+            let folder = folder.clone();
+            async move { piece.read(folder.path()).await }
+        };
+        stream::iter(pieces).then(read).boxed()
+    }
+}
