@@ -1,0 +1,152 @@
+"""An in-memory S3 server on a loopback port, with the latency and bandwidth of a remote store. It counts requests.
+
+It has one bucket, and does not check signatures.
+"""
+
+import contextlib
+import itertools
+import re
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, unquote, urlsplit
+from xml.sax.saxutils import escape, unescape
+
+BUCKET = "bucket"
+KEYS_PER_PAGE = 1_000
+CHUNK_BYTES = 1 << 20
+
+
+class SlowS3(ThreadingHTTPServer):
+    request_queue_size = 1_024
+
+    def __init__(self, latency_seconds: float, bytes_per_second: float) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.latency_seconds, self.bytes_per_second = latency_seconds, bytes_per_second
+        self.endpoint = f"http://127.0.0.1:{self.server_port}"
+        self.objects: dict[str, bytes] = {}
+        self.uploads: dict[str, dict[int, bytes]] = {}
+        self.upload_ids = itertools.count()
+        self.requests: list[str] = []
+
+    def take_counts(self) -> Counter[str]:
+        """The requests since the last call, by class: LIST, GET (with HEAD) and PUT (with POST and DELETE)."""
+        requests, self.requests = self.requests, []
+        return Counter(requests)
+
+    def handle_error(self, *_: object) -> None:
+        """Clients close connections in the middle of a response when they have read enough."""
+
+
+@contextlib.contextmanager
+def slow_s3(latency_seconds: float, bytes_per_second: float) -> Iterator[SlowS3]:
+    with SlowS3(latency_seconds, bytes_per_second) as store:
+        threading.Thread(target=store.serve_forever, daemon=True).start()
+        yield store
+        store.shutdown()
+
+
+def element(name: str, *children: str, **texts: object) -> str:
+    leaves = "".join(f"<{tag}>{escape(str(text))}</{tag}>" for tag, text in texts.items())
+    return f"<{name}>{leaves}{''.join(children)}</{name}>"
+
+
+def etag(data: bytes) -> str:
+    return f'"{id(data):032x}"'
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    server: SlowS3
+
+    def serve(self) -> None:
+        url = urlsplit(self.path)
+        key = unquote(url.path).removeprefix(f"/{BUCKET}").removeprefix("/")
+        query = dict(parse_qsl(url.query, keep_blank_values=True))
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        time.sleep(self.server.latency_seconds + len(body) / self.server.bytes_per_second)
+        if self.command not in ("GET", "HEAD"):
+            self.server.requests.append("PUT")
+            self.write(key, query, body)
+        elif key:
+            self.server.requests.append("GET")
+            self.read(key)
+        else:
+            self.server.requests.append("LIST")
+            self.list_objects(query)
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+    def respond(self, status: int, body: str | memoryview = "", headers: dict[str, str] | None = None) -> None:
+        data = memoryview(body.encode()) if isinstance(body, str) else body
+        self.send_response_only(status)
+        for name, value in {"Content-Length": str(len(data)), **(headers or {})}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        started = time.monotonic()
+        for start in range(0, 0 if self.command == "HEAD" else len(data), CHUNK_BYTES):
+            chunk = data[start : start + CHUNK_BYTES]
+            time.sleep(max(0, started + (start + len(chunk)) / self.server.bytes_per_second - time.monotonic()))
+            self.wfile.write(chunk)
+
+    def read(self, key: str) -> None:
+        data = self.server.objects.get(key)
+        if data is None:
+            return self.respond(404, element("Error", Code="NoSuchKey"))
+        headers = {"ETag": etag(data), "Last-Modified": "Wed, 01 May 2024 08:00:00 GMT", "Accept-Ranges": "bytes"}
+        asked = re.fullmatch(r"bytes=(\d*)-(\d*)", self.headers.get("Range", ""))
+        if not asked:
+            return self.respond(200, memoryview(data), headers)
+        first, last = asked.groups()
+        start = int(first) if first else max(0, len(data) - int(last))
+        end = min(int(last) + 1, len(data)) if first and last else len(data)
+        headers["Content-Range"] = f"bytes {start}-{end - 1}/{len(data)}"
+        return self.respond(206, memoryview(data)[start:end], headers)
+
+    def list_objects(self, query: dict[str, str]) -> None:
+        prefix, delimiter = query.get("prefix", ""), query.get("delimiter")
+        after = query.get("continuation-token") or query.get("start-after", "")
+        entries = {}
+        for key, data in self.server.objects.copy().items():
+            if not key.startswith(prefix):
+                continue
+            if delimiter and (end := key.find(delimiter, len(prefix))) >= 0:
+                entries[key[: end + 1]] = element("CommonPrefixes", Prefix=key[: end + 1])
+            else:
+                modified = "2024-05-01T08:00:00.000Z"
+                entries[key] = element("Contents", Key=key, LastModified=modified, ETag=etag(data), Size=len(data))
+        names = sorted(name for name in entries if name > after)
+        page = names[: int(query.get("max-keys", KEYS_PER_PAGE))][:KEYS_PER_PAGE]
+        paging = (
+            {"IsTruncated": "true", "NextContinuationToken": page[-1]} if page != names else {"IsTruncated": "false"}
+        )
+        self.respond(200, element("ListBucketResult", *(entries[name] for name in page), KeyCount=len(page), **paging))
+
+    def write(self, key: str, query: dict[str, str], body: bytes) -> None:
+        objects, uploads = self.server.objects, self.server.uploads
+        if "uploads" in query:
+            upload = str(next(self.server.upload_ids))
+            uploads[upload] = {}
+            self.respond(200, element("InitiateMultipartUploadResult", Bucket=BUCKET, Key=key, UploadId=upload))
+        elif "partNumber" in query:
+            uploads[query["uploadId"]][int(query["partNumber"])] = body
+            self.respond(200, headers={"ETag": etag(body)})
+        elif self.command == "DELETE":
+            (uploads if "uploadId" in query else objects).pop(query.get("uploadId", key), None)
+            self.respond(204)
+        elif "uploadId" in query:
+            objects[key] = b"".join(part for _, part in sorted(uploads.pop(query["uploadId"]).items()))
+            self.respond(200, element("CompleteMultipartUploadResult", Key=key, ETag=etag(objects[key])))
+        elif "delete" in query:
+            keys = [unescape(name) for name in re.findall("<Key>(.*?)</Key>", body.decode())]
+            for name in keys:
+                objects.pop(name, None)
+            self.respond(200, element("DeleteResult", *(element("Deleted", Key=name) for name in keys)))
+        elif self.headers.get("If-None-Match") == "*" and key in objects:
+            self.respond(412, element("Error", Code="PreconditionFailed"))
+        else:
+            objects[key] = body
+            self.respond(200, headers={"ETag": etag(body)})
