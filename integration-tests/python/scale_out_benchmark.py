@@ -123,7 +123,7 @@ def measure(load: Input, workers: int, folder: Path) -> tuple[float, str]:
             report = run(connection, f"COPY INTO t FROM 'fs://{folder}/in/' FILE_FORMAT = ({options})")
             seconds = time.monotonic() - started
         cpu, peak = cpu_seconds(pids) - cpu, max(map(peak_memory, pids))
-        if sum(row[1] for row in report) != ROWS * load.copies:
+        if sum(row["Rows_loaded"] for row in report) != ROWS * load.copies:
             raise SystemExit("rows are missing")
         sizes = [path.stat().st_size for path in home.rglob("*.parquet")]
         return seconds, f"{cpu:>6.1f} {len(sizes):>6} {sum(sizes) / 1e6:>7.0f} {peak / 1e6:>8.0f}"
