@@ -198,7 +198,7 @@ impl StorageSpec {
 }
 
 /// Number of small files read concurrently on stores that need one request per file.
-const SMALL_FILE_CONCURRENCY: usize = 8;
+const SMALL_FILE_CONCURRENCY: usize = 16;
 
 /// A cache of stores, so that the slices of a job share connections. Each cache belongs to one runtime.
 #[derive(Debug, Default)]
