@@ -110,7 +110,7 @@ def start_cluster(stack: contextlib.ExitStack, home: Path, load: Load) -> tuple[
         return f"127.0.0.1:{free_port()}"
 
     def start(*command: str) -> int:
-        arguments = [*command, f"--http={address()}", "--log=error"]
+        arguments = [*command, "--http=127.0.0.1:0", "--log=error"]
         process = stack.enter_context(subprocess.Popen(arguments, stdout=subprocess.DEVNULL))
         stack.callback(process.kill)
         return process.pid
@@ -123,7 +123,7 @@ def start_cluster(stack: contextlib.ExitStack, home: Path, load: Load) -> tuple[
     )
     for n in range(load.workers):
         cores = ",".join(str(CORES[(n * load.cores_each + core) % len(CORES)]) for core in range(load.cores_each))
-        options = [f"--data-dir={home}/w{n}", f"--coordinator=http://{cluster}", f"--flight-listen={address()}"]
+        options = [f"--data-dir={home}/w{n}", f"--coordinator=http://{cluster}", "--flight-listen=127.0.0.1:0"]
         workers.append(start("taskset", "-c", cores, binary(), "worker", f"--id=w{n}", *options))
     deadline = time.monotonic() + READY_WITHIN_SECONDS
     while time.monotonic() < deadline:
