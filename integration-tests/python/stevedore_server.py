@@ -1,7 +1,9 @@
 """A `stevedore local` process on loopback ports, and connections to it."""
 
+import collections
 import json
 import os
+import random
 import socket
 import subprocess
 import threading
@@ -15,6 +17,9 @@ import adbc_driver_manager
 READY_WITHIN_SECONDS = 60
 STOPPED_WITHIN_SECONDS = 30
 CALL_WITHIN_SECONDS = "120"
+TEST_PORTS = range(20000, 32000)
+# The oldest reservations are released, to stay below the limit on open files.
+RESERVATIONS = collections.deque(maxlen=256)
 CLIENT_OPTIONS = {
     "adbc.flight.sql.rpc.with_cookie_middleware": "true",
     # A call that hangs fails its test.
@@ -25,9 +30,25 @@ CLIENT_OPTIONS = {
 
 
 def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
+    """A port that no other test receives.
+
+    It is below the range from which the system assigns ports, so that no outgoing connection takes it. A UDP socket with the same
+    number reserves it against other tests.
+    """
+    for port in random.SystemRandom().sample(TEST_PORTS, len(TEST_PORTS)):
+        reservation = socket.socket(type=socket.SOCK_DGRAM)
+        try:
+            reservation.bind(("127.0.0.1", port))
+            with socket.socket() as listener:
+                listener.bind(("127.0.0.1", port))
+        except OSError:
+            reservation.close()
+        else:
+            if len(RESERVATIONS) == RESERVATIONS.maxlen:
+                RESERVATIONS[0].close()
+            RESERVATIONS.append(reservation)
+            return port
+    raise RuntimeError(f"no port in {TEST_PORTS} is free")
 
 
 def binary():

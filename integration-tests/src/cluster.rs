@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use stevedore::client::Client;
@@ -109,20 +109,19 @@ pub struct Cluster {
 }
 
 /// Returns ports that were just free and that no other test in this process has received.
+///
+/// They are below the range from which the system assigns ports, so that no outgoing connection takes one while a server starts
+/// or restarts. Each process begins at a different place.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let mut given = GIVEN.lock().unwrap();
-    let mut listeners = Vec::new();
-    let mut ports = Vec::new();
-    while ports.len() < count {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        if given.insert(port) {
-            ports.push(port);
-        }
-        listeners.push(listener);
-    }
-    ports
+    const FIRST: u32 = 10_000;
+    const PORTS: u32 = 10_000;
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    let start = std::process::id().wrapping_mul(1_009) % PORTS;
+    (0..PORTS)
+        .map(|_| (FIRST + (start + TRIED.fetch_add(1, Ordering::Relaxed)) % PORTS) as u16)
+        .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .take(count)
+        .collect()
 }
 
 /// The configuration lines for a coordinator's data directory and ports.
