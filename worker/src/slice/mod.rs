@@ -72,7 +72,9 @@ pub struct SliceCounters {
     pub errors: AtomicU64,
     /// The scan progress of the query whose rows are inserted or unloaded.
     pub scanned: Arc<ScanProgress>,
-    pub(crate) lane: LaneLink,
+    /// Public only so that a struct literal can end with `..Default::default()`.
+    #[doc(hidden)]
+    pub lane: LaneLink,
 }
 
 impl SliceCounters {

@@ -15,7 +15,7 @@ use parquet::file::metadata::ParquetMetaData;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use stevedore_decode::parquet::{EncodedRowGroup, RowGroupColumn};
-use stevedore_proto::v1::{EncodedEnd, LaneOutput, lane_output};
+use stevedore_proto::v1::{EncodedEnd, lane_output};
 use stevedore_types::{Error, Result};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -291,8 +291,7 @@ impl FileWriter {
         let json = data_file_json(&file, &context.table.schema, &context.table.partition_type)?;
         if let Output::Lane(out) = &context.output {
             let end = EncodedEnd { file: self.name, data_file: json.clone(), rows, nans: nans.into_counts() };
-            let end = LaneOutput { output: Some(lane_output::Output::File(end)) };
-            out.send(end).await.map_err(|_| Error::cancelled("the holder of the lane has stopped"))?;
+            upload::send_to_holder(out, lane_output::Output::File(end)).await?;
         }
         Ok(Some(WrittenFile { json, rows, bytes, location }))
     }

@@ -43,6 +43,7 @@ use stevedore_types::{Error, Result};
 pub(crate) use storage_arrays::{foreign_types, to_storage};
 pub(crate) use table_layout::TableLayout;
 pub use table_writer::{TableWriter, WriteTarget};
+pub(crate) use upload::send_to_holder;
 
 /// A data file that is durable but not yet in any snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -42,6 +42,14 @@ pub(super) enum Output {
     Lane(mpsc::Sender<LaneOutput>),
 }
 
+pub(crate) async fn send_to_holder(
+    out: &mpsc::Sender<LaneOutput>,
+    output: lane_output::Output,
+) -> Result<()> {
+    let sent = out.send(LaneOutput { output: Some(output) }).await;
+    sent.map_err(|_| Error::cancelled("the holder of the lane has stopped"))
+}
+
 impl Output {
     /// The buffer pool for the parts of a writer's files.
     pub(super) fn part_buffers(&self) -> BufferPool {

@@ -17,9 +17,9 @@ use stevedore_types::schema::TableSchema;
 use stevedore_types::splitting::{MAX_HELPERS, PORTION_FILES, SplitRule, work_factor};
 use stevedore_types::{Error, Result};
 
-use super::board::{Board, Step, Work};
 use super::output::TaskOutput;
 use super::portions::{LaneFile, Portion, Portions, Split, range_of};
+use super::queue::{Step, Work, WorkQueue};
 use super::readers::tasks_at_a_time;
 use super::reports::{Reports, part_task};
 use super::rounds::{Merge, Place, RetainedPortion, Round};
@@ -28,7 +28,7 @@ use crate::slice::errors::SkipRule;
 use crate::slice::{SliceCounters, SliceFailure, SliceRunner, missing};
 use crate::write::TableWriter;
 
-/// Retained rows are dealt into this many buckets per reader.
+/// Retained rows are distributed into this many buckets per reader.
 const BUCKETS_A_READER: usize = 3;
 const MAX_BUCKETS: usize = 256;
 /// The number of files opened at a time to learn whether their store serves ranges.
@@ -39,7 +39,7 @@ pub(super) struct Lane<'a> {
     pub(super) runner: &'a SliceRunner,
     pub(super) spec: &'a SliceSpec,
     pub(super) counters: &'a SliceCounters,
-    pub(super) board: Board,
+    pub(super) queue: WorkQueue,
     target: &'a TableTarget,
     table: &'a TableSchema,
     tasks: &'a [FileTask],
@@ -79,7 +79,7 @@ impl SliceRunner {
             runner: self,
             spec,
             counters,
-            board: Board::new(portions, portion_bytes, tasks_at_a_time(self.resources.cpu.threads())),
+            queue: WorkQueue::new(portions, portion_bytes, tasks_at_a_time(self.resources.cpu.threads())),
             target,
             table,
             tasks: &scan.files,
@@ -151,7 +151,7 @@ impl Lane<'_> {
     }
 
     fn buckets(&self) -> u32 {
-        *self.buckets.get_or_init(|| (BUCKETS_A_READER * self.board.readers()).min(MAX_BUCKETS) as u32)
+        *self.buckets.get_or_init(|| (BUCKETS_A_READER * self.queue.readers()).min(MAX_BUCKETS) as u32)
     }
 
     pub(super) fn task(&self, work: &Work) -> LaneTask {
@@ -209,10 +209,10 @@ impl Holder<'_> {
     }
 
     async fn accept_all(mut self) -> Result<Vec<FileReport>, SliceFailure> {
-        let Lane { board, counters, spec, .. } = self.lane;
+        let Lane { queue, counters, spec, .. } = self.lane;
         loop {
-            let step = board.next_step(spec.solo_bytes.max(spec.portion_bytes)).await;
-            let wanted = board.helpers_wanted() + self.round.merges_needed();
+            let step = queue.next_step(spec.solo_bytes.max(spec.portion_bytes)).await;
+            let wanted = queue.helpers_wanted() + self.round.merges_needed();
             *counters.lane.wanted.lock() = Some(wanted.min(MAX_HELPERS.into()) as u32);
             let is_drained = matches!(step, Step::Drained);
             match step {
@@ -224,7 +224,7 @@ impl Holder<'_> {
                 Step::Drained => {}
             }
             if is_drained || self.round.is_full() {
-                board.push(self.round.merges(self.lane.buckets(), board.readers()));
+                queue.push(self.round.merges(self.lane.buckets(), queue.readers()));
             }
         }
     }
@@ -339,7 +339,7 @@ impl Holder<'_> {
             for portion in lost {
                 self.read_again(portion).await?;
             }
-            self.lane.board.repeat_failed_merges();
+            self.lane.queue.repeat_failed_merges();
         }
     }
 

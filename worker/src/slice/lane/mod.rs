@@ -1,7 +1,7 @@
 //! Lanes: several workers read and encode the files of a slice, and its holder appends the results to a few large data files.
 //!
 //! The holder divides the slice into [`portions`]: runs of files, or byte ranges of one. The leader names idle workers as
-//! helpers, at any time. Helpers and the holder itself take portions from the [`board`] and run them as [`task`]s, which return
+//! helpers, at any time. Helpers and the holder itself take portions from the [`queue`] and run them as [`task`]s, which return
 //! finished Parquet row groups. Rows of many partitions are first exchanged between the workers ([`shuffle`]).
 //!
 //! Exactly once: a task's output is held back until it is complete, and the [`holder`] accepts one output per portion, in file
@@ -9,12 +9,12 @@
 //! helper's failure never fails the slice. Whenever an output is in doubt, the holder reads that portion itself, so errors are
 //! those of a sequential read.
 
-mod board;
 mod holder;
 mod output;
 mod peers;
 mod portion_sink;
 mod portions;
+mod queue;
 mod readers;
 mod reports;
 mod retained;
@@ -62,7 +62,7 @@ impl LaneResources {
 
 /// What a running slice and the session exchange about helpers.
 #[derive(Default)]
-pub(crate) struct LaneLink {
+pub struct LaneLink {
     /// The leader's latest list. It contains tokens.
     pub(crate) helpers: watch::Sender<Option<LaneHelpers>>,
     /// How many helpers the lane can still keep busy.

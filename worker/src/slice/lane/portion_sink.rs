@@ -14,18 +14,17 @@ use tokio::sync::mpsc;
 
 use super::output::to_stream;
 use super::retained::{Buckets, Retained};
-use super::shuffle::{are_in_few_partitions, deal};
-use super::task::send;
+use super::shuffle::{are_in_few_partitions, distribute};
 use crate::slice::SliceRunner;
 use crate::spool::Spool;
-use crate::write::{BatchSink, Splitter, TableWriter, WrittenFile};
+use crate::write::{BatchSink, Splitter, TableWriter, WrittenFile, send_to_holder};
 
 /// Rows are worth a row group once they reach either size.
 const GROUP_ROWS: usize = 16 << 10;
 const GROUP_BYTES: usize = 4 << 20;
-/// Rows are dealt in amounts that give each bucket's column about this many bytes, up to `MAX_DEALT_BYTES`.
+/// Rows are distributed in amounts that give each bucket's column about this many bytes, up to `MAX_DISTRIBUTED_BYTES`.
 const PIECE_BYTES: usize = 8 << 10;
-const MAX_DEALT_BYTES: usize = 32 << 20;
+const MAX_DISTRIBUTED_BYTES: usize = 32 << 20;
 
 enum Route {
     Undecided,
@@ -74,7 +73,7 @@ impl<'a> PortionSink<'a> {
         match self.route {
             Route::Retain { .. } => {
                 let pieces = self.read.buckets as usize * self.writer.layout().leaves();
-                self.bytes >= (pieces * PIECE_BYTES).clamp(GROUP_BYTES, MAX_DEALT_BYTES)
+                self.bytes >= (pieces * PIECE_BYTES).clamp(GROUP_BYTES, MAX_DISTRIBUTED_BYTES)
             }
             _ => self.rows >= GROUP_ROWS || self.bytes >= GROUP_BYTES,
         }
@@ -99,7 +98,7 @@ impl<'a> PortionSink<'a> {
                 return self.encode(batches).await;
             }
             let stream = cpu.run_writing(move || to_stream(&concat_batches(&schema, &batches)?)).await?;
-            return send(self.out, Output::Rows(ArrowRows { stream })).await;
+            return send_to_holder(self.out, Output::Rows(ArrowRows { stream })).await;
         };
         let rows = cpu.run_writing(move || splitter.partitions(&batches)).await?;
         let count = self.read.buckets.max(1);
@@ -111,7 +110,7 @@ impl<'a> PortionSink<'a> {
         }
         if let Route::Retain { buckets, checksum } = &mut self.route {
             let before = *checksum;
-            let (streams, after) = cpu.run_writing(move || deal(rows, count, before)).await?;
+            let (streams, after) = cpu.run_writing(move || distribute(rows, count, before)).await?;
             *checksum = after;
             for (bucket, stream) in streams {
                 buckets[bucket].push(self.spool.push(stream).await?);

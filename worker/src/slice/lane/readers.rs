@@ -1,4 +1,4 @@
-//! The readers of a lane: loops on the holder that each take work from the board and have one worker run it.
+//! The readers of a lane: loops on the holder that each take work from the queue and have one worker run it.
 //!
 //! Every worker gets several readers, so that it has work while a request or a response is in transit. A reader whose worker
 //! failed, or was overtaken by another, pauses for a while.
@@ -14,9 +14,9 @@ use stevedore_status::{error_info, error_of_status};
 use stevedore_types::Result;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::board::{HOLDER, Helping};
 use super::holder::Lane;
 use super::output::TaskOutput;
+use super::queue::{HOLDER, Helping};
 
 /// A reader that was overtaken pauses for this multiple of the time that it spent.
 const PAUSE: u32 = 4;
@@ -47,7 +47,7 @@ impl Lane<'_> {
                 number += 1;
                 for _ in 0..tasks_at_a_time(helper.cores as usize) {
                     readers.push(
-                        self.read_there(helper.clone(), number, withdrawn.clone(), self.board.helping())
+                        self.read_there(helper.clone(), number, withdrawn.clone(), self.queue.helping())
                             .boxed(),
                     );
                 }
@@ -63,15 +63,15 @@ impl Lane<'_> {
 
     async fn read_here(&self) {
         loop {
-            let assignment = self.board.take(HOLDER).await;
+            let assignment = self.queue.take(HOLDER).await;
             let run = self.runner.run_here(self.task(&assignment.work));
             match assignment.is_settled.run_until_cancelled(run).await {
-                Some(Ok(output)) => self.board.finish(&assignment, output),
+                Some(Ok(output)) => self.queue.finish(&assignment, output),
                 // The holder will run it again and report the error.
                 Some(Err(error)) => {
                     let mut failed = TaskOutput::default();
                     failed.end.error = Some(error_info(&error));
-                    self.board.finish(&assignment, failed);
+                    self.queue.finish(&assignment, failed);
                 }
                 None => {}
             }
@@ -86,24 +86,24 @@ impl Lane<'_> {
         withdrawn: CancellationToken,
         mut helping: Helping<'a>,
     ) {
-        while let Some(assignment) = withdrawn.run_until_cancelled(self.board.take(number)).await {
+        while let Some(assignment) = withdrawn.run_until_cancelled(self.queue.take(number)).await {
             let run = self.run_there(&helper, self.task(&assignment.work));
             let pause = match assignment.is_settled.run_until_cancelled(run).await {
                 Some(Ok(output)) => {
-                    self.board.finish(&assignment, output);
+                    self.queue.finish(&assignment, output);
                     continue;
                 }
                 None if assignment.is_repeat => continue,
                 None => assignment.started.elapsed() * PAUSE,
                 Some(Err(error)) => {
                     tracing::info!(helper = helper.address, %error, "a helper failed; its task will run again");
-                    self.board.give_back(&assignment);
+                    self.queue.give_back(&assignment);
                     Duration::from_millis(self.spec.lease_ms)
                 }
             };
             drop((helping, assignment));
             withdrawn.run_until_cancelled(tokio::time::sleep(pause)).await;
-            helping = self.board.helping();
+            helping = self.queue.helping();
         }
     }
 

@@ -1,4 +1,4 @@
-//! Deals rows into buckets by partition. CPU-bound.
+//! Distributes rows into buckets by partition. CPU-bound.
 //!
 //! A portion holds only a few rows of each of many partitions, which would make tiny row groups. Its reader therefore retains
 //! the rows in buckets. Later, one merge task per bucket fetches them from all readers and encodes them.
@@ -26,7 +26,11 @@ pub(super) fn are_in_few_partitions(rows: &Partitions) -> bool {
 }
 
 /// Returns the Arrow IPC stream of each bucket that gets rows, and `checksum` extended by the bucket of each row.
-pub(super) fn deal(rows: Partitions, buckets: u32, mut checksum: u64) -> Result<(Vec<(usize, Bytes)>, u64)> {
+pub(super) fn distribute(
+    rows: Partitions,
+    buckets: u32,
+    mut checksum: u64,
+) -> Result<(Vec<(usize, Bytes)>, u64)> {
     let Partitions { batches, values, mut part_of } = rows;
     let bucket_of = |partition| {
         let mut hasher = SipHasher13::new();
@@ -38,7 +42,7 @@ pub(super) fn deal(rows: Partitions, buckets: u32, mut checksum: u64) -> Result<
         *part = bucket_of[*part as usize];
         checksum = (checksum.rotate_left(5) ^ u64::from(*part + 1)).wrapping_mul(MIX);
     }
-    let dealt = scatter(&batches, &part_of, buckets as usize)?.into_iter().enumerate();
+    let distributed = scatter(&batches, &part_of, buckets as usize)?.into_iter().enumerate();
     let stream = |(bucket, rows): (usize, RecordBatch)| Ok((bucket, to_stream(&rows)?));
-    Ok((dealt.filter(|(_, rows)| rows.num_rows() > 0).map(stream).collect::<Result<_>>()?, checksum))
+    Ok((distributed.filter(|(_, rows)| rows.num_rows() > 0).map(stream).collect::<Result<_>>()?, checksum))
 }

@@ -23,7 +23,7 @@ use super::retained::Retained;
 use crate::read::guess_start;
 use crate::slice::{SliceCounters, SliceFailure, SliceRunner, attempt_key, missing, parse_target};
 use crate::spool::{Spool, Spooled};
-use crate::write::{BatchSink, TableLayout, TableWriter};
+use crate::write::{BatchSink, TableLayout, TableWriter, send_to_holder};
 
 /// The number of messages that may wait to be sent.
 pub(super) const OUTPUTS_READY: usize = 8;
@@ -32,11 +32,6 @@ const LAYOUTS_KEPT: usize = 4;
 const SOURCES_AT_A_TIME: usize = 8;
 /// Fetched rows are decoded in amounts of this size.
 const DECODED_BYTES: usize = 1 << 20;
-
-pub(super) async fn send(out: &mpsc::Sender<LaneOutput>, output: Output) -> Result<()> {
-    let sent = out.send(LaneOutput { output: Some(output) }).await;
-    sent.map_err(|_| Error::cancelled("the holder of the lane has stopped"))
-}
 
 impl SliceRunner {
     pub(super) fn spool(&self) -> Spool {
@@ -69,7 +64,7 @@ impl SliceRunner {
             }
             Err(failure) => return Err(failure.error),
         };
-        send(out, Output::End(end)).await.map(|()| retained)
+        send_to_holder(out, Output::End(end)).await.map(|()| retained)
     }
 
     /// Runs a task on this worker and collects its output.

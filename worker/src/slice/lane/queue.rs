@@ -1,6 +1,6 @@
 //! The work of a lane, in the order in which its outputs are accepted, and who is doing it.
 //!
-//! Readers take work from the board and put back outputs. Portions shrink as the lane nears its end, so that all readers finish
+//! Readers take work from the queue and put back outputs. Portions shrink as the lane nears its end, so that all readers finish
 //! together. A reader with nothing else to do repeats a task that is overdue, and the first output counts, so one slow worker
 //! does not set the pace. The number of outputs that wait for an earlier one is bounded.
 
@@ -18,7 +18,7 @@ use super::rounds::Merge;
 
 /// A portion is at most this many times the minimum size.
 const LARGEST_PORTION: u64 = 8;
-/// The board holds at most this many items per reader.
+/// The queue holds at most this many items per reader.
 const ITEMS_A_READER: usize = 4;
 /// A task is overdue once it has taken this many times as long as the average for its size, and at least `MIN_OVERDUE`.
 const OVERDUE: f64 = 2.0;
@@ -73,7 +73,7 @@ pub(super) enum Step {
 /// The worker number of the holder's own readers.
 pub(super) const HOLDER: usize = 0;
 
-pub(super) struct Board {
+pub(super) struct WorkQueue {
     inner: Mutex<Inner>,
     changed: Notify,
 }
@@ -91,7 +91,7 @@ struct Inner {
 }
 
 /// Counts a helper's reader as available until it is dropped.
-pub(super) struct Helping<'a>(&'a Board);
+pub(super) struct Helping<'a>(&'a WorkQueue);
 
 impl Drop for Helping<'_> {
     fn drop(&mut self) {
@@ -99,7 +99,7 @@ impl Drop for Helping<'_> {
     }
 }
 
-impl Board {
+impl WorkQueue {
     pub(super) fn new(portions: Portions, portion_bytes: u64, own_readers: usize) -> Self {
         let (items, pace) = (VecDeque::new(), Default::default());
         let inner = Inner { portions, portion_bytes, items, first: 0, own_readers, helping_readers: 0, pace };
@@ -277,9 +277,9 @@ mod tests {
     use super::super::portions::{LaneFile, Split};
     use super::*;
 
-    fn board(files: usize) -> Board {
+    fn queue(files: usize) -> WorkQueue {
         let file = LaneFile { range: 0..10, factor: 1, split: Split::Never };
-        Board::new(Portions::new(vec![file; files], 0), 10, 2)
+        WorkQueue::new(Portions::new(vec![file; files], 0), 10, 2)
     }
 
     fn first_file(work: &Work) -> usize {
@@ -287,8 +287,8 @@ mod tests {
         files.start
     }
 
-    fn accepted(board: &Board) -> Option<(usize, u64)> {
-        let Step::Accept(work, output) = board.next_step(10).now_or_never()? else { return None };
+    fn accepted(queue: &WorkQueue) -> Option<(usize, u64)> {
+        let Step::Accept(work, output) = queue.next_step(10).now_or_never()? else { return None };
         Some((first_file(&work), output.end.bytes))
     }
 
@@ -300,32 +300,32 @@ mod tests {
 
     #[tokio::test]
     async fn outputs_are_accepted_in_order_and_once_even_if_a_task_is_repeated() {
-        let board = board(2);
-        let _helpers = [board.helping(), board.helping()];
-        let (slow, quick) = (board.take(1).await, board.take(2).await);
-        board.finish(&quick, output(1));
-        assert_eq!(accepted(&board), None);
-        let repeat = board.take(2).await;
+        let queue = queue(2);
+        let _helpers = [queue.helping(), queue.helping()];
+        let (slow, quick) = (queue.take(1).await, queue.take(2).await);
+        queue.finish(&quick, output(1));
+        assert_eq!(accepted(&queue), None);
+        let repeat = queue.take(2).await;
         assert!(repeat.is_repeat && first_file(&repeat.work) == 0);
-        board.finish(&repeat, output(2));
+        queue.finish(&repeat, output(2));
         assert!(slow.is_settled.is_cancelled());
-        board.finish(&slow, output(3));
-        assert_eq!([accepted(&board), accepted(&board)], [Some((0, 2)), Some((1, 1))]);
-        assert!(matches!(board.next_step(10).await, Step::Drained));
+        queue.finish(&slow, output(3));
+        assert_eq!([accepted(&queue), accepted(&queue)], [Some((0, 2)), Some((1, 1))]);
+        assert!(matches!(queue.next_step(10).await, Step::Drained));
     }
 
     #[tokio::test]
     async fn the_holder_takes_over_when_its_last_helper_fails() {
-        let board = board(3);
-        let helping = board.helping();
-        let taken = board.take(1).await;
-        board.give_back(&taken);
+        let queue = queue(3);
+        let helping = queue.helping();
+        let taken = queue.take(1).await;
+        queue.give_back(&taken);
         drop(helping);
         assert!(
-            matches!(board.next_step(20).await, Step::Run(Work::Read(Portion::Files(files))) if files == (0..1))
+            matches!(queue.next_step(20).await, Step::Run(Work::Read(Portion::Files(files))) if files == (0..1))
         );
         assert!(
-            matches!(board.next_step(20).await, Step::Run(Work::Read(Portion::Files(files))) if files == (1..3))
+            matches!(queue.next_step(20).await, Step::Run(Work::Read(Portion::Files(files))) if files == (1..3))
         );
     }
 }
